@@ -11,6 +11,8 @@ import { type ClientError, localError } from './errors.ts';
 /** The maximum size that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, excluding the op name. */
 const MAX_ENVELOPE_BYTES = 128;
 
+const NESTED_FIELDS = ['if', 'then', 'else'];
+
 /** The properties of an operation that decide how it may be sent. */
 interface OpTraits {
   readonly quotedName: string;
@@ -52,6 +54,15 @@ export type Fields = Readonly<Record<string, unknown>>;
 /** The conditions or operations in a field, which may be one object or a list. */
 export function objectsIn(field: unknown): Fields[] {
   return [field].flat().filter(item => typeof item === 'object' && item !== null) as Fields[];
+}
+
+/** Copies a request with its conditions and operations, since the caller may reuse its objects before it is sent. */
+function copyOf<Part>(part: Part): Part {
+  if (typeof part !== 'object' || part === null) return part;
+  if (Array.isArray(part)) return part.map(copyOf) as Part;
+  const copy = { ...part } as Record<string, unknown>;
+  for (const name of NESTED_FIELDS) if (copy[name] !== undefined) copy[name] = copyOf(copy[name]);
+  return copy as Part;
 }
 
 /** The reply to an operation, as applications see it. A newer node may have operations that this version lacks. */
@@ -162,8 +173,8 @@ export class Call {
     this.madeAt = clock.now();
     this.deadline = this.madeAt + timeout;
     this.#sentTimeout = sentTimeout;
-    this.#fields = fields;
     this.#body = encodeBody(op, fields);
+    this.#fields = copyOf(fields);
     this.#wantsLine = wantsLine;
     this.#resolve = resolve;
     this.#reject = reject;

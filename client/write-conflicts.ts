@@ -44,7 +44,8 @@ export function namesLease(call: Call): boolean {
 function partsOf(call: Call): Fields[] {
   const parts: Fields[] = [];
   const visit = (op: unknown, fields: Fields): void => {
-    const { key, to, prefix, lease } = fields;
+    const { key, to, prefix } = fields;
+    const lease = typeof fields.lease === 'object' ? undefined : fields.lease;
     if (LEASE_WRITES.has(op)) parts.push({ op, lease });
     else parts.push({ op, key, to, prefix }, { lease });
     for (const inner of [fields.if, fields.then, fields.else].flatMap(objectsIn)) visit(inner.op, inner);

@@ -109,6 +109,36 @@ describe('a client with encrypted values', function () {
     }
   });
 
+  it('sends each request as it was when it was made, although the caller reuses its objects', async () => {
+    await encrypt();
+    const values = { '/a': 'first', '/app/password': 'hunter2', '/b': 'last' };
+    for (const session of [true, false]) {
+      const sent = await sentBy({ session, identity }, async client => {
+        await client.remove({ prefix: '/' });
+        const step = { op: 'set' as const, key: '', value: '' };
+        const write = ([key, value]: [string, string]) =>
+          client.txn({
+            else: [Object.assign(step, { key, value })],
+            if: [{ key: '/none', exists: true }],
+            then: [],
+          });
+        await Promise.all(Object.entries(values).map(write));
+        for (const [key, value] of Object.entries(values))
+          expect(await client.get(key)).to.include({ value });
+      });
+      expect(sent).to.not.include('hunter2');
+    }
+  });
+
+  it('lets the node reject a lease that is an object, also behind a secret', async () => {
+    await encrypt();
+    await using(reader(), async client => {
+      const secret = client.set('/app/password', 'hunter2');
+      expect((await failureOf(client.revoke(Object.create(null)))).code).to.equal('BAD_REQUEST');
+      await secret;
+    });
+  });
+
   long.it('sends no plain text from transactions, namespaces, leased keys or conditions', async () => {
     await encrypt();
     const sent = await sentBy({ identity }, async client => {
