@@ -61,7 +61,7 @@ export interface Pin {
  */
 export class Store {
   readonly quotaUsage: QuotaUsage;
-  readonly leases: Leases;
+  leases: Leases;
   sessions: Sessions;
   readonly versions: KeptVersions;
   readonly history: History;
@@ -158,6 +158,12 @@ export class Store {
     const { access, tokenKey, ancestors, lastBackupAt } = this;
     this.pins.clear();
     this.replaceWith(Object.assign(empty, { access, tokenKey, ancestors, lastBackupAt }));
+  }
+
+  /** For a copy of which only the keys will be read. Each later renewal would make it hold another lease. */
+  dropLeasesAndSessions(): void {
+    this.leases = new Leases(this.#keys.order, this.quotaUsage);
+    this.sessions = new Sessions(this.quotaUsage);
   }
 
   get #keys(): Keyspace<HashedEntry> {

@@ -20,7 +20,7 @@ export const IN_DRY_RUN = Symbol('in a dry run');
 /** What a dry run yields while it waits for an entry to be applied. A Ready cycle is scheduled once that happens. */
 export const AWAITS_ENTRY = Symbol('awaits an entry');
 
-/** What a write would do as the next entry of the log. */
+/** What a write would do to the keys, as the next entry of the log. */
 export interface DryRun {
   readonly before: Store;
   readonly after: Store;
@@ -75,6 +75,7 @@ export class Lookahead {
   }
 
   dropCopy(): void {
+    this.#batch = [];
     this.#head = undefined;
   }
 
@@ -87,7 +88,10 @@ export class Lookahead {
   *dryRun(command: Command): Work<DryRun> {
     for (;;) {
       const run = yield* this.#attempt(command);
-      if (run !== undefined) return run;
+      if (run === undefined) continue;
+      run.before.dropLeasesAndSessions();
+      run.after.dropLeasesAndSessions();
+      return run;
     }
   }
 

@@ -38,6 +38,17 @@ function checkWrite(node: FakeNode, key: string, revocations: number) {
   return { rule: runToCompletion(checkDocuments(lookahead, write, policies, check))?.rule, checks };
 }
 
+describe('the result of a dry run', () => {
+  it('has the keys but no leases, which renewals would replace while it is validated', () => {
+    const lookahead = new Lookahead(nodeWith(2, {}).context);
+    const { before, after } = runToCompletion(lookahead.dryRun({ op: 'remove', key: '/p/1' } as Command));
+    expect([before, after].map(({ size, leases }) => ({ keys: size, leases: leases.size }))).to.eql([
+      { keys: 4, leases: 0 },
+      { keys: 3, leases: 0 },
+    ]);
+  });
+});
+
 describe('checking the documents of a write while other entries are proposed', () => {
   /** The broken rule without a revocation, and with one. */
   const verdictsOf = (key: string, schema: object) =>
