@@ -8,7 +8,7 @@ import { PACKAGE } from '../../wire/version.ts';
 import { ensureRoomToDecode } from '../request-memory.ts';
 import { encodeBytes } from './entries.ts';
 import { stepsOf } from './large-replies.ts';
-import type { Int64 } from './schema.ts';
+import type { Int64, KeyValues } from './schema.ts';
 
 /** A message field, as declared in `proto/etcd`. */
 export interface Field {
@@ -198,7 +198,7 @@ function* encodeParts(type: protobuf.Type, message: object): Work<Buffer[]> {
         if (repeated) yield;
       }
     } else if (repeated) {
-      for (const batch of stepsOf(items)) {
+      for (const batch of stepsOf(content as unknown[] | KeyValues)) {
         parts.push(type.encode({ [name]: batch }, new MessageWriter()).finish() as Buffer);
         yield;
       }

@@ -4,6 +4,7 @@ import { type Field, int64Of, type MessageType } from './codec.ts';
 import { encodeBytes } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import { stepsOf } from './large-replies.ts';
+import type { KeyValues } from './schema.ts';
 
 type Fields = Record<string, unknown>;
 
@@ -92,7 +93,7 @@ export function* stringifyInSteps(messageType: MessageType, message: object): Wo
         if (field.isRepeated) yield;
       }
     } else if (field.isRepeated) {
-      for (const batch of stepsOf(items)) {
+      for (const batch of stepsOf(content as unknown[] | KeyValues)) {
         list.push(',', Buffer.from(JSON.stringify(listToJson(field, batch)).slice(1, -1)));
         yield;
       }

@@ -1,8 +1,7 @@
 import { sharedReplyOf } from '../../memory/shared-reply.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { Request, RequestOf } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
-import { type Call, type EtcdNode, runInSteps, SplitReply, type UnaryCall } from './call.ts';
+import { type Call, type EtcdNode, SplitReply, type UnaryCall } from './call.ts';
 import { keyValueOf } from './entries.ts';
 import { EtcdError, etcdErrorOf } from './errors.ts';
 import {
@@ -35,16 +34,6 @@ import { sendWithTextFallback } from './text-fallback.ts';
 import { isReadOnly, isSerializable, type ResultOfRange, toTxnOp, txnResponse } from './transactions.ts';
 
 const RANGE_TOO_LARGE_MESSAGE = 'the range exceeds the maximum response size: read it in pages, with a limit';
-
-/** Builds a reply. Its entries are converted in steps if they are many or large. */
-function buildReply<Reply>(
-  clock: Clock,
-  build: (converter: EntryConverter) => Reply,
-): Reply | Promise<Reply> {
-  const converter = new EntryConverter();
-  const reply = build(converter);
-  return converter.isDone ? reply : runInSteps(clock, converter.remainingWork()).then(() => reply);
-}
 
 /**
  * Identical Range requests share one encoded response, apart from its header. Undefined if this reply is not shared.
@@ -90,10 +79,7 @@ export function createKvService(node: EtcdNode) {
       if (query.op === 'range' && query.limit === undefined && reply.more)
         throw new EtcdError('RESOURCE_EXHAUSTED', RANGE_TOO_LARGE_MESSAGE);
       const header = node.header(reply.rev);
-      return (
-        sharedRangeResponse(header, reply, call) ??
-        buildReply(node.clock, converter => rangeResponse(header, reply, converter))
-      );
+      return sharedRangeResponse(header, reply, call) ?? rangeResponse(header, reply, new EntryConverter());
     },
 
     async Put(request: PutRequest, call: UnaryCall): Promise<PutResponse> {
@@ -105,7 +91,7 @@ export function createKvService(node: EtcdNode) {
     async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
       const remove = toRemoveOp(request);
       const reply = await whenReserved(call, remove, () => sendWithTextFallback(node, remove, call));
-      return buildReply(node.clock, converter => deleteResponse(node.header(reply.rev), reply, converter));
+      return deleteResponse(node.header(reply.rev), reply, new EntryConverter());
     },
 
     async Txn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
@@ -114,9 +100,7 @@ export function createKvService(node: EtcdNode) {
       const pastReads = isReadOnly(request) ? [] : pastRangesOf(request).map(toQuery);
       const whole = pastReads.length === 0 ? txn : { ...txn, then: [...txn.then, ...pastReads] };
       const [reply, resultOfRange] = await whenReserved(call, whole, () => executeTxn(request, txn, call));
-      return buildReply(node.clock, converter =>
-        txnResponse(request, reply, node.header(reply.rev), converter, resultOfRange),
-      );
+      return txnResponse(request, reply, node.header(reply.rev), new EntryConverter(), resultOfRange);
     },
 
     /**

@@ -1,8 +1,7 @@
 /* A reply with many keys or long values is built and encoded in steps, so that the node keeps serving other requests. */
 
-import type { Work } from '../../state/work.ts';
 import { type Entry, keyValueOf } from './entries.ts';
-import type { DeleteRangeResponse, KeyValue, PutResponse, RangeResponse, TxnResponse } from './schema.ts';
+import type { DeleteRangeResponse, KeyValues, PutResponse, RangeResponse, TxnResponse } from './schema.ts';
 
 /** The size of a step. Each key also counts `ITEM_COST_BYTES`, so a step has at most 2,048 keys. */
 const BYTES_PER_STEP = 1_048_576;
@@ -16,8 +15,13 @@ function costOf({ value }: Item): number {
   return ITEM_COST_BYTES + (value?.length ?? 0);
 }
 
-/** Splits a list into the parts that one step handles. */
-export function* stepsOf<T>(items: readonly T[]): Generator<T[]> {
+/** Splits a repeated field into the parts that one step encodes. A second copy of all entries may not fit in the heap. */
+export function* stepsOf(list: readonly unknown[] | KeyValues): Generator<readonly unknown[]> {
+  if ('unconverted' in list) for (const step of split(list.unconverted)) yield step.map(keyValueOf);
+  else yield* split(list);
+}
+
+function* split<T>(items: readonly T[]): Generator<T[]> {
   for (let start = 0, end = 0; start < items.length; start = end) {
     for (let cost = 0; cost < BYTES_PER_STEP && end < items.length; end += 1)
       cost += costOf(items[end] as Item);
@@ -33,7 +37,9 @@ function costOfReply(reply: object): number {
   const { keys, leases, users, roles } = reply as Readonly<Record<string, readonly unknown[] | undefined>>;
   let cost = ITEM_COST_BYTES * ((keys ?? leases ?? users ?? roles)?.length ?? 0);
   if (prevKv) cost += costOf(prevKv);
-  for (const keyValue of kvs ?? prevKvs ?? []) {
+  const keyValues = kvs ?? prevKvs ?? [];
+  if ('unconverted' in keyValues) return Number.POSITIVE_INFINITY;
+  for (const keyValue of keyValues) {
     cost += costOf(keyValue);
     if (cost > BYTES_PER_STEP) break;
   }
@@ -47,33 +53,15 @@ export function isLargeReply(reply: object): boolean {
   return costOfReply(reply) > BYTES_PER_STEP;
 }
 
-/** Converts the entries of one reply, which decodes binary values. What exceeds one step is left to `remainingWork`. */
+/** Converts the entries of one reply, which decodes binary values. What exceeds one step is left to the encoder. */
 export class EntryConverter {
   #cost = 0;
-  readonly #deferred: (readonly [entries: readonly Entry[], keyValues: KeyValue[]])[] = [];
 
-  /** The returned list may stay empty until `remainingWork` has run. */
-  convert(entries: readonly Entry[]): KeyValue[] {
+  convert(entries: readonly Entry[]): KeyValues {
     for (const entry of entries) {
       this.#cost += costOf(entry);
-      if (this.#cost <= BYTES_PER_STEP) continue;
-      const keyValues: KeyValue[] = [];
-      this.#deferred.push([entries, keyValues]);
-      return keyValues;
+      if (this.#cost > BYTES_PER_STEP) return { unconverted: entries };
     }
     return entries.map(keyValueOf);
-  }
-
-  get isDone(): boolean {
-    return this.#deferred.length === 0;
-  }
-
-  *remainingWork(): Work<void> {
-    for (const [entries, keyValues] of this.#deferred.splice(0)) {
-      for (const step of stepsOf(entries)) {
-        for (const entry of step) keyValues.push(keyValueOf(entry));
-        yield;
-      }
-    }
   }
 }

@@ -3,6 +3,7 @@
  * A decoded request has every field: an absent scalar has its default value, and an absent message is null. Replies may
  * omit such fields.
  */
+import type { Entry } from '../../wire/replies.ts';
 
 /** Beyond 2^53, a 64-bit integer is a decimal string, as in the line protocol. */
 export type Int64 = number | string;
@@ -51,9 +52,12 @@ export interface RangeRequest {
   readonly maxCreateRevision: Int64;
 }
 
+/** The entries of a large reply are converted as they are encoded. */
+export type KeyValues = readonly KeyValue[] | { readonly unconverted: readonly Entry<Int64>[] };
+
 export interface RangeResponse {
   readonly header?: ResponseHeader;
-  readonly kvs?: readonly KeyValue[];
+  readonly kvs?: KeyValues;
   readonly more?: boolean;
   readonly count?: number;
 }
@@ -81,7 +85,7 @@ export interface DeleteRangeRequest {
 export interface DeleteRangeResponse {
   readonly header?: ResponseHeader;
   readonly deleted?: number;
-  readonly prevKvs?: readonly KeyValue[];
+  readonly prevKvs?: KeyValues;
 }
 
 export interface Compare {

@@ -1,3 +1,4 @@
+import { requireRoom } from '../../document/heap-room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { PENDING_REQUEST_BYTES } from '../../net/client-limits.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
@@ -29,6 +30,10 @@ import { countTxnParts } from './transactions.ts';
  * that the memory limit of anonymous clients also bounds the CPU time spent on rejecting their messages.
  */
 const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
+
+const ROOM_FOR_STEP_BYTES = 2_500_000;
+const NO_ROOM_MESSAGE =
+  'the request was executed, but this node has no memory left for its reply; read fewer keys at a time';
 
 const isTxn = ({ request }: Endpoint): boolean => request.name === 'TxnRequest';
 
@@ -251,7 +256,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
   ): Promise<void> {
-    const parts = await runInSteps(this.connection.clock, steps, () => this.isFinished);
+    const isCancelled = () => {
+      // No account has the entries of the reply, and the heap may fill up between two steps.
+      if (!this.isFinished && !requireRoom(ROOM_FOR_STEP_BYTES))
+        this.end(new EtcdError('UNAVAILABLE', NO_ROOM_MESSAGE));
+      return this.isFinished;
+    };
+    const parts = await runInSteps(this.connection.clock, steps, isCancelled);
     if (parts !== undefined && !this.isFinished) send(parts);
   }
 

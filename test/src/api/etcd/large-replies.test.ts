@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { keyValueOf } from '../../../../src/api/etcd/entries.ts';
 import { EntryConverter, isLargeReply, stepsOf } from '../../../../src/api/etcd/large-replies.ts';
 import { splitIntoFragments } from '../../../../src/api/etcd/watch-events.ts';
 import { entryOf } from './scripted-node.ts';
@@ -30,12 +31,13 @@ describe('the steps of a large etcd reply', () => {
       expect([2_048, 2_049].map(length => isLargeReply({ [list]: Array(length) }))).to.eql([false, true]);
   });
 
-  it('the entries beyond the first step are converted later, a step at a time', () => {
+  it('the entries beyond the first step are not copied, but converted as they are encoded', () => {
     const converter = new EntryConverter();
-    expect([converter.convert([HALF, HALF]).length, converter.isDone]).to.deep.equal([2, true]);
-    const later = converter.convert([HALF, HALF, SMALL]);
-    expect([later.length, converter.isDone]).to.deep.equal([0, false]);
-    expect(Array.from(converter.remainingWork(), () => later.length)).to.deep.equal([2, 3]);
+    expect(converter.convert([HALF, HALF])).to.have.length(2);
+    const kvs = converter.convert([HALF, HALF, SMALL]);
+    expect(kvs).to.deep.equal({ unconverted: [HALF, HALF, SMALL] });
+    expect(isLargeReply({ kvs: converter.convert([SMALL]) })).to.equal(true);
+    expect([...stepsOf(kvs)]).to.deep.equal([[HALF, HALF].map(keyValueOf), [keyValueOf(SMALL)]]);
   });
 
   it('a fragment has up to 1.5 MiB of keys and values, and each event counts 64 bytes', () => {
