@@ -7,7 +7,7 @@ import { LIMITS } from '../wire/limits.ts';
 import { isOfKind, type Request, type RequestOf } from '../wire/ops.ts';
 import type { Store } from './store.ts';
 
-type RangeQuery = Pick<RequestOf<'range'>, 'rev' | 'to' | 'limit'>;
+type RangeQuery = Pick<RequestOf<'range'>, 'rev' | 'to' | 'limit' | 'only'>;
 
 /** The bytes that a key takes in a reply besides its name and value. */
 const ENTRY_OVERHEAD_BYTES = 64;
@@ -15,6 +15,9 @@ const ENTRY_OVERHEAD_BYTES = 64;
 const SMALL_VALUE_LENGTH = 4_096;
 /** At most this many keys are measured, and the size of the rest is extrapolated. */
 const MAX_SAMPLED_KEYS = 1_024;
+/** Each range of a transaction beyond this many is assumed to return `ASSUMED_NEW_KEYS` besides its present keys. */
+const FEW_RANGES = 16;
+const ASSUMED_NEW_KEYS = 1_024;
 /** The assumed size of any other page, such as one of leases or clients. */
 const ASSUMED_LISTING_BYTES = 65_536;
 
@@ -31,12 +34,24 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
     return isOfKind(request, 'read') || request.op === 'clients' ? ASSUMED_LISTING_BYTES : 0;
   const operations = operationsOf(request);
   const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
-  let bytes = 0;
+  let bytes = maxBytes > MAX_PAGE_BYTES ? newKeyBytes(operations) : 0;
   for (const operation of operations) {
+    if (bytes >= maxBytes) break;
     bytes += resultBytes(store, operation, samples, maxBytes - bytes);
-    if (bytes >= maxBytes) return maxBytes;
   }
-  return bytes;
+  return Math.min(bytes, maxBytes);
+}
+
+/** The transaction or earlier writes may yet create keys, and very many ranges would each return them. */
+function newKeyBytes(operations: readonly KeyOp[]): number {
+  if (operations.length <= FEW_RANGES) return 0;
+  const ranges = operations
+    .filter(op => op.op === 'range')
+    .filter(({ to, only }) => to !== undefined && only !== 'count');
+  const keys = ranges
+    .slice(FEW_RANGES)
+    .map(({ limit = ASSUMED_NEW_KEYS }) => Math.min(limit, ASSUMED_NEW_KEYS));
+  return ENTRY_OVERHEAD_BYTES * keys.reduce((sum, count) => sum + count, 0);
 }
 
 /** A key in the reply to a `list` or a `range`. */
@@ -98,11 +113,12 @@ function resultBytes(store: Store, op: KeyOp, samples: number, maxBytes: number)
  * A range at a past revision may also return keys that have been removed since. Finding them takes long, so this
  * counts all that has changed.
  */
-function removedKeyBytes({ history, versions }: Store, range: RangeQuery): number {
-  const { rev, to, limit = Number.POSITIVE_INFINITY } = range;
-  if (rev === undefined || to === undefined) return 0;
+function removedKeyBytes({ history, versions, maxValueLength }: Store, range: RangeQuery): number {
+  const { rev, to, only, limit = Number.POSITIVE_INFINITY } = range;
+  if (rev === undefined) return 0;
   const changedBytes = history.bytesAfter(rev) + (rev < history.compacted ? versions.bytes : 0);
-  return Math.min(changedBytes, limit * ENTRY_OVERHEAD_BYTES);
+  const maxEntryBytes = ENTRY_OVERHEAD_BYTES + (only === 'keys' ? 0 : maxValueLength);
+  return Math.min(changedBytes, (to === undefined ? 1 : limit) * maxEntryBytes);
 }
 
 interface Selection {

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
+import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { estimateReplyBytes } from '../../../src/state/reply-size.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import { fill, storeAfter, txn, write } from './stores.ts';
@@ -39,6 +40,35 @@ describe('the size of a range at a past revision', () => {
     expect(bytesOf({ rev })).to.be.above(1_000 * 64);
     expect([bytesOf({ rev, limit: 10 }), bytesOf({ rev: store.rev }), bytesOf({})]).to.eql([640, 0, 0]);
   });
+
+  it('includes removed values, also for one key, with a limit and after a restart', () => {
+    const store = fill(storeAfter(), 10, 'x'.repeat(100_000));
+    const { rev } = store;
+    write(store, { op: 'remove', prefix: '/' });
+    const reader = new ImageReader();
+    for (const record of serializeStore(store)) reader.addRecord(JSON.parse(JSON.stringify(record)));
+    for (const each of [store, reader.finish()]) {
+      const bytesOf = (fields: object) =>
+        estimateReplyBytes(each, { ...RANGE, rev, ...fields } as Request, 1e9);
+      expect({
+        key: bytesOf({ to: undefined }),
+        page: bytesOf({ limit: 2 }),
+        keysOnly: bytesOf({ limit: 2, only: 'keys' }),
+      }).to.eql({ key: 100_064, page: 200_128, keysOnly: 128 });
+    }
+  });
+});
+
+describe('the size of the reply to very many ranges', () => {
+  it('includes keys that do not exist yet, unless the protocol has small replies', () => {
+    const bytesOf = (count: number, maxBytes: number) =>
+      estimateReplyBytes(storeAfter(), txn(...Array(count).fill(RANGE)) as Request, maxBytes);
+    expect({ few: bytesOf(16, 1e9), many: bytesOf(18, 1e9), page: bytesOf(18, MAX_PAGE_BYTES) }).to.eql({
+      few: 0,
+      many: 2 * 65_536,
+      page: 0,
+    });
+  });
 });
 
 describe('the cost of estimating the size of a reply', () => {
@@ -55,6 +85,10 @@ describe('the cost of estimating the size of a reply', () => {
   it('a range is counted exactly if its limit admits every key of the store', () => {
     const bytesFor = (limit: number) =>
       estimate(30, txn(...Array(128).fill({ ...RANGE, to: '/00020', limit })), 2 * MAX_PAGE_BYTES).bytes;
-    expect([29, 30].map(bytesFor)).to.deep.equal([128 * 2_900, 128 * 2_000]);
+    const newKeyBytes = (limit: number) => (128 - 16) * limit * 64;
+    expect([29, 30].map(limit => bytesFor(limit) - newKeyBytes(limit))).to.deep.equal([
+      128 * 2_900,
+      128 * 2_000,
+    ]);
   });
 });
