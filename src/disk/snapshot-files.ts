@@ -241,12 +241,12 @@ export class SnapshotFiles implements SnapshotStorage<Store> {
     incoming.isSaving = true;
   }
 
-  *load(position: Position, cleared?: Store): Work<Store | undefined> {
+  *load(position: Position): Work<Store | undefined> {
     const { files, spare, maxStoreBytes, fatal } = this.#options;
     const path = this.#path(position);
     const fd = spare.open(path, 'r');
     try {
-      const file = yield* loadInSteps(files, fd, path, false, maxStoreBytes, cleared);
+      const file = yield* loadInSteps(files, fd, path, false, maxStoreBytes);
       if ('loaded' in file) return file.loaded.state;
       fatal(new Error(`${path}, which the leader has just sent, is corrupt: ${file.fault.reason}`));
     } catch (error) {

@@ -264,10 +264,9 @@ export function* loadInSteps(
   path: string,
   verifiesEachLine: boolean,
   maxStoreBytes: number | undefined,
-  cleared?: Store,
 ): Work<SnapshotLoadResult> {
   const records = new RecordReader(files, fd, 0, READ_BUFFER_BYTES);
-  const reader = new SnapshotReader(new ImageReader(maxStoreBytes, cleared?.access), { verifiesEachLine });
+  const reader = new SnapshotReader(new ImageReader(maxStoreBytes), { verifiesEachLine });
   for (let lines = records.nextLines(); lines !== undefined; lines = records.nextLines()) {
     const fault = addLines(path, { lines, offset: records.offset }, reader);
     if (fault !== undefined) return { fault };

@@ -6,6 +6,7 @@ const MIN_GROWTH_BYTES = 4_000_000;
 /**
  * The snapshot, backups and long reads in progress. Each has a copy of the store, which keeps alive whatever later entries
  * replace. No account sums that, and renewals and removals cannot be refused. So the readers act when the heap runs out.
+ * A node that loads a snapshot is a reader too, since its roles and watches keep parts of the old state alive.
  */
 export class StoreReaders {
   readonly #heap: Heap;

@@ -103,8 +103,10 @@ export class ClientRequests implements RaftService {
     route: (request, responder) => {
       const reply = () => responder.reply(this.#outcomeOf(request, responder));
       const router = this.#node.replica?.requests;
+      const needsRoles = request.op === 'whoami' || request.op === 'clients';
       // Like a stale read, the hash needs the whole store.
-      if (request.op === 'hash' && router !== undefined) router.whenLoaded(responder, reply);
+      const needsLoad = request.op === 'hash' || (needsRoles && this.store.access.hasDroppedRoles);
+      if (needsLoad && router !== undefined) router.whenLoaded(responder, reply);
       else reply();
     },
   };
@@ -321,7 +323,7 @@ export class ClientRequests implements RaftService {
 
   /**
    * Returns the user's login id, or the failure. A new user or password may not have reached this node yet. So before
-   * rejecting, the node catches up with the leader, and checks again if the users have changed.
+   * rejecting, the node catches up with the leader, and checks again if there are new users or passwords.
    */
   async #verifyPassword(
     user: string,
@@ -329,12 +331,12 @@ export class ClientRequests implements RaftService {
     address: string,
     isTrusted = false,
   ): Promise<number | Failure> {
-    const { access } = this.store;
+    const { lastId } = this.store.access;
     const login = await this.#passwordVerifier.logIn(user, password, address, isTrusted);
     if (typeof login === 'number' || login.retry) return login;
     const catchUpFailure = await this.catchUp();
     if (catchUpFailure !== undefined) return catchUpFailure;
-    return this.store.access === access
+    return this.store.access.lastId === lastId
       ? login
       : this.#passwordVerifier.logIn(user, password, address, isTrusted);
   }

@@ -156,11 +156,8 @@ export interface SnapshotStorage<State = unknown> {
   receive(position: Position, hash: string): SnapshotReceiver | undefined;
   /** Makes a complete snapshot durable under its name. */
   save(incoming: SnapshotReceiver, done: (snapshotInfo: SnapshotInfo) => void): void;
-  /**
-   * Builds the state of a saved snapshot in short steps. Undefined after a failure, which stops the node. It may share
-   * what is left of the `cleared` state.
-   */
-  load(position: Position, cleared?: State): Generator<unknown, State | undefined, void>;
+  /** Builds the state of a saved snapshot in short steps. Undefined after a failure, which stops the node. */
+  load(position: Position): Generator<unknown, State | undefined, void>;
   /** Discards the snapshot that is being received. */
   discard(): void;
 }

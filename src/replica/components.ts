@@ -102,6 +102,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
       reads.setPaused(true);
       writes.onSnapshotRestored(index);
     },
+    onShortHeap: () => watches.evictAll(),
     onLoaded(): void {
       time.reset();
       renewals.reset();

@@ -143,7 +143,9 @@ export class RequestRouter {
         );
         return;
       case 'snapshot':
-        this.#authorizeLocally(request, responder, () => compaction.requestSnapshot(responder));
+        reads.whenLoaded(responder, () =>
+          this.#authorizeLocally(request, responder, () => compaction.requestSnapshot(responder)),
+        );
         return;
       case 'init':
         throw new Error('a replica cannot handle init');

@@ -76,6 +76,7 @@ interface Account {
 const MAX_CACHED_PREFIXES = 131_072;
 
 const ALL_PERMISSIONS: AccessPermissions = { read: [], write: [], cluster: true, all: true };
+const NO_ROLES: readonly string[] = [];
 const EMPTY_ROLE: AccessRole = { read: [], write: [], cluster: false, all: false };
 
 /** The writes to users, roles and the access control switch. */
@@ -109,6 +110,7 @@ export class Access {
   #isOn: boolean;
   #lastId: number;
   #bytes: number;
+  #hasDroppedRoles = false;
 
   /** Creates an empty table, or a copy of `source` in O(1). */
   constructor(source?: Access) {
@@ -158,8 +160,18 @@ export class Access {
     return this.#roles.size > 0;
   }
 
-  role(name: string): AccessRole | undefined {
-    return this.#roles.get(name);
+  /** Whether this is a result of `withoutRoles`, so that a denial may be wrong. */
+  get hasDroppedRoles(): boolean {
+    return this.#hasDroppedRoles;
+  }
+
+  /** A small copy that still recognises each login, for a node that needs the memory to load a snapshot. */
+  withoutRoles(): Access {
+    const copy = new Access();
+    for (const [name, user] of this.users()) copy.restoreUser(name, { ...user, roles: NO_ROLES });
+    copy.restoreLastId(this.#lastId, this.#isOn);
+    copy.#hasDroppedRoles = true;
+    return copy;
   }
 
   user(name: string): User | undefined {
@@ -292,7 +304,11 @@ export class Access {
         // If a role with this name is created later, the users of the removed role must not get it.
         for (const [name, user] of [...this.#users.entries()]) {
           if (!user.roles.includes(role)) continue;
-          this.restoreUser(name, { ...user, roles: user.roles.filter(roleName => roleName !== role) });
+          // `slice` drops the spare capacity, since the old and new lists of all users exist at once.
+          this.restoreUser(name, {
+            ...user,
+            roles: user.roles.filter(roleName => roleName !== role).slice(),
+          });
         }
         return undefined;
       }

@@ -5,7 +5,7 @@ import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { isLargeValue } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
-import type { Access, AccessPermissions, User } from './access.ts';
+import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from './command-levels.ts';
 import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
@@ -132,16 +132,11 @@ interface HistoryHeader {
   readonly access?: Pick<AccessLog, 'rights' | 'logins'>;
 }
 
-function keptIfEqual<Account>(kept: Account | undefined, loaded: Account): Account {
-  return kept !== undefined && JSON.stringify(kept) === JSON.stringify(loaded) ? kept : loaded;
-}
-
 /** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
 export class ImageReader {
   readonly #store = new Store(undefined, UNBOUNDED_HISTORY);
   readonly #keptVersions = new KeptVersionsReader(this.#store.versions);
   readonly #maxBytes: number;
-  readonly #keptAccess: Access | undefined;
   #header: ImageHeader | undefined;
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
@@ -156,11 +151,9 @@ export class ImageReader {
 
   /**
    * The oldest revisions are dropped while the store exceeds `maxBytes`, since the node that wrote the snapshot may have
-   * had more memory. The caller can set the bounds of the history later. The users and roles of `keptAccess` stay in memory
-   * during the load, so those that have not changed are shared.
+   * had more memory. The caller can set the bounds of the history later.
    */
-  constructor(maxBytes = Number.POSITIVE_INFINITY, keptAccess?: Access) {
-    this.#keptAccess = keptAccess;
+  constructor(maxBytes = Number.POSITIVE_INFINITY) {
     this.#maxBytes = maxBytes;
   }
 
@@ -201,7 +194,13 @@ export class ImageReader {
       );
     const entry = parseEntry(record, length);
     this.#store.mayHaveLargeValues ||= isLargeValue(entry.value);
+    this.#noteValueLength(entry);
     return entry;
+  }
+
+  /** Past values count too, since a read at a past revision returns them. */
+  #noteValueLength(entry: Entry | undefined): void {
+    this.#store.maxValueLength = Math.max(this.#store.maxValueLength, entry?.value.length ?? 0);
   }
 
   #readTaggedRecord(record: unknown): void {
@@ -227,12 +226,12 @@ export class ImageReader {
       }
       case 'role': {
         const { name: role, ...permissions } = content as { name: string } & AccessPermissions;
-        access.restoreRole(role, keptIfEqual(this.#keptAccess?.role(role), permissions));
+        access.restoreRole(role, permissions);
         return;
       }
       case 'user': {
         const { name: user, ...account } = content as { name: string } & User;
-        access.restoreUser(user, keptIfEqual(this.#keptAccess?.user(user), account));
+        access.restoreUser(user, account);
         return;
       }
       case 'policy': {
@@ -245,6 +244,7 @@ export class ImageReader {
       case 'versions':
       case 'change':
         this.#keptVersions.addRecord(name, content);
+        if (name === 'change') this.#noteValueLength((content as { prev?: Entry }).prev);
         return;
       case 'result':
         this.#readResult(content);

@@ -92,6 +92,12 @@ export class WatchBatches {
     this.#serializerClearedAt = now;
   }
 
+  clear(): void {
+    this.#clearCache();
+    this.#longBatches.clear();
+    this.#serializer.clear();
+  }
+
   #clearCache(): void {
     this.#cache.clear();
     this.#cachedBytes = 0;

@@ -192,8 +192,17 @@ export class WatchRegistry {
     const { memory } = this.#context;
     for (const watcher of this.watchers) {
       if (!memory.lacksRoomForWatchers(this.#reads.isPaused)) return;
-      this.#closeAll([watcher], failure('BUSY', EVICTION_MESSAGE));
+      this.#evict(watcher);
     }
+  }
+
+  evictAll(): void {
+    for (const watcher of this.watchers) if (!watcher.group.selection.cluster) this.#evict(watcher);
+    this.checkPermissions(); // releases the previous roles
+  }
+
+  #evict(watcher: Watcher): void {
+    this.#closeAll([watcher], failure('BUSY', EVICTION_MESSAGE));
   }
 
   /** Lets a watcher receive events, unless it has lost its permission while it waited for its reply or its barrier. */
@@ -204,7 +213,8 @@ export class WatchRegistry {
     else if (nextRev <= watcher.openedRev) this.#delivery.setState(watcher, { is: 'replaying' });
     else this.#delivery.setState(watcher, { is: 'lagging', matchedBytes: group.matchedBytes });
     const denial = access.checkPermission(watcher.login, group.selection);
-    if (denial !== undefined) this.close(watcher, denial);
+    if (denial !== undefined && access.hasDroppedRoles) this.#evict(watcher);
+    else if (denial !== undefined) this.close(watcher, denial);
     else if (group.selection.cluster)
       client.push([new Notification({ events: this.#cluster.events })], watcher.id);
   }

@@ -98,6 +98,12 @@ export class Watches {
     this.#registry.onClusterChange(events);
   }
 
+  /** Closes all watches of keys, since each may hold events, and their clients can resume them. */
+  evictAll(): void {
+    this.#registry.evictAll();
+    this.#batches.clear();
+  }
+
   afterReadyCycle(): void {
     if (this.count > 0) this.#registry.closeExcess();
     if (this.count === 0) this.#skipToLatest();

@@ -224,6 +224,26 @@ long.describe('a node whose memory fills up', function () {
     await snapshot;
   });
 
+  it('a follower loads a snapshot in which 60 MB of roles have changed', async () => {
+    await start(128, 3, ['--election-timeout', '2000']);
+    const roleOf = (letter: string) => (index: number) => {
+      const read = Array.from({ length: 128 }, (_, item) => `/${index}/${item}/`.padEnd(1_000, letter));
+      return { op: 'set-role', role: `role${index}`, read };
+    };
+    expect(await write(470, roleOf('a'))).to.equal(undefined);
+    await addVoters(cluster.nodes, LineClient.request);
+    await expectCatchUp('n3');
+    await cluster.node('n3').kill();
+    expect(await write(470, roleOf('b'))).to.equal(undefined);
+    // The log is kept since the previous snapshot.
+    for (const id of ['n1', 'n2', 'n1', 'n2']) {
+      await accept(set('/x', ''));
+      expect((await send({ op: 'snapshot' }, id)).ok).to.equal(true);
+    }
+    await cluster.node('n3').start();
+    await expectCatchUp('n3');
+  });
+
   it('a deposed leader loads a snapshot, although it has validated a write that never committed', async () => {
     await start(128, 3, ['--election-timeout', '2000']);
     await accept({ op: 'set-policy', prefix: '/app/', schema: { type: 'object', required: ['name'] } });

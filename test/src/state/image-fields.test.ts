@@ -13,21 +13,6 @@ function load(records: readonly unknown[]): Store {
   return reader.finish();
 }
 
-describe('a snapshot that is loaded beside the old users and roles', () => {
-  it('shares those that have not changed', () => {
-    const role = (name: string, prefix: string) => ({ op: 'set-role', role: name, read: [prefix] });
-    const store = storeAfter(role('same', '/a/'), role('changed', '/a/'), { op: 'set-user', user: 'ann' });
-    const kept = store.access;
-    write(store, role('changed', '/b/'));
-    const reader = new ImageReader(undefined, kept);
-    for (const record of recordsOf(store)) reader.addRecord(record);
-    const { access, hash } = reader.finish();
-    expect(access.role('same')).to.equal(kept.role('same'));
-    expect(access.user('ann')).to.equal(kept.user('ann'));
-    expect(hash).to.equal(store.hash);
-  });
-});
-
 describe('the optional fields of a snapshot', () => {
   it('the header has the last backup, the ancestors and the token key, if there are any', () => {
     const fields = { lastBackupAt: 0, ancestors: ['old'], tokenKey: 'secret' };
