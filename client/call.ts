@@ -11,8 +11,6 @@ import { type ClientError, localError } from './errors.ts';
 /** The maximum size that `id`, `op`, `timeout`, `session`, `seq` and `answered` add to a line, excluding the op name. */
 const MAX_ENVELOPE_BYTES = 128;
 
-const NESTED_FIELDS = ['if', 'then', 'else'];
-
 /** The properties of an operation that decide how it may be sent. */
 interface OpTraits {
   readonly quotedName: string;
@@ -54,15 +52,6 @@ export type Fields = Readonly<Record<string, unknown>>;
 /** The conditions or operations in a field, which may be one object or a list. */
 export function objectsIn(field: unknown): Fields[] {
   return [field].flat().filter(item => typeof item === 'object' && item !== null) as Fields[];
-}
-
-/** Copies a request with its conditions and operations, since the caller may reuse its objects before it is sent. */
-function copyOf<Part>(part: Part): Part {
-  if (typeof part !== 'object' || part === null) return part;
-  if (Array.isArray(part)) return part.map(copyOf) as Part;
-  const copy = { ...part } as Record<string, unknown>;
-  for (const name of NESTED_FIELDS) if (copy[name] !== undefined) copy[name] = copyOf(copy[name]);
-  return copy as Part;
 }
 
 /** The reply to an operation, as applications see it. A newer node may have operations that this version lacks. */
@@ -122,7 +111,6 @@ export class Call {
   /** The timeout in milliseconds. */
   timeout: number;
   readonly #sentTimeout: number | undefined;
-  #fields: Fields;
   #body: string;
   readonly #wantsLine: boolean;
   readonly #resolve: (value: Success | string) => void;
@@ -174,20 +162,19 @@ export class Call {
     this.deadline = this.madeAt + timeout;
     this.#sentTimeout = sentTimeout;
     this.#body = encodeBody(op, fields);
-    this.#fields = copyOf(fields);
     this.#wantsLine = wantsLine;
     this.#resolve = resolve;
     this.#reject = reject;
   }
 
-  get fields(): Fields {
-    return this.#fields;
+  /** Parses the request, since the caller may have reused its objects and a copy would double its memory. */
+  parseFields(): Fields {
+    return this.#body === '}' ? {} : JSON.parse(`{${this.#body.slice(1)}`);
   }
 
   /** Throws like the constructor. */
   replaceFields(fields: Fields): void {
     this.#body = encodeBody(this.op, fields);
-    this.#fields = fields;
   }
 
   get isSettled(): boolean {

@@ -46,7 +46,7 @@ export class Outbox {
   }
 
   get hasValueToValidate(): boolean {
-    return this.#queue.some(({ op, fields }) => op === 'validate' && fields.value !== undefined);
+    return this.#queue.some(call => call.op === 'validate' && call.parseFields().value !== undefined);
   }
 
   get isDiscardable(): boolean {

@@ -5,21 +5,20 @@ import { isInRange, type KeyRange, rangeOfKey, rangesOverlap } from './recipes/k
 const KEY_WRITES: ReadonlySet<unknown> = new Set(['set', 'add', 'remove']);
 const LEASE_WRITES: ReadonlySet<unknown> = new Set(['grant', 'revoke']);
 
+const partsByCall = new WeakMap<Call, readonly Fields[]>();
+
 /** A set of requests. Two conflict if one writes a key or lease that the other reads or writes. */
 export class WriteConflicts {
   readonly #read = new Scope();
   readonly #written = new Scope();
-  readonly #parts = new Map<Call, readonly Fields[]>();
 
   add(call: Call): void {
-    const parts = partsOf(call);
-    this.#parts.set(call, parts);
-    for (const part of parts) this.#scopeOf(part).count(part, 1);
+    for (const part of partsOf(call)) this.#scopeOf(part).count(part, 1);
   }
 
+  /** The call must be in the set. */
   delete(call: Call): void {
-    for (const part of this.#parts.get(call) ?? []) this.#scopeOf(part).count(part, -1);
-    this.#parts.delete(call);
+    for (const part of partsOf(call)) this.#scopeOf(part).count(part, -1);
   }
 
   conflictsWith(call: Call): boolean {
@@ -41,16 +40,19 @@ export function namesLease(call: Call): boolean {
  * A request, its conditions and its operations, at any depth. Attaching a key only reads its lease, so that is a part
  * of its own. A policy change counts as reading its prefix. The request may be malformed, which the node will report.
  */
-function partsOf(call: Call): Fields[] {
+function partsOf(call: Call): readonly Fields[] {
+  const known = partsByCall.get(call);
+  if (known !== undefined) return known;
   const parts: Fields[] = [];
   const visit = (op: unknown, fields: Fields): void => {
     const { key, to, prefix } = fields;
     const lease = typeof fields.lease === 'object' ? undefined : fields.lease;
     if (LEASE_WRITES.has(op)) parts.push({ op, lease });
-    else parts.push({ op, key, to, prefix }, { lease });
+    else parts.push({ op, key, to, prefix }, ...(lease === undefined ? [] : [{ lease }]));
     for (const inner of [fields.if, fields.then, fields.else].flatMap(objectsIn)) visit(inner.op, inner);
   };
-  visit(call.op, call.fields);
+  visit(call.op, call.parseFields());
+  partsByCall.set(call, parts);
   return parts;
 }
 

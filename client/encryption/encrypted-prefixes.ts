@@ -1,6 +1,4 @@
-import type { Fields } from '../call.ts';
 import type { Reply } from '../link.ts';
-import { valueFieldsOf } from './value-fields.ts';
 
 /** From this stage on, a cluster has policies. */
 const FIRST_STAGE_WITH_POLICIES = 5;
@@ -74,9 +72,7 @@ export class EncryptedPrefixes {
     return this.#knowledge !== 'known' || this.prefixOf(key) !== undefined;
   }
 
-  /** Whether a request has a value that may need encryption. */
-  concerns(op: string, fields: Fields): boolean {
-    if (this.#knowledge === 'known' && this.#prefixes.size === 0) return false;
-    return valueFieldsOf(op, fields).some(({ key }) => this.covers(key));
+  get coversNothing(): boolean {
+    return this.#knowledge === 'known' && this.#prefixes.size === 0;
   }
 }

@@ -8,7 +8,7 @@ import { PlainValueChecker } from './check-plain-values.ts';
 import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-request.ts';
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
-import { valueFieldsOf } from './value-fields.ts';
+import { valueFieldsOf, valueKeysOf } from './value-fields.ts';
 import { findOvertakers } from './write-order.ts';
 
 interface Rules {
@@ -58,7 +58,7 @@ export class RequestEncrypter {
     if (call.encryption === 'claimed' || call.encryption === 'rejected' || this.isInBatch(call)) return true;
     // A write that may have been applied must be repeated exactly.
     if (call.encryption !== 'unchecked' || call.unansweredBy !== undefined) return false;
-    return this.prefixes.concerns(call.op, call.fields);
+    return !this.prefixes.coversNothing && valueKeysOf(call).some(key => this.prefixes.covers(key));
   }
 
   /** Like `holds`, but the call is then checked even if the prefixes turn out not to concern it. */
@@ -170,16 +170,13 @@ export class RequestEncrypter {
   /** Schemas are large, so they are read only for the values that will be encrypted. */
   async #loadRules(batch: readonly Call[], deadline: number): Promise<Rules> {
     const options = () => ({ timeout: Math.max(1, Math.ceil(deadline - this.#context.awakeClock.now())) });
-    const values = batch.flatMap(({ op, fields, encryption }) =>
-      valueFieldsOf(op, fields).filter(({ key }) => encryption === 'rejected' || this.prefixes.covers(key)),
+    const keys = batch.flatMap(call =>
+      valueKeysOf(call).filter(key => call.encryption === 'rejected' || this.prefixes.covers(key)),
     );
     const secretKeys = (policies: readonly ListedPolicy[]) =>
-      values.filter(({ key, value }) => plainParts(policies, key, value).length > 0).map(({ key }) => key);
+      batch.flatMap(call => secretKeysOf(call, policies));
 
-    let policies = await this.#loader.withoutSchemas(
-      values.map(({ key }) => key),
-      options,
-    );
+    let policies = await this.#loader.withoutSchemas(keys, options);
     const omitted = policies.filter(({ hasSchema }) => hasSchema);
     const checkedKeys = secretKeys(policies).filter(key =>
       omitted.some(({ prefix }) => `${key}/`.startsWith(prefix)),
@@ -191,9 +188,14 @@ export class RequestEncrypter {
   }
 }
 
+function secretKeysOf(call: Call, policies: readonly ListedPolicy[]): string[] {
+  const values = valueFieldsOf(call.op, call.parseFields());
+  return values.filter(({ key, value }) => plainParts(policies, key, value).length > 0).map(({ key }) => key);
+}
+
 /** The requests to encrypt concurrently. The smallest come first, so that an urgent one need not wait for large ones. */
 function* groupsOf(batch: readonly Call[]): Generator<Call[]> {
-  const sized = batch.map(call => ({ call, size: valueFieldsOf(call.op, call.fields).length }));
+  const sized = batch.map(call => ({ call, size: valueKeysOf(call).length }));
   let group: Call[] = [];
   for (const { call, size } of sized.sort((a, b) => a.size - b.size)) {
     if (group.length > 0 && (group.length + 1) * size > CONCURRENT_VALUES) {
@@ -207,10 +209,11 @@ function* groupsOf(batch: readonly Call[]): Generator<Call[]> {
 
 async function encryptCall(call: Call, { policies, checker }: Rules): Promise<void> {
   const { op } = call;
-  const { fields, violation } = await encryptRequest(policies, checker, op, call.fields);
+  const plainFields = call.parseFields();
+  const { fields, violation } = await encryptRequest(policies, checker, op, plainFields);
   if (violation !== undefined && op !== 'validate') throw violationError(op, violation);
   try {
-    if (fields !== call.fields) call.replaceFields(fields);
+    if (fields !== plainFields) call.replaceFields(fields);
   } catch (error) {
     throw explainLength(op, error);
   }

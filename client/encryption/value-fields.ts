@@ -1,4 +1,4 @@
-import { type Fields, objectsIn } from '../call.ts';
+import { type Call, type Fields, objectsIn } from '../call.ts';
 
 /** A value in a request: one to store or validate, or one that a condition compares. */
 export interface ValueField {
@@ -21,6 +21,16 @@ export function valueFieldsOf(op: unknown, fields: Fields): ValueField[] {
     ...objectsIn(fields.if).flatMap(condition => fieldOf(condition, true)),
     ...[...objectsIn(fields.then), ...objectsIn(fields.else)].flatMap(step => valueFieldsOf(step.op, step)),
   ];
+}
+
+const keysByCall = new WeakMap<Call, readonly string[]>();
+
+/** The keys of a call's values. They are cached, since a queued call is checked at each flush. */
+export function valueKeysOf(call: Call): readonly string[] {
+  if (call.isSafe && call.op !== 'validate') return [];
+  const keys = keysByCall.get(call) ?? valueFieldsOf(call.op, call.parseFields()).map(({ key }) => key);
+  keysByCall.set(call, keys);
+  return keys;
 }
 
 /** A copy of a request in which some operations, or the request itself, have new values. */

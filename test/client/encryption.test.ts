@@ -130,6 +130,22 @@ describe('a client with encrypted values', function () {
     }
   });
 
+  it('keeps a condition that has a toJSON method when it encrypts', async () => {
+    await encrypt();
+    class StaleRevision {
+      readonly key = '/app/password';
+      toJSON() {
+        return { key: this.key, mod: 1 };
+      }
+    }
+    await using(reader(), async client => {
+      const then = [{ op: 'set', key: '/app/password', value: 'hunter2' }];
+      expect(await client.request('txn', { if: [new StaleRevision()], then })).to.include({
+        succeeded: false,
+      });
+    });
+  });
+
   it('lets the node reject a lease that is an object, also behind a secret', async () => {
     await encrypt();
     await using(reader(), async client => {

@@ -30,7 +30,7 @@ describe('the writes that are held for encryption', () => {
 
   function releasedKeys(): unknown[] {
     const keys: unknown[] = [];
-    held.release(({ fields }) => keys.push(fields.key) > 0);
+    held.release(call => keys.push(call.parseFields().key) > 0);
     return keys;
   }
 
