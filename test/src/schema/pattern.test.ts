@@ -30,7 +30,9 @@ describe('the pattern of a schema', () => {
   });
 
   it('a pattern that is nested too deeply to compile in time is too expensive', () => {
-    const test = (source: string) => () => new Pattern(source).test('x€', new Meter());
+    // The depth alone must decide, whatever the speed of the machine.
+    const meter = () => Object.assign(new Meter(), { runWithTimeout: () => true });
+    const test = (source: string) => () => new Pattern(source).test('x€', meter());
     expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
     expect(test(`${'(?:'.repeat(600)}a+${')'.repeat(600)}`)).not.to.throw();
     expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
