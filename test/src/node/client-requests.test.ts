@@ -203,6 +203,14 @@ long.describe(
       expect(await node.send({ op: 'status' })).to.include({ code: 'ok', ms: 0 });
     });
 
+    it('whoami waits for a snapshot only if its loading has dropped the roles', async () => {
+      const store = storeWithUsers(false);
+      const node = Object.assign(new ScriptedNode(store), { isLoading: true });
+      expect(await node.send({ op: 'whoami' })).to.include({ code: 'ok', ms: 0 });
+      store.access = store.access.withoutRoles();
+      expect(await node.send({ op: 'whoami' })).to.include({ code: 'ok', ms: 200 });
+    });
+
     it('a request without a login is rejected at once, and other requests are passed on with their login', async () => {
       const node = new ScriptedNode(storeWithUsers());
       expect((await node.send(GET)).error?.message).to.not.include('certificate of this client');

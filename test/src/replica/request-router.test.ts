@@ -27,6 +27,7 @@ class RoutingNode extends FakeNode {
       reads: {
         read: record('read'),
         confirm: (responder: Responder, run: () => void) => this.barriers.push({ responder, run }),
+        whenLoaded: (_: Responder, run: () => void) => run(),
         waitForRevision: (rev: number, until: number) => this.waits.push([rev, until]),
       },
       watches: { watch: record('watch') },

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { JsonServer } from '../../../../src/api/etcd/json.ts';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { ClientConnection } from '../../../../src/net/client-connection.ts';
 import { long } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
@@ -110,6 +111,14 @@ long.describe(
       await open('/v3/kv/range', '{}');
       connection.clock.soon(() => methods.call.abort(rejection('NO_LEADER')));
       expect(await settled(methods.reply.open(reply))).to.match(/^503 ended /);
+    });
+
+    it('a large reply ends with an error of unknown outcome if the heap runs out', async () => {
+      await open('/v3/kv/range', '{}');
+      setRoomMaker(() => false);
+      const reply = { kvs: [{ value: 'x'.repeat(MIB) }] };
+      const summary = await settled(methods.reply.open(reply)).finally(() => setRoomMaker(() => true));
+      expect(summary).to.match(/^503 ended .*no memory left for its reply/);
     });
 
     it('nothing is sent to a client that has disconnected', async () => {

@@ -82,6 +82,16 @@ describe('opening and closing watches', () => {
       expect([node.watches.count, client.log]).to.deep.equal([2, 'BUSY']);
     });
 
+  it('when a snapshot needs the memory of the roles, watches of keys can be resumed and are not denied', () => {
+    limitAnn();
+    asAnn(client);
+    asAnn(client, CLUSTER);
+    node.store.access = node.store.access.withoutRoles();
+    node.watches.evictAll();
+    expect({ log: client.log, count: node.watches.count }).to.eql({ log: 'cluster BUSY', count: 1 });
+    expect(client.pushed.at(-1)?.closed).to.include({ resume: node.store.rev + 1 });
+  });
+
   it('the watches of a closing connection have different ids too', () => {
     client.isClosed = true;
     expect([node.watch(client), node.watch(client)].map(({ fields }) => fields.watch)).to.deep.equal([1, 2]);
