@@ -31,6 +31,12 @@ function ticketOf(node: string, number: number): string {
   return `${node} ${number}`;
 }
 
+/** Undefined if another node issued the ticket. */
+function numberOfTicket(node: string, ticket: string): number | undefined {
+  const number = Number(ticket.slice(node.length + 1));
+  return ticket === ticketOf(node, number) ? number : undefined;
+}
+
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
 
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
@@ -153,10 +159,16 @@ export class RequestForwarder {
    * large one need not cross the network, where it would delay entries.
    */
   onApplied(selfId: string, ticket: string, outcome: Outcome): void {
-    const number = Number(ticket.slice(selfId.length + 1));
-    if (ticket !== ticketOf(selfId, number)) return;
+    const number = numberOfTicket(selfId, ticket);
+    if (number === undefined) return;
     this.#removePending(number)?.responder.reply(outcome);
     this.#sendWaiting();
+  }
+
+  /** Whether `onApplied` will reply to a client. */
+  awaits(selfId: string, ticket: string): boolean {
+    const number = numberOfTicket(selfId, ticket);
+    return number !== undefined && this.#pending.get(number) !== undefined;
   }
 
   step(from: string, message: ForwardMessage): void {

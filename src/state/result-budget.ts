@@ -66,7 +66,7 @@ export function mayHaveLargeResult(write: WriteRequest): boolean {
  * count sizes alike, or their states would diverge.
  *
  * Ordinary results must fit in `MAX_PAGE_BYTES`. A write with a `ticket` comes from the etcd API, and has a higher
- * limit. Its results only refer to stored values, so they cost little memory and time at the nodes that discard them.
+ * limit. Its results only refer to stored values, and the nodes that do not reply drop each one at once (`unobserved`).
  */
 export class ResultBudget {
   readonly maxBytes: number;

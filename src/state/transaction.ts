@@ -36,6 +36,7 @@ interface Context {
   readonly login: number | undefined;
   readonly meter: WorkMeter;
   readonly budget: ResultBudget;
+  readonly keepsResults: boolean;
   readonly violations: ReadonlyMap<object, readonly LoggedViolation[]> | undefined;
 }
 
@@ -54,7 +55,11 @@ interface TxnPlan {
  */
 export function* transact(
   store: Store,
-  request: RequestOf<'txn'> & { readonly by?: number; readonly ticket?: string },
+  request: RequestOf<'txn'> & {
+    readonly by?: number;
+    readonly ticket?: string;
+    readonly isUnobserved?: true;
+  },
 ): Work<ApplyResult<ReplyOf<'txn'>>> {
   const tooManyKeysRejection = checkRangeKeyLimit(store, request);
   if (tooManyKeysRejection !== undefined) return tooManyKeysRejection;
@@ -62,7 +67,15 @@ export function* transact(
   const checkQuota = prepareQuotaCheck(store, request.by);
   const meter = new WorkMeter(store.level >= FEATURE_LEVEL.boundedTransactions);
   const violations = violationsByOperation(request);
-  const context = { store, login: request.by, meter, budget: new ResultBudget(request), violations };
+  const budget = new ResultBudget(request);
+  const context = {
+    store,
+    login: request.by,
+    meter,
+    budget,
+    violations,
+    keepsResults: !request.isUnobserved,
+  };
   const plan = yield* planTransaction(context, request);
   if ('code' in plan) return plan;
   const results = yield* executePlan(context, plan);
@@ -154,7 +167,7 @@ function* executePlan(context: Context, { ops }: TxnPlan): Work<OpResult[] | Rej
       const applied = yield* applyOperation(context, op);
       if (!applied.ok) return withOperationIndex(applied, index);
       const { ok, rev, ...fields } = applied;
-      result = fields;
+      result = context.keepsResults ? fields : {};
       budget.charge(fields);
     }
     if (budget.bytesLeft < 0) {

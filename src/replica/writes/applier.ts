@@ -8,7 +8,7 @@ import {
   OutdatedVersionError,
   requiredFeatureLevel,
 } from '../../state/command-levels.ts';
-import { apply, startLongCommand } from '../../state/commands.ts';
+import { apply, startLongCommand, unobserved } from '../../state/commands.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { Outcome } from '../../wire/reply.ts';
@@ -27,7 +27,7 @@ interface Dependencies {
   readonly renewals: Renewals;
   readonly watches: Pick<Watches, 'dispatchBeforeApply'>;
   readonly writes: Pick<Writes, 'isOwnEntry' | 'onApplied'>;
-  readonly forwarding: Pick<RequestForwarder, 'onApplied'>;
+  readonly forwarding: Pick<RequestForwarder, 'awaits' | 'onApplied'>;
 }
 
 /**
@@ -88,7 +88,8 @@ export class Applier {
     for (let count = 1; ; count += 1) {
       if (!this.#dependencies.watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
       const entry = this.#entries[this.#appliedCount] as Entry;
-      const { term, command } = entry;
+      const { term } = entry;
+      const command = this.#commandOf(entry);
       this.#checkVersion(entry);
       let endsStep = true;
       if (isCommand(command)) {
@@ -101,6 +102,14 @@ export class Applier {
       if (!this.hasEntries) return;
       if (endsStep) yield;
     }
+  }
+
+  #commandOf(entry: Entry): Entry['command'] {
+    const { command } = entry;
+    if (!isCommand(command) || command.op !== 'txn' || command.ticket === undefined) return command;
+    const { writes, forwarding } = this.#dependencies;
+    const isAwaited = writes.isOwnEntry(entry) || forwarding.awaits(this.#context.state.id, command.ticket);
+    return isAwaited ? command : unobserved(command);
   }
 
   /** A node that skipped or misread a command of a later version would diverge, so it stops instead. */

@@ -1,7 +1,7 @@
 import { getOwn } from '../../collections/get-own.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
 import { type Command, isCommand } from '../../state/command-levels.ts';
-import { apply, startLongCommand } from '../../state/commands.ts';
+import { apply, startLongCommand, unobserved } from '../../state/commands.ts';
 import { type HistoryBounds, NO_HISTORY, type Revision, UNBOUNDED_HISTORY } from '../../state/history.ts';
 import { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
@@ -150,7 +150,8 @@ function copyOf(store: Store, bounds: HistoryBounds): Store {
   return copy;
 }
 
-function* applyInSteps(store: Store, command: Command): Work<Outcome> {
+function* applyInSteps(store: Store, logged: Command): Work<Outcome> {
+  const command = unobserved(logged);
   const work = startLongCommand(store, command);
   return work === undefined ? apply(store, command) : yield* work;
 }
