@@ -61,15 +61,6 @@ function mayGrantLease(op: { op: string; ttl?: number; window?: number }): boole
 }
 
 /**
- * Marks a command whose reply this node will not use. A transaction with a ticket may return a million keys, which a node
- * with a smaller heap could not hold. It has no session, so its results are no part of the state.
- */
-export function unobserved(command: Command): Command {
-  const hasLargeResults = command.op === 'txn' && command.ticket !== undefined;
-  return hasLargeResults ? Object.assign({ isUnobserved: true }, command) : command;
-}
-
-/**
  * Applies one command. The outcome and the new state depend only on the old state and the command, so replicas that
  * apply the same log stay equal. Only error messages may differ between versions: `renderOutcome` adds them to the
  * reply, and from `FEATURE_LEVEL.errorCodes` on they are never stored in the state.

@@ -10,7 +10,7 @@ import type { ReplyOf } from '../wire/replies.ts';
 import { quotaExceeded } from './access.ts';
 import { leaseNotFound, newImplicitLease } from './lease-writes.ts';
 import { entriesWithin } from './ranges.ts';
-import { ResultBudget } from './result-budget.ts';
+import { ResultBudget, type ResultTerms } from './result-budget.ts';
 import type { Store } from './store.ts';
 import { checkViolations } from './violations.ts';
 import type { Work } from './work.ts';
@@ -114,7 +114,7 @@ function remove(store: Store, op: OpOf<'remove'>): ApplyResult<ReplyOf<'remove'>
 /** Removes a range or a prefix. Fails if the request asks for the previous entries and they exceed the budget. */
 export function* removeAll(
   store: Store,
-  op: OpOf<'remove'> & { readonly ticket?: string },
+  op: OpOf<'remove'> & ResultTerms,
   budget = new ResultBudget(op),
 ): Work<ApplyResult<ReplyOf<'remove'>>> {
   const maxBytes = budget.bytesLeft;

@@ -32,6 +32,7 @@ const VISITS_PER_SORTED_KEY = 4;
 export const KEYS_COUNTED_PER_VISIT = 16;
 /** More entries than fit in `MAX_PAGE_BYTES`, so that an ordinary page is built in one step. */
 const ENTRIES_PER_STEP = 32_768;
+const ENTRIES_PER_OFFER = 4_096;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
 
@@ -40,6 +41,8 @@ export type RangeEntry = ReplyOf<'range'>['entries'][number];
 
 interface Page {
   readonly entries: readonly RangeEntry[];
+  /** The number of entries, including those that `PageLimit.offerEntries` has dropped. */
+  readonly size: number;
   readonly more: boolean;
   /** Whether the byte limit, rather than `limit`, ended the page. */
   readonly isTruncatedBySize: boolean;
@@ -126,13 +129,13 @@ function currentKeys(store: Store, keyRange: KeyRange): KeySource {
 function* pageOfRange(
   keys: KeySource,
   query: RangeParams,
-  { maxBytes, isJson }: PageLimit,
+  { maxBytes, isJson, offerEntries }: PageLimit,
   meter: WorkMeter,
   isSortBounded: boolean,
 ): Work<Page | Rejection> {
   const { only, limit = Number.POSITIVE_INFINITY, by = 'key', desc = false } = query;
-  if (only === 'count') return { entries: [], more: false, isTruncatedBySize: false };
-  const options = { limit, maxBytes, isJson, isKeysOnly: only === 'keys' };
+  if (only === 'count') return { entries: [], size: 0, more: false, isTruncatedBySize: false };
+  const options = { limit, maxBytes, isJson, offerEntries, isKeysOnly: only === 'keys' };
   if (!isScan(query)) return yield* pageOf(keys.entries(desc), options);
   const exceeded = meter.chargeKeys(keys.count);
   if (exceeded !== undefined) return exceeded;
@@ -165,10 +168,10 @@ function resultOf(
   { rev }: Store,
   keys: KeySource,
   query: RangeParams,
-  { entries, more }: Page,
+  { entries, size, more }: Page,
 ): ReplyOf<'range'> {
   const isComplete = !more && !isFiltered(query) && query.only !== 'count';
-  return { ok: true, rev, entries, count: isComplete ? entries.length : keys.count, more };
+  return { ok: true, rev, entries, count: isComplete ? size : keys.count, more };
 }
 
 /** All entries of a range; undefined if they exceed the limit. */
@@ -185,12 +188,15 @@ function* pageOf(
   pairs: Iterable<KeyEntryPair>,
   options: PageLimit & { readonly limit?: number | undefined; readonly isKeysOnly?: boolean },
 ): Work<Page> {
-  const { limit = Number.POSITIVE_INFINITY, maxBytes, isJson, isKeysOnly = false } = options;
+  const { limit = Number.POSITIVE_INFINITY, maxBytes, isJson, offerEntries, isKeysOnly = false } = options;
   const entries: RangeEntry[] = [];
+  let size = 0;
+  let more = false;
   let bytesLeft = maxBytes;
   let isExact = false;
   for (const [key, entry] of pairs) {
-    if (entries.length === limit) return { entries, more: true, isTruncatedBySize: false };
+    more = size === limit;
+    if (more) break;
     const item = toRangeEntry(key, entry, isKeysOnly);
     if (!isJson) bytesLeft -= charactersOfEntry(item);
     else bytesLeft -= isExact ? jsonBytesOf(item) + 1 : maxJsonBytesOf(item);
@@ -201,11 +207,14 @@ function* pageOf(
       for (const included of entries) bytesLeft -= jsonBytesOf(included) + 1;
     }
     // The first key is always included, or it could never be read.
-    if (bytesLeft < 0 && entries.length > 0) return { entries, more: true, isTruncatedBySize: true };
+    if (bytesLeft < 0 && size > 0) return { entries, size, more: true, isTruncatedBySize: true };
     entries.push(item);
-    if (entries.length % ENTRIES_PER_STEP === 0) yield;
+    size += 1;
+    if (size % ENTRIES_PER_OFFER === 0) offerEntries?.(entries);
+    if (size % ENTRIES_PER_STEP === 0) yield;
   }
-  return { entries, more: false, isTruncatedBySize: false };
+  offerEntries?.(entries);
+  return { entries, size, more, isTruncatedBySize: false };
 }
 
 /** The fields are copied explicitly, since `{ key, ...entry }` takes three times as long. */

@@ -15,9 +15,6 @@ const ENTRY_OVERHEAD_BYTES = 64;
 const SMALL_VALUE_LENGTH = 4_096;
 /** At most this many keys are measured, and the size of the rest is extrapolated. */
 const MAX_SAMPLED_KEYS = 1_024;
-/** Each range of a transaction beyond this many is assumed to return `ASSUMED_NEW_KEYS` besides its present keys. */
-const FEW_RANGES = 16;
-const ASSUMED_NEW_KEYS = 1_024;
 /** The assumed size of any other page, such as one of leases or clients. */
 const ASSUMED_LISTING_BYTES = 65_536;
 
@@ -34,24 +31,12 @@ export function estimateReplyBytes(store: Store, request: Request, maxBytes = MA
     return isOfKind(request, 'read') || request.op === 'clients' ? ASSUMED_LISTING_BYTES : 0;
   const operations = operationsOf(request);
   const samples = Math.ceil(MAX_SAMPLED_KEYS / operations.length);
-  let bytes = maxBytes > MAX_PAGE_BYTES ? newKeyBytes(operations) : 0;
+  let bytes = 0;
   for (const operation of operations) {
-    if (bytes >= maxBytes) break;
     bytes += resultBytes(store, operation, samples, maxBytes - bytes);
+    if (bytes >= maxBytes) return maxBytes;
   }
-  return Math.min(bytes, maxBytes);
-}
-
-/** The transaction or earlier writes may yet create keys, and very many ranges would each return them. */
-function newKeyBytes(operations: readonly KeyOp[]): number {
-  if (operations.length <= FEW_RANGES) return 0;
-  const ranges = operations
-    .filter(op => op.op === 'range')
-    .filter(({ to, only }) => to !== undefined && only !== 'count');
-  const keys = ranges
-    .slice(FEW_RANGES)
-    .map(({ limit = ASSUMED_NEW_KEYS }) => Math.min(limit, ASSUMED_NEW_KEYS));
-  return ENTRY_OVERHEAD_BYTES * keys.reduce((sum, count) => sum + count, 0);
+  return bytes;
 }
 
 /** A key in the reply to a `list` or a `range`. */

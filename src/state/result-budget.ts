@@ -12,6 +12,15 @@ const ENTRY_OVERHEAD_CHARACTERS = 64;
 export interface PageLimit {
   readonly maxBytes: number;
   readonly isJson: boolean;
+  /** Called as a page grows, and when it is complete. It may empty the list, if this node has no use or room for it. */
+  readonly offerEntries?: ((entries: ResultEntry[]) => void) | undefined;
+}
+
+/** The fields of a command that concern its results. */
+export interface ResultTerms {
+  readonly ticket?: string;
+  /** Never logged. A node adds it to a command with a ticket, whose results are no part of the state. */
+  readonly keepsEntries?: (entries: object[]) => boolean;
 }
 
 interface ResultEntry {
@@ -66,15 +75,17 @@ export function mayHaveLargeResult(write: WriteRequest): boolean {
  * count sizes alike, or their states would diverge.
  *
  * Ordinary results must fit in `MAX_PAGE_BYTES`. A write with a `ticket` comes from the etcd API, and has a higher
- * limit. Its results only refer to stored values, and the nodes that do not reply drop each one at once (`unobserved`).
+ * limit. Its results only refer to stored values, and the nodes that do not reply drop them as they are counted.
  */
 export class ResultBudget {
   readonly maxBytes: number;
   readonly #isJson: boolean;
+  readonly #keepsEntries: ResultTerms['keepsEntries'];
   #bytesLeft: number;
   #hasExemptedValue = false;
 
-  constructor({ ticket }: { readonly ticket?: string }) {
+  constructor({ ticket, keepsEntries }: ResultTerms) {
+    this.#keepsEntries = keepsEntries;
     this.#isJson = ticket === undefined;
     this.maxBytes = this.#isJson ? MAX_PAGE_BYTES : MAX_LARGE_RESULT_CHARACTERS;
     this.#bytesLeft = this.maxBytes;
@@ -86,7 +97,15 @@ export class ResultBudget {
   }
 
   get pageLimit(): PageLimit {
-    return { maxBytes: this.#bytesLeft, isJson: this.#isJson };
+    const limit = { maxBytes: this.#bytesLeft, isJson: this.#isJson };
+    if (this.#keepsEntries === undefined) return limit;
+    return Object.assign(limit, { offerEntries: (entries: ResultEntry[]) => this.#offerEntries(entries) });
+  }
+
+  /** Dropped entries are charged at once, so that all nodes reach the same verdict. */
+  #offerEntries(entries: ResultEntry[]): void {
+    if (this.#keepsEntries?.(entries) !== false) return;
+    for (const entry of entries.splice(0)) this.#bytesLeft -= charactersOfEntry(entry);
   }
 
   /** Charges for the result of an operation other than a nested transaction. */

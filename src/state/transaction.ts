@@ -17,7 +17,7 @@ import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.t
 import type { ReplyOf } from '../wire/replies.ts';
 import { isRangeRemoval, keepsValue, prepareQuotaCheck, removeAll, writeKey } from './key-writes.ts';
 import { rangeInTransaction } from './ranges.ts';
-import { ResultBudget } from './result-budget.ts';
+import { ResultBudget, type ResultTerms } from './result-budget.ts';
 import type { Store } from './store.ts';
 import { evaluateConditions } from './transaction-conditions.ts';
 import { violationsByOperation } from './violations.ts';
@@ -36,7 +36,6 @@ interface Context {
   readonly login: number | undefined;
   readonly meter: WorkMeter;
   readonly budget: ResultBudget;
-  readonly keepsResults: boolean;
   readonly violations: ReadonlyMap<object, readonly LoggedViolation[]> | undefined;
 }
 
@@ -55,11 +54,7 @@ interface TxnPlan {
  */
 export function* transact(
   store: Store,
-  request: RequestOf<'txn'> & {
-    readonly by?: number;
-    readonly ticket?: string;
-    readonly isUnobserved?: true;
-  },
+  request: RequestOf<'txn'> & ResultTerms & { readonly by?: number },
 ): Work<ApplyResult<ReplyOf<'txn'>>> {
   const tooManyKeysRejection = checkRangeKeyLimit(store, request);
   if (tooManyKeysRejection !== undefined) return tooManyKeysRejection;
@@ -67,15 +62,7 @@ export function* transact(
   const checkQuota = prepareQuotaCheck(store, request.by);
   const meter = new WorkMeter(store.level >= FEATURE_LEVEL.boundedTransactions);
   const violations = violationsByOperation(request);
-  const budget = new ResultBudget(request);
-  const context = {
-    store,
-    login: request.by,
-    meter,
-    budget,
-    violations,
-    keepsResults: !request.isUnobserved,
-  };
+  const context = { store, login: request.by, meter, budget: new ResultBudget(request), violations };
   const plan = yield* planTransaction(context, request);
   if ('code' in plan) return plan;
   const results = yield* executePlan(context, plan);
@@ -167,7 +154,7 @@ function* executePlan(context: Context, { ops }: TxnPlan): Work<OpResult[] | Rej
       const applied = yield* applyOperation(context, op);
       if (!applied.ok) return withOperationIndex(applied, index);
       const { ok, rev, ...fields } = applied;
-      result = context.keepsResults ? fields : {};
+      result = fields;
       budget.charge(fields);
     }
     if (budget.bytesLeft < 0) {

@@ -2,8 +2,6 @@ import { requireRoom } from '../../document/heap-room.ts';
 import { countParts } from '../../memory/decoded-parts.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
-import type { ReplicaContext } from '../context.ts';
-import { scratchBytesOf } from './write-costs.ts';
 
 /** What an operation or a condition takes while it is encoded for the leader, decoded there, and received as an entry. */
 const FORWARDED_PART_BYTES = 200;
@@ -20,15 +18,4 @@ export function checkRoomToForward(request: WriteRequest): Failure | undefined {
   if (bytes < MIN_CHECKED_BYTES || requireRoom(bytes)) return undefined;
   const advice = 'split it, or send it to the leader';
   return failure('BUSY', `the node has no memory to forward a request with so many parts; ${advice}`);
-}
-
-/** Why a follower must not forward a write whose results it would build itself. The leader may have a larger heap. */
-export function checkRoomForResults(
-  request: WriteRequest,
-  { store, memory }: Pick<ReplicaContext, 'store' | 'memory'>,
-): Failure | undefined {
-  const bytes = scratchBytesOf(request, store);
-  if (bytes < MIN_CHECKED_BYTES || bytes <= memory.scratchBytes) return undefined;
-  const advice = 'read fewer keys at a time, or send it to the leader';
-  return failure('NO_SPACE', `the node has no memory for the keys that this write returns; ${advice}`);
 }

@@ -5,7 +5,7 @@ import type { Store } from '../../state/store.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
-import { maxScratchGrowthOf, metadataBytesOf, reserveBytesOf, scratchBytesOf } from './write-costs.ts';
+import { metadataBytesOf, reserveBytesOf, scratchBytesOf } from './write-costs.ts';
 
 export const MORE_MEMORY_HINT =
   'start the nodes with more memory (NODE_OPTIONS=--max-old-space-size=MEGABYTES)';
@@ -78,8 +78,6 @@ function checkEstimate(
   const scratchBytes = scratchBytesOf(request, store);
   if (scratchBytes > 0 && scratchBytes > memory.scratchBytes)
     return lacksMemory('this write', scratchBytes, 'remove or read fewer keys at a time');
-  const growthBytes = maxScratchGrowthOf(request, unappliedBytes);
-  if (growthBytes > 0 && scratchBytes + growthBytes > memory.scratchBytes) return 'wait';
   const reserveBytes = reserveBytesOf(request, store);
   if (reserveBytes > 0 || addsData(request)) {
     if (isFull) {

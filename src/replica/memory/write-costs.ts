@@ -2,13 +2,12 @@
  * Upper bounds for the memory that a write needs, from the request and the present state. They follow from the size of
  * the request and from its row in the operation table, so a new operation is charged without a change here.
  */
-import { isBeforeEnd, type KeyRange, rangeOf } from '../../kv/key-range.ts';
+import { rangeOf } from '../../kv/key-range.ts';
 import { OBJECT_BYTES, valueBytes } from '../../memory/sizes.ts';
 import type { Entry } from '../../raft/log.ts';
 import { isRangeRemoval } from '../../state/key-writes.ts';
 import type { Store } from '../../state/store.ts';
 import { type KeyOp, operationsOf } from '../../wire/key-ops.ts';
-import { byCodePoint } from '../../wire/key-order.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 
@@ -16,9 +15,6 @@ import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
 const MAX_ITEM_BYTES = 800;
 /** The objects of a result whose JSON fits on a line. A list of the shortest key names takes the most. */
 const MAX_RESULT_BYTES = 3 * LIMITS.line;
-
-/** An operation that creates a key takes at least this much of a log entry. */
-const MIN_LOGGED_KEY_BYTES = 24;
 
 /** The write in a log entry; undefined if it has none, or one that only a later version knows. */
 export function writeOf({ command }: Entry): WriteRequest | undefined {
@@ -93,35 +89,14 @@ export function scratchBytesOf(request: WriteRequest, store: Store): number {
   if (request.op !== 'txn' && request.op !== 'remove' && request.op !== 'revoke') return 0;
   let removedKeys = request.op === 'revoke' ? (store.leases.get(request.lease)?.keys ?? 0) : 0;
   let returnedKeys = 0;
-  const ops = request.op === 'txn' ? operationsOf(request) : [request];
-  for (const op of ops) {
+  for (const op of request.op === 'txn' ? operationsOf(request) : [request]) {
     if (op.op === 'remove' && isRangeRemoval(op)) {
       const count = store.count(rangeOf(op));
       removedKeys += count;
       if (op.prev) returnedKeys += count;
-    } else if (op.op === 'range' && op.only !== 'count') {
-      const range = rangeOf(op);
-      const count = store.count(range) + (op.to === undefined ? 0 : countWritesIn(range, ops));
-      returnedKeys += Math.min(op.limit ?? count, count);
-    }
+    } else if (op.op === 'range' && op.only !== 'count')
+      returnedKeys += Math.min(op.limit ?? store.size, store.count(rangeOf(op)));
   }
   const removalBytes = removedKeys === 0 ? 0 : store.removalBytes(store.policies, removedKeys);
   return removalBytes + returnedKeys * OBJECT_BYTES.returnedKey;
-}
-
-/** A range also returns the keys that its own transaction creates. */
-function countWritesIn(range: KeyRange, ops: readonly (KeyOp | WriteRequest)[]): number {
-  const isInRange = (key = '') => byCodePoint(range.from, key) <= 0 && isBeforeEnd(key, range);
-  return ops.filter(op => (op.op === 'set' || op.op === 'add') && isInRange(op.key)).length;
-}
-
-/** How much `scratchBytesOf` may grow once the earlier entries, which have this size, are applied. */
-export function maxScratchGrowthOf(request: WriteRequest, unappliedBytes: number): number {
-  if (request.op !== 'txn') return 0;
-  const newKeys = Math.ceil(unappliedBytes / MIN_LOGGED_KEY_BYTES);
-  let returnedKeys = 0;
-  for (const op of operationsOf(request))
-    if (op.op === 'range' && op.to !== undefined && op.only !== 'count')
-      returnedKeys += Math.min(op.limit ?? newKeys, newKeys);
-  return returnedKeys * OBJECT_BYTES.returnedKey;
 }

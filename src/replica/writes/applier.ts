@@ -8,7 +8,7 @@ import {
   OutdatedVersionError,
   requiredFeatureLevel,
 } from '../../state/command-levels.ts';
-import { apply, startLongCommand, unobserved } from '../../state/commands.ts';
+import { apply, startLongCommand } from '../../state/commands.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { Outcome } from '../../wire/reply.ts';
@@ -16,6 +16,7 @@ import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import type { Watches } from '../watches/watches.ts';
+import { LargeResults, ticketOf, withoutResults } from './large-results.ts';
 import type { Writes } from './writes.ts';
 
 const MAX_SMALL_WRITE_BYTES = 1_024;
@@ -88,28 +89,31 @@ export class Applier {
     for (let count = 1; ; count += 1) {
       if (!this.#dependencies.watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
       const entry = this.#entries[this.#appliedCount] as Entry;
-      const { term } = entry;
-      const command = this.#commandOf(entry);
+      const { term, command } = entry;
       this.#checkVersion(entry);
       let endsStep = true;
       if (isCommand(command)) {
         endsStep = !isSmallWrite(entry, command) || count % THRESHOLDS.smallWritesPerStep === 0;
         this.#observeTime(term, command);
-        const steps = startLongCommand(store, command);
+        const results = this.#awaitedResultsOf(entry, command);
+        const local = results?.command ?? withoutResults(command);
+        const steps = startLongCommand(store, local);
         this.#isInLongCommand = steps !== undefined;
-        this.#finish(entry, steps === undefined ? this.#applyAtOnce(term, command) : yield* steps);
+        const outcome = steps === undefined ? this.#applyAtOnce(term, local) : yield* steps;
+        this.#finish(entry, results?.replyFor(outcome) ?? outcome);
       } else this.#finish(entry, undefined);
       if (!this.hasEntries) return;
       if (endsStep) yield;
     }
   }
 
-  #commandOf(entry: Entry): Entry['command'] {
-    const { command } = entry;
-    if (!isCommand(command) || command.op !== 'txn' || command.ticket === undefined) return command;
+  /** Undefined unless this node must reply to a write whose results may be large. */
+  #awaitedResultsOf(entry: Entry, command: Command): LargeResults | undefined {
+    const ticket = ticketOf(command);
+    if (ticket === undefined) return undefined;
     const { writes, forwarding } = this.#dependencies;
-    const isAwaited = writes.isOwnEntry(entry) || forwarding.awaits(this.#context.state.id, command.ticket);
-    return isAwaited ? command : unobserved(command);
+    const isAwaited = writes.isOwnEntry(entry) || forwarding.awaits(this.#context.state.id, ticket);
+    return isAwaited ? new LargeResults(command) : undefined;
   }
 
   /** A node that skipped or misread a command of a later version would diverge, so it stops instead. */

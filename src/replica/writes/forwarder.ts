@@ -5,11 +5,11 @@ import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { failed } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import type { ReplicaContext } from '../context.ts';
-import { checkRoomForResults, checkRoomToForward } from '../memory/forwarding-room.ts';
+import { checkRoomToForward } from '../memory/forwarding-room.ts';
 import { allowsLargeResult } from './command.ts';
 import { copyToSendAhead, type Lane, type WriteInLane } from './lanes.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'levelOf'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'levelOf'>;
 
 /** Where a write goes when it has to be sent again. */
 interface Router {
@@ -94,10 +94,7 @@ export class WriteForwarder {
     const { store, state, levelOf } = this.#context;
     const { request, responder } = write;
     const { configuration, term } = state;
-    const rejection =
-      this.#featureLevel.checkLeaderSupport(leader, request) ??
-      checkRoomToForward(request) ??
-      (allowsLargeResult(write, store) ? checkRoomForResults(request, this.#context) : undefined);
+    const rejection = this.#featureLevel.checkLeaderSupport(leader, request) ?? checkRoomToForward(request);
     if (rejection !== undefined) {
       responder.reply(failed(rejection));
       return;

@@ -1,7 +1,7 @@
 import { getOwn } from '../../collections/get-own.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
 import { type Command, isCommand } from '../../state/command-levels.ts';
-import { apply, startLongCommand, unobserved } from '../../state/commands.ts';
+import { apply, startLongCommand } from '../../state/commands.ts';
 import { type HistoryBounds, NO_HISTORY, type Revision, UNBOUNDED_HISTORY } from '../../state/history.ts';
 import { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
@@ -12,6 +12,7 @@ import { OPS, type ValueWrite } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
+import { withoutResults } from './large-results.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'memory' | 'scheduleReadyCycle'>;
 
@@ -151,7 +152,7 @@ function copyOf(store: Store, bounds: HistoryBounds): Store {
 }
 
 function* applyInSteps(store: Store, logged: Command): Work<Outcome> {
-  const command = unobserved(logged);
+  const command = withoutResults(logged);
   const work = startLongCommand(store, command);
   return work === undefined ? apply(store, command) : yield* work;
 }

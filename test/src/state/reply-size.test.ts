@@ -59,18 +59,6 @@ describe('the size of a range at a past revision', () => {
   });
 });
 
-describe('the size of the reply to very many ranges', () => {
-  it('includes keys that do not exist yet, unless the protocol has small replies', () => {
-    const bytesOf = (count: number, maxBytes: number) =>
-      estimateReplyBytes(storeAfter(), txn(...Array(count).fill(RANGE)) as Request, maxBytes);
-    expect({ few: bytesOf(16, 1e9), many: bytesOf(18, 1e9), page: bytesOf(18, MAX_PAGE_BYTES) }).to.eql({
-      few: 0,
-      many: 2 * 65_536,
-      page: 0,
-    });
-  });
-});
-
 describe('the cost of estimating the size of a reply', () => {
   it('an estimate stops visiting keys once it reaches the limit of the protocol', () => {
     expect(estimate(10, RANGE, 300)).to.deep.equal({ bytes: 300, visits: 3 });
@@ -85,10 +73,6 @@ describe('the cost of estimating the size of a reply', () => {
   it('a range is counted exactly if its limit admits every key of the store', () => {
     const bytesFor = (limit: number) =>
       estimate(30, txn(...Array(128).fill({ ...RANGE, to: '/00020', limit })), 2 * MAX_PAGE_BYTES).bytes;
-    const newKeyBytes = (limit: number) => (128 - 16) * limit * 64;
-    expect([29, 30].map(limit => bytesFor(limit) - newKeyBytes(limit))).to.deep.equal([
-      128 * 2_900,
-      128 * 2_000,
-    ]);
+    expect([29, 30].map(bytesFor)).to.deep.equal([128 * 2_900, 128 * 2_000]);
   });
 });

@@ -140,24 +140,6 @@ describe('full memory', () => {
     });
   });
 
-  describe('a transaction with many ranges over no key', () => {
-    const ranges = Array(100).fill({ op: 'range', key: '/new/', to: '/new0' });
-    const sets = (prefix: string) =>
-      Array.from({ length: 100 }, (_, index) => ({ ...SET, key: `${prefix}${index}` }));
-
-    it('needs memory for the keys that it creates in them', () => {
-      const node = nodeWith(500_000, 0.95);
-      expect(check(node, txn(undefined, ...sets('/new/'), ...ranges))).to.include('this write');
-      expect(check(node, txn(undefined, ...sets('/other/'), ...ranges))).to.not.include('this write');
-    });
-
-    it('waits for earlier writes that may create more keys than it has room for', () => {
-      const checkBehind = (unappliedBytes: number) =>
-        check(nodeWith(500_000, 0.95), txn(undefined, ...ranges), { unappliedBytes });
-      expect([100, 10_000].map(checkBehind)).to.eql(['ok', 'wait']);
-    });
-  });
-
   it('the keys that a write returns count toward the memory that it needs', () => {
     const node = nodeWith(100_000, 0.95);
     const removal = { op: 'remove', key: '/k/', to: '/k0' };
