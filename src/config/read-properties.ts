@@ -14,7 +14,10 @@ export interface Property {
 }
 
 interface ListedProperty extends Property {
+  name: string;
   readonly isBelowValue: boolean;
+  /** The name with each step in its own brackets, as 0.7.0 wrote it, if that differs. */
+  readonly literalName: string | undefined;
 }
 
 /** Spring drops all other characters from the key of a map, unless it is in brackets. */
@@ -58,10 +61,7 @@ export function findReplacedItems(document: Member, properties: readonly Propert
  */
 export function splitIntoDocuments(properties: readonly Property[]): Property[][] {
   const overridden = findOverridden(properties, relaxedIdOf);
-  const outermostIdOf = (property: Property) => {
-    const { id, lists } = parse(property, relaxedIdOf);
-    return lists[0]?.id ?? id;
-  };
+  const outermostIdOf = ({ name }: Property) => relaxedIdOf(listsOf(name)[0]?.name ?? name);
   const ids = new Set([...overridden].map(outermostIdOf));
   const overrides = (property: Property) => !overridden.has(property) && ids.has(outermostIdOf(property));
   // A second document would not share the conditions under which Spring uses the first.
@@ -78,32 +78,44 @@ export function overriddenProperties(document: Member): Property[] {
 function listProperties(document: Member): Property[] {
   const all: ListedProperty[] = [];
   for (const [name, member] of membersOf(document)) addProperties(all, [name], member, false);
-  const nameInLayer = ({ name, source }: Property) => `${source.layer.index} ${name}`;
-  const taken = new Set<string>();
-  for (const property of all.filter(({ isBelowValue }) => !isBelowValue)) {
-    if (taken.has(nameInLayer(property)))
-      throw new DocumentError('is the property name of two values; remove or rename one', property.name);
-    taken.add(nameInLayer(property));
-  }
+  const namesByLayer: Set<string>[] = [];
+  const takeName = ({ name, source: { layer } }: Property): boolean => {
+    const names = namesByLayer[layer.index] ?? new Set();
+    namesByLayer[layer.index] = names;
+    return names.size < names.add(name).size;
+  };
+  // A property that has no other name chooses first.
+  for (const hasOtherName of [false, true])
+    for (const property of all) {
+      const { isBelowValue, literalName } = property;
+      if (isBelowValue || (literalName !== undefined) !== hasOtherName || takeName(property)) continue;
+      property.name = literalName ?? property.name;
+      if (!takeName(property))
+        throw new DocumentError('is the property name of two values; remove or rename one', property.name);
+    }
   // The other formats hide a key below a value, so it gives way to any other that has its name.
-  return all.filter(property => !property.isBelowValue || taken.size < taken.add(nameInLayer(property)).size);
+  return all.filter(property => !property.isBelowValue || takeName(property));
 }
 
-function findOverridden(all: readonly Property[], idOf: ElementId): Set<Property> {
-  const parsed = all.map(property => parse(property, idOf));
-  /** For each name, the last layer that has it as a value, and the last that has its item 0. */
-  const [valueLayers, listLayers] = [new Map<string, number>(), new Map<string, number>()];
-  for (const { layer, id, lists } of parsed.toSorted((a, b) => a.layer - b.layer)) {
-    valueLayers.set(id, layer);
-    for (const list of lists) if (list.isFirstItem) listLayers.set(list.id, layer);
+/** `idOf` gives the same text for all names that stand for the same property. */
+function findOverridden(all: readonly Property[], idOf: (name: string) => string): Set<Property> {
+  const layerOf = ({ source }: Property) => source.layer.index;
+  const firstLayer = all.reduce((first, each) => Math.min(first, layerOf(each)), Number.POSITIVE_INFINITY);
+  /** For each name, the last layer that has it as a value, or has its item 0. The first layer overrides nothing. */
+  const lastLayers = new Map<string, number>();
+  for (const property of all) {
+    const layer = layerOf(property);
+    if (layer === firstLayer) continue;
+    const startedLists = listsOf(property.name).filter(({ isFirstItem }) => isFirstItem);
+    for (const id of [property, ...startedLists].map(({ name }) => idOf(name)))
+      lastLayers.set(id, Math.max(layer, lastLayers.get(id) ?? layer));
   }
-  const overridden = parsed.filter(({ layer, id, lists }) => {
-    const isSetLater = (name: string) =>
-      (valueLayers.get(name) ?? layer) > layer || (listLayers.get(name) ?? layer) > layer;
-    // Spring takes a whole list from one source, where it is either items or one text with commas.
-    return isSetLater(id) || lists.some(list => isSetLater(list.id));
-  });
-  return new Set(overridden.map(({ property }) => property));
+  // Spring takes a whole list from one source, where it is either items or one text with commas.
+  const isOverridden = (property: Property) =>
+    [property, ...listsOf(property.name)].some(
+      ({ name }) => (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
+    );
+  return new Set(lastLayers.size === 0 ? [] : all.filter(isOverridden));
 }
 
 /** As in Spring, a null and an empty list are an empty value, and an empty object has no property. */
@@ -118,13 +130,12 @@ function addProperties(
   if (Array.isArray(value) && value.length > 0)
     for (const [index, item] of value.entries())
       addProperties(properties, [...path, index], { value: item, source }, isBelowValue);
-  else if (isLeaf)
-    properties.push({
-      name: nameOf(path),
-      value: textOf(value),
-      source: source as StoredValue,
-      isBelowValue,
-    });
+  else if (isLeaf) {
+    const name = nameOf(path);
+    const hasBrackets = path.some(step => typeof step === 'string' && step.includes('['));
+    const literalName = hasBrackets && literalNameOf(path) !== name ? literalNameOf(path) : undefined;
+    properties.push({ name, value: textOf(value), source: source as StoredValue, isBelowValue, literalName });
+  }
   for (const [name, child] of membersOf(member))
     addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
 }
@@ -146,6 +157,10 @@ function nameOf(path: readonly (string | number)[]): string {
   return name;
 }
 
+function literalNameOf([first, ...steps]: readonly (string | number)[]): string {
+  return `${first}${steps.map(literalSuffixOf).join('')}`;
+}
+
 /** The slashes in `routes[/api/**]` have split it into several names. Returns the index of the last. */
 function endOfBrackets(path: readonly (string | number)[], start: number): number {
   for (let end = start, text = ''; typeof path[end] === 'string'; end += 1) {
@@ -164,39 +179,30 @@ export function restoreDots(name: string): string {
 }
 
 function suffixOf(step: string | number): string {
+  if (typeof step === 'number' || !INDEXED_NAME.test(step)) return literalSuffixOf(step);
+  return step.startsWith('[') ? step : `.${step}`;
+}
+
+function literalSuffixOf(step: string | number): string {
   if (typeof step === 'number') return `[${step}]`;
   if (/^\[.*\]$/.test(step)) return step;
-  if (INDEXED_NAME.test(step)) return step.startsWith('[') ? step : `.${step}`;
   return PLAIN_NAME.test(step) ? `.${step}` : `[${step}]`;
 }
 
-interface ParsedProperty {
-  readonly property: Property;
-  readonly layer: number;
-  /** The same for all names that stand for the same property. */
-  readonly id: string;
-  /** The lists that the property is in. */
-  readonly lists: readonly { readonly id: string; readonly isFirstItem: boolean }[];
-}
-
-/** What an element of a name adds to its id. */
-type ElementId = (element: string) => string;
-
-function exactIdOf(element: string): string {
-  return `.${element}`;
+function exactIdOf(name: string): string {
+  return name;
 }
 
 /** Outside brackets, Spring ignores case, dashes and underscores. */
-function relaxedIdOf(element: string): string {
-  return element.startsWith('[') ? element : `[${element.toLowerCase().replace(/[-_]/g, '')}]`;
+function relaxedIdOf(name: string): string {
+  const idOf = (element: string) =>
+    element.startsWith('[') ? element : `[${element.toLowerCase().replace(/[-_]/g, '')}]`;
+  return (name.match(ELEMENT) ?? []).map(idOf).join('');
 }
 
-function parse(property: Property, idOf: ElementId): ParsedProperty {
-  let id = '';
-  const lists: ParsedProperty['lists'][number][] = [];
-  for (const [element] of property.name.matchAll(ELEMENT)) {
-    if (LIST_INDEX.test(element)) lists.push({ id, isFirstItem: element === '[0]' });
-    id += idOf(element);
-  }
-  return { property, layer: property.source.layer.index, id, lists };
+/** The lists that a property is in, from the outermost. */
+function listsOf(name: string): { readonly name: string; readonly isFirstItem: boolean }[] {
+  return [...name.matchAll(ELEMENT)]
+    .filter(([element]) => LIST_INDEX.test(element))
+    .map(({ 0: element, index }) => ({ name: name.slice(0, index), isFirstItem: element === '[0]' }));
 }

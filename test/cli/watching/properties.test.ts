@@ -122,6 +122,20 @@ describe(
       expect({ status, out }).to.deep.equal({ status: 0, out: 'a=1\na.c=3\na.b=4\n' });
     });
 
+    it('a name in brackets that another value has is spelt step by step instead', async () => {
+      await cluster.run('set', '/app/kafka/hosts', '["a"]');
+      await cluster.run('set', '/app/kafka/hosts[0]', 'b');
+      const { status, out } = await cluster.run('render', '/app/', '--format', 'properties');
+      expect({ status, out }).to.deep.equal({ status: 0, out: 'kafka.hosts[0]=a\nkafka[hosts[0]]=b\n' });
+    });
+
+    it('a name with an empty element is kept beside a later one without it', async () => {
+      await cluster.run('set', '/base/a..b', '1');
+      await cluster.run('set', '/prod/a.b', '2');
+      const { out } = await cluster.run('render', '/base/', '/prod/', '--format', 'properties');
+      expect(out).to.equal('a..b=1\n#---\na.b=2\n');
+    });
+
     it('import warns of a name in brackets whose dots and slashes its key confuses', async () => {
       const file = cluster.write('app.properties', 'types[text/html]=a\nroutes[/*.js]=b\nroutes[/api]=c\n');
       const { status, err } = await cluster.run('import', file, '--prefix', '/app/');
