@@ -44,7 +44,7 @@ export async function isSecretValue(
   options: CallOptions,
 ): Promise<boolean> {
   return (
-    leavesOf(key, value).some(looksSecret) ||
+    leavesOf(key, value, looksSecret).length > 0 ||
     isSensitive(await policiesAround(client, [key], options), key, value)
   );
 }
@@ -65,7 +65,7 @@ export async function mayHoldSecrets(
 /** The values that a request stores as plain text although they look like secrets. None if the policies cannot be read. */
 export async function findPlainSecretsIn(client: Client, op: string, fields: Fields): Promise<Finding[]> {
   const suspects = valueFieldsOf(op, fields).filter(
-    ({ key, value, isCondition }) => !isCondition && leavesOf(key, value).some(looksSecret),
+    ({ key, value, isCondition }) => !isCondition && leavesOf(key, value, looksSecret).length > 0,
   );
   if (suspects.length === 0) return [];
   try {

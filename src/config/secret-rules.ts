@@ -206,8 +206,7 @@ function* plainSecrets({ goal, policies, stored, writes }: Change): Iterable<Pla
 export function findPlainSecrets(policies: readonly PlanPolicy[], key: string, value: string): PlanFinding[] {
   const around = policies.filter(({ prefix }) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
   if (!around.some(({ encrypt, partial }) => encrypt !== undefined || partial)) return [];
-  return plainLeavesOf(around, key, value).flatMap(leaf => {
-    if (!looksSecret(leaf)) return [];
+  return plainLeavesOf(around, key, value, looksSecret).flatMap(leaf => {
     const isEncryptedElsewhere = (path: string) =>
       policies.some(policy => hasEncryptedPart([policy], policy.prefix + path, leaf.text));
     const policy = around.findLast(
@@ -336,10 +335,11 @@ function plainLeavesOf(
   policies: readonly PlanPolicy[],
   key: string,
   value: string | null | undefined,
+  isWanted?: (leaf: ValuePart) => boolean,
 ): ValuePart[] {
   const parts = new Set(encryptedParts(policies, key, value ?? '').map(part => part.key));
   if (parts.has(key)) return [];
-  return leavesOf(key, value).filter(
+  return leavesOf(key, value, isWanted).filter(
     leaf => parts.size === 0 || ![leaf.key, ...parentsOf(leaf.key)].some(name => parts.has(name)),
   );
 }

@@ -1,8 +1,9 @@
 /* What the rules about secrets need to know of one value: its members, and which of them are blank or secret. */
 
 import { isCiphertext, type ValuePart } from '../document/encrypted.ts';
-import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-members.ts';
+import { jsonMembersOf } from '../document/json-members.ts';
 import { isOutline } from '../document/outline.ts';
+import { isJson } from '../document/parse-value.ts';
 import { isSensitive } from '../document/sensitive.ts';
 import { armouredParts } from './ciphertext.ts';
 import type { PlanPolicy } from './plan-model.ts';
@@ -25,7 +26,7 @@ const CREDENTIAL_TEXT =
   /-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----|AGE-SECRET-KEY-|:\/\/[^\s/:@]{0,200}:[^\s/@${]{1,200}@/;
 
 export function isContainer(text: string): boolean {
-  return isJsonObject(text) || isJsonList(text);
+  return /^\s*[[{]/.test(text) && isJson(text);
 }
 
 /** Whether a text stands for no value. */
@@ -41,18 +42,30 @@ function isEmptyCiphertext(text: string): boolean {
   return file.length - payloadStart === EMPTY_PAYLOAD_BYTES;
 }
 
-/** The members of a JSON object or list at any depth, or else the value itself. Outlines have none. */
-export function leavesOf(key: string, value: string | null | undefined): ValuePart[] {
+/**
+ * The members of a JSON object or list at any depth, or else the value itself. Outlines have none. All leaves take up to
+ * 100 times the memory of their value, so they are filtered as they are found.
+ */
+export function leavesOf(
+  key: string,
+  value: string | null | undefined,
+  isWanted: (leaf: ValuePart) => boolean = () => true,
+): ValuePart[] {
   if (typeof value !== 'string' || isOutline(key, value)) return [];
-  const whole = [{ key, text: value }];
-  if (!isContainer(value)) return whole;
+  const whole = () => [{ key, text: value }].filter(isWanted);
+  if (!isContainer(value)) return whole();
   const leaves: ValuePart[] = [];
   let keyChars = 0;
   for (const { key: member, start, end } of jsonMembersOf(key, value)) {
     keyChars += member.length;
-    if (keyChars > MAX_MEMBER_KEY_CHARS) return whole;
+    if (keyChars > MAX_MEMBER_KEY_CHARS) return whole();
     const json = value.slice(start, end);
-    leaves.push({ key: member, text: json.startsWith('"') ? JSON.parse(json) : json, span: [start, end] });
+    const leaf: ValuePart = {
+      key: member,
+      text: json.startsWith('"') ? JSON.parse(json) : json,
+      span: [start, end],
+    };
+    if (isWanted(leaf)) leaves.push(leaf);
   }
   return leaves;
 }
@@ -77,7 +90,7 @@ export function secretsOf(
       (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
   if (relevant.length === 0) return ciphertextsOf(key, value);
-  return leavesOf(key, value).filter(leaf => isSecret(relevant, leaf));
+  return leavesOf(key, value, leaf => isSecret(relevant, leaf));
 }
 
 /** Whether the name or the text of a leaf suggests a password, a token or a private key. */

@@ -13,10 +13,19 @@ const MIN_LARGE_CHARACTERS = 65_536;
 /** Undefined if the text is not JSON. A node that has no room for a dense value gets a slower, read-only view of it. */
 export function parseValue(text: string): unknown {
   if (text.length < MIN_LARGE_CHARACTERS) return parseJson(text);
-  const isDense = countOf('[{', text) > MAX_SPARSE_CONTAINERS;
-  const bytesPerCharacter = isDense ? MAX_BYTES_PER_DENSE_CHARACTER : MAX_BYTES_PER_PARSED_CHARACTER;
+  const isDenseValue = isDense(text);
+  const bytesPerCharacter = isDenseValue ? MAX_BYTES_PER_DENSE_CHARACTER : MAX_BYTES_PER_PARSED_CHARACTER;
   const hasRoom = makeRoom(bytesPerCharacter * text.length);
-  return isDense && !hasRoom ? viewOfJson(text) : parseJson(text);
+  return isDenseValue && !hasRoom ? viewOfJson(text) : parseJson(text);
+}
+
+/** It never builds a dense value, since a client cannot ask whether it has room for that. */
+export function isJson(text: string): boolean {
+  return (isDense(text) ? viewOfJson(text) : parseValue(text)) !== undefined;
+}
+
+function isDense(text: string): boolean {
+  return text.length >= MIN_LARGE_CHARACTERS && countOf('[{', text) > MAX_SPARSE_CONTAINERS;
 }
 
 /** Like `Object.entries`, which would parse all members of a view at once. */
