@@ -82,17 +82,21 @@ function listProperties(document: Member): Property[] {
   const takeName = ({ name, source: { layer } }: Property): boolean => {
     const names = namesByLayer[layer.index] ?? new Set();
     namesByLayer[layer.index] = names;
-    return names.size < names.add(name).size;
+    if (names.has(name)) return false;
+    names.add(name);
+    return true;
   };
-  // A property that has no other name chooses first.
-  for (const hasOtherName of [false, true])
-    for (const property of all) {
-      const { isBelowValue, literalName } = property;
-      if (isBelowValue || (literalName !== undefined) !== hasOtherName || takeName(property)) continue;
-      property.name = literalName ?? property.name;
-      if (!takeName(property))
-        throw new DocumentError('is the property name of two values; remove or rename one', property.name);
-    }
+  const takeNameOrThrow = (property: ListedProperty): void => {
+    if (takeName(property)) return;
+    property.name = property.literalName ?? property.name;
+    if (!takeName(property))
+      throw new DocumentError('is the property name of two values; remove or rename one', property.name);
+  };
+  // The properties with a literal name come last, since they can fall back to it.
+  for (const property of all)
+    if (!property.isBelowValue && property.literalName === undefined) takeNameOrThrow(property);
+  for (const property of all)
+    if (!property.isBelowValue && property.literalName !== undefined) takeNameOrThrow(property);
   // The other formats hide a key below a value, so it gives way to any other that has its name.
   return all.filter(property => !property.isBelowValue || takeName(property));
 }

@@ -19,7 +19,7 @@ export function parseValue(text: string): unknown {
   return isDenseValue && !hasRoom ? viewOfJson(text) : parseJson(text);
 }
 
-/** It never builds a dense value, since a client cannot ask whether it has room for that. */
+/** Whether a text is valid JSON. A dense value is checked in place, since a client's heap may not hold it. */
 export function isJson(text: string): boolean {
   return (isDense(text) ? viewOfJson(text) : parseValue(text)) !== undefined;
 }

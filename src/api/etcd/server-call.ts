@@ -256,14 +256,23 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
   ): Promise<void> {
-    const isCancelled = () => {
-      // No account has the entries of the reply, and the heap may fill up between two steps.
-      if (!this.isFinished && !requireRoom(ROOM_FOR_STEP_BYTES))
-        this.end(new EtcdError('UNAVAILABLE', NO_ROOM_MESSAGE));
-      return this.isFinished;
-    };
-    const parts = await runInSteps(this.connection.clock, steps, isCancelled);
+    const parts = await runInSteps(
+      this.connection.clock,
+      this.#whileHeapHasRoom(steps),
+      () => this.isFinished,
+    );
     if (parts !== undefined && !this.isFinished) send(parts);
+  }
+
+  /** No memory account covers the entries of a reply, and the heap may fill up between two steps. */
+  *#whileHeapHasRoom<Result>(steps: Work<Result>): Work<Result | undefined> {
+    while (requireRoom(ROOM_FOR_STEP_BYTES)) {
+      const step = steps.next();
+      if (step.done) return step.value;
+      yield;
+    }
+    this.end(new EtcdError('UNAVAILABLE', NO_ROOM_MESSAGE));
+    return undefined;
   }
 
   send(message: object, shared?: object): void {
