@@ -33,8 +33,13 @@ const FAILING_REMOVAL = txn([
 
 let cluster: Cluster;
 
-async function start(heapMebibytes: number, nodes: number, flags: readonly string[] = []): Promise<void> {
-  const nodeFlags = () => [`--max-old-space-size=${heapMebibytes}`];
+async function start(
+  heapMebibytes: number | ((id: string) => number),
+  nodes: number,
+  flags: readonly string[] = [],
+): Promise<void> {
+  const heapOf = typeof heapMebibytes === 'number' ? () => heapMebibytes : heapMebibytes;
+  const nodeFlags = (id: string) => [`--max-old-space-size=${heapOf(id)}`];
   cluster = await startCluster({ nodes, waiting: nodes - 1, isDirect: true, nodeFlags, flags });
   await accept(set('/first', ''));
 }
@@ -225,7 +230,8 @@ long.describe('a node whose memory fills up', function () {
   });
 
   it('a follower loads a snapshot in which 60 MB of roles have changed', async () => {
-    await start(128, 3, ['--election-timeout', '2000']);
+    // A snapshot in progress keeps the replaced roles, so the others would be full with the heap of n3.
+    await start(id => (id === 'n3' ? 128 : 512), 3, ['--election-timeout', '2000']);
     const roleOf = (letter: string) => (index: number) => {
       const read = Array.from({ length: 128 }, (_, item) => `/${index}/${item}/`.padEnd(1_000, letter));
       return { op: 'set-role', role: `role${index}`, read };
