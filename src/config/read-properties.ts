@@ -137,7 +137,8 @@ function addProperties(
   else if (isLeaf) {
     const name = nameOf(path);
     const hasBrackets = path.some(step => typeof step === 'string' && step.includes('['));
-    const literalName = hasBrackets && literalNameOf(path) !== name ? literalNameOf(path) : undefined;
+    const literal = hasBrackets ? literalNameOf(path) : name;
+    const literalName = literal === name ? undefined : literal;
     properties.push({ name, value: textOf(value), source: source as StoredValue, isBelowValue, literalName });
   }
   for (const [name, child] of membersOf(member))
