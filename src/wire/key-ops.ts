@@ -296,16 +296,18 @@ export const keyOps: Field<readonly KeyOp[]> = {
   },
 };
 
-/** The operations allowed in a transaction, with their fields. */
-export const KEY_OPS = {
-  ...SINGLE_OPS,
-  txn: {
-    right: 'parts',
-    level: 5,
-    required: { then: fromLevel(5, keyOps) },
-    optional: { if: fromLevel(5, txnConditions), else: fromLevel(5, keyOps) },
-  },
+const NESTED_TXN = {
+  right: 'parts',
+  level: 5,
+  required: { then: fromLevel(5, keyOps) },
+  optional: { if: fromLevel(5, txnConditions), else: fromLevel(5, keyOps) },
 } as const;
+
+/** The operations allowed in a transaction, with their fields. Without a type, the declarations would repeat each row. */
+export const KEY_OPS: typeof SINGLE_OPS & { readonly txn: typeof NESTED_TXN } = {
+  ...SINGLE_OPS,
+  txn: NESTED_TXN,
+};
 
 const KEY_OP_NAMES = Object.keys(KEY_OPS).join(', ');
 
