@@ -34,7 +34,11 @@ export class StoreReaders {
   notifyIfShort(minFreeBytes: number): void {
     if (this.#listeners.size === 0) return;
     const maxBytes = Math.max(this.#heap.capacityBytes - minFreeBytes, this.#initialBytes + MIN_GROWTH_BYTES);
-    if (this.#heap.exceeds?.(maxBytes) !== true) return;
+    if (this.#heap.exceeds?.(maxBytes)) this.notify();
+  }
+
+  /** Tells all readers that the heap has no room for their copies. */
+  notify(): void {
     const listeners = [...this.#listeners];
     this.#listeners.clear();
     for (const listener of listeners) listener();

@@ -298,6 +298,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   applyRecoveredEntries(): void {
     const { commitIndex } = this.#state;
     this.#isRecovering = true;
+    this.#updateMemory(); // how the first entry is applied depends on the free memory
     while (this.#state.lastApplied < commitIndex && !this.#isStopped) this.#runReadyCycle();
     this.#isRecovering = false;
   }

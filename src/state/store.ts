@@ -122,8 +122,9 @@ export class Store {
   #pendingSetCount = 0;
   #pendingCharacters = 0;
   #pendingBytes = 0;
-  /** The entry that each pending event replaced, so that a rollback need not rehash it. */
-  #replacedEntries: (HashedEntry | undefined)[] = [];
+  /** The entry that each pending event replaced, so that a rollback need not rehash it. See `withLazyUndo`. */
+  #replacedEntries: (HashedEntry | HashedEntry['owner'] | undefined)[] = [];
+  #keepsReplacedEntries = true;
 
   /** Creates an empty store, or an independent copy of `source` in O(1). */
   constructor(source?: Store, history: HistoryBounds = source?.history.bounds ?? DEFAULT_HISTORY) {
@@ -385,7 +386,9 @@ export class Store {
   /** Most writes have one event, and an array literal does not reserve spare capacity as `push` does. */
   #recordEvent(event: KeyEvent, replaced: HashedEntry | undefined): void {
     if (this.policies.size > 0) this.#keepVersion(event, replaced?.owner ?? 0);
-    this.#replacedEntries[this.#pendingEvents.length] = replaced;
+    this.#replacedEntries[this.#pendingEvents.length] = this.#keepsReplacedEntries
+      ? replaced
+      : replaced?.owner;
     if (this.#pendingEvents.length === 0) this.#pendingEvents = [event];
     else this.#pendingEvents.push(event);
     if (event.entry !== undefined) this.#pendingSetCount += 1;
@@ -496,12 +499,25 @@ export class Store {
     for (; count < limit; count += 1) {
       const event = this.#pendingEvents.pop();
       if (event === undefined) break;
-      const replaced = this.#replacedEntries[this.#pendingEvents.length];
+      const kept = this.#replacedEntries[this.#pendingEvents.length];
+      const replaced =
+        typeof kept === 'number' ? this.#hashEntry(event.key, event.prev as Entry, kept) : kept;
       this.#replaceEntry(event.key, this.#keys.tree.get(event.key), replaced);
       this.versions.rollBack(event.key, this.nextRev);
     }
     if (this.#pendingEvents.length === 0) this.#resetPending();
     return count;
+  }
+
+  /**
+   * Runs a write that keeps only the owners of the entries that it replaces, so that removing a key frees about as much
+   * as its event takes. A rollback must then hash the entries again.
+   */
+  withLazyUndo<Result>(write: () => Result): Result {
+    this.#keepsReplacedEntries = false;
+    const result = write();
+    this.#keepsReplacedEntries = true;
+    return result;
   }
 
   /** Adds a key from a snapshot. Keys must arrive in order, and become visible at `finishRestore`. */

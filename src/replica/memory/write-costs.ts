@@ -5,8 +5,10 @@
 import { rangeOf } from '../../kv/key-range.ts';
 import { OBJECT_BYTES, valueBytes } from '../../memory/sizes.ts';
 import type { Entry } from '../../raft/log.ts';
+import type { Command } from '../../state/command-levels.ts';
 import { isRangeRemoval } from '../../state/key-writes.ts';
 import type { Store } from '../../state/store.ts';
+import type { LeaseId } from '../../wire/fields.ts';
 import { type KeyOp, operationsOf } from '../../wire/key-ops.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import { addsData, OPS, type WriteRequest } from '../../wire/ops.ts';
@@ -87,16 +89,32 @@ export function reserveBytesOf(request: WriteRequest, store: Store): number {
  */
 export function scratchBytesOf(request: WriteRequest, store: Store): number {
   if (request.op !== 'txn' && request.op !== 'remove' && request.op !== 'revoke') return 0;
-  let removedKeys = request.op === 'revoke' ? (store.leases.get(request.lease)?.keys ?? 0) : 0;
   let returnedKeys = 0;
   for (const op of request.op === 'txn' ? operationsOf(request) : [request]) {
-    if (op.op === 'remove' && isRangeRemoval(op)) {
-      const count = store.count(rangeOf(op));
-      removedKeys += count;
-      if (op.prev) returnedKeys += count;
-    } else if (op.op === 'range' && op.only !== 'count')
+    if (op.op === 'remove' && op.prev && isRangeRemoval(op)) returnedKeys += store.count(rangeOf(op));
+    else if (op.op === 'range' && op.only !== 'count')
       returnedKeys += Math.min(op.limit ?? store.size, store.count(rangeOf(op)));
   }
-  const removalBytes = removedKeys === 0 ? 0 : store.removalBytes(store.policies, removedKeys);
-  return removalBytes + returnedKeys * OBJECT_BYTES.returnedKey;
+  return removalBytesOf(request, store) + returnedKeys * OBJECT_BYTES.returnedKey;
+}
+
+/** The most temporary memory that a write or the expiry of leases needs to remove keys. */
+export function removalBytesOf(command: WriteRequest | Command, store: Store): number {
+  let keys = 0;
+  for (const op of command.op === 'txn' ? operationsOf(command) : [command]) {
+    if (op.op === 'remove' && isRangeRemoval(op)) keys += store.count(rangeOf(op));
+    else if (op.op === 'revoke') keys += keysOfLease(op.lease, store);
+    else if (op.op === 'time') keys += expiringKeysOf(op, store);
+  }
+  return keys === 0 ? 0 : store.removalBytes(store.policies, keys);
+}
+
+/** Without `most`, even the list of the leases that are due may not fit, so any key may expire. */
+function expiringKeysOf({ at, most }: Extract<Command, { op: 'time' }>, store: Store): number {
+  if (most === undefined) return store.size;
+  return store.leases.due(at, most).reduce((sum: number, id) => sum + keysOfLease(id, store), 0);
+}
+
+function keysOfLease(id: LeaseId, { leases }: Store): number {
+  return leases.get(id)?.keys ?? 0;
 }

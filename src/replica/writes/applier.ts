@@ -15,13 +15,16 @@ import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
+import { removalBytesOf } from '../memory/write-costs.ts';
 import type { Watches } from '../watches/watches.ts';
 import { LargeResults, ticketOf, withoutResults } from './large-results.ts';
 import type { Writes } from './writes.ts';
 
 const MAX_SMALL_WRITE_BYTES = 1_024;
+/** A removal that needs less fits in any heap that still works. */
+const MAX_SMALL_REMOVAL_BYTES = 1_000_000;
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'scheduler' | 'scheduleReadyCycle'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'memory' | 'scheduler' | 'scheduleReadyCycle'>;
 
 interface Dependencies {
   readonly time: ClusterTime;
@@ -94,17 +97,38 @@ export class Applier {
       let endsStep = true;
       if (isCommand(command)) {
         endsStep = !isSmallWrite(entry, command) || count % THRESHOLDS.smallWritesPerStep === 0;
-        this.#observeTime(term, command);
         const results = this.#awaitedResultsOf(entry, command);
         const local = results?.command ?? withoutResults(command);
         const steps = startLongCommand(store, local);
+        const isInPlace = steps !== undefined && !this.#hasRoomForCopy(local);
+        if (isInPlace && !this.#endReaders()) return; // a later cycle tries again
+        this.#observeTime(term, command);
         this.#isInLongCommand = steps !== undefined;
-        const outcome = steps === undefined ? this.#applyAtOnce(term, local) : yield* steps;
+        let outcome: Outcome;
+        if (isInPlace) outcome = store.withLazyUndo(() => apply(store, local));
+        else outcome = steps === undefined ? this.#applyAtOnce(term, local) : yield* steps;
         this.#finish(entry, results?.replyFor(outcome) ?? outcome);
       } else this.#finish(entry, undefined);
       if (!this.hasEntries) return;
       if (endsStep) yield;
     }
+  }
+
+  /**
+   * A long command works on a copy, so the store frees no key before it ends. A follower with a smaller heap than its
+   * leader may lack the memory for that. It then removes the keys in place, which blocks it, but frees them as it goes.
+   */
+  #hasRoomForCopy(command: Command): boolean {
+    const { store, memory } = this.#context;
+    const freeBytes = Math.max(memory.scratchBytes, MAX_SMALL_REMOVAL_BYTES);
+    return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
+  }
+
+  /** Snapshots, backups and long reads would keep the removed keys too. Returns whether they have all let go. */
+  #endReaders(): boolean {
+    const { store, memory } = this.#context;
+    memory.readers.notify();
+    return store.pins.size === 0;
   }
 
   /** Undefined unless this node must reply to a write whose results may be large. */

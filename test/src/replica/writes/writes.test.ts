@@ -8,7 +8,10 @@ import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
 import { Applier } from '../../../../src/replica/writes/applier.ts';
 import { Writes } from '../../../../src/replica/writes/writes.ts';
-import { OutdatedVersionError } from '../../../../src/state/command-levels.ts';
+import { type Command, OutdatedVersionError } from '../../../../src/state/command-levels.ts';
+import { apply } from '../../../../src/state/commands.ts';
+import { FrozenStore } from '../../../../src/state/frozen-store.ts';
+import { Store } from '../../../../src/state/store.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { failed } from '../../../../src/wire/reply.ts';
@@ -341,6 +344,60 @@ describe('writes at the leader', () => {
     const call = node.propose(removal.command);
     while (!node.applyEntry(removal)) expect(call.result).to.equal('pending');
     expect([call.result, node.store.size]).to.deep.equal(['ok', 0]);
+  });
+
+  describe('a removal that does not fit beside the store', () => {
+    const KEYS = 12_000;
+    const REMOVAL = { op: 'remove', prefix: '/' };
+    const entryOf = (command: object) => ({ index: 11, term: 2, command, size: 1 });
+
+    beforeEach(() => {
+      apply(node.store, { op: 'grant', ttl: 1, at: 0 });
+      for (let n = 0; n < KEYS; n += 1) node.store.put(`/${n}`, '', 1, n % 3);
+      node.store.commit();
+      node.clock.cost = 2;
+      node.heap.fill(0.95);
+    });
+
+    for (const command of [REMOVAL, { op: 'revoke', lease: 1 }, { op: 'time', at: 2_000, most: 1 }])
+      it(`is applied in place by ${command.op}, with the result of a copy`, () => {
+        const copy = new Store(node.store);
+        apply(copy, command as Command);
+        expect(node.applyEntry(entryOf(command))).to.equal(true);
+        expect(node.store).to.include({ size: 0, hash: copy.hash });
+      });
+
+    it('is rolled back with the hashes and owners of its keys', () => {
+      const { hash } = node.store;
+      const entries = [...node.store.ownedEntries()];
+      const failing = { op: 'remove', key: '/0', if: [{ key: '/0', value: 'other' }] };
+      const txn = Object.fromEntries([
+        ['op', 'txn'],
+        ['then', [REMOVAL, failing]],
+      ]);
+      expect(node.applyEntry(entryOf(txn))).to.equal(true);
+      expect(node.store.hash).to.equal(hash);
+      expect(JSON.stringify([...node.store.ownedEntries()]) === JSON.stringify(entries)).to.equal(true);
+    });
+
+    it('tells a backup or snapshot to end, and waits for it', () => {
+      const frozen = new FrozenStore(node.store);
+      let isTold = false;
+      node.memory.readers.add(() => {
+        isTold = true;
+      });
+      expect({ isApplied: node.applyEntry(entryOf(REMOVAL)), isTold }).to.eql({
+        isApplied: false,
+        isTold: true,
+      });
+      frozen.release();
+      expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
+    });
+
+    it('is applied in time slices once there is room', () => {
+      node.heap.fill(0.5);
+      expect(node.applyEntry(entryOf(REMOVAL))).to.equal(false);
+    });
   });
 
   it('cluster time continues from the last timestamp of an earlier leader', () => {
