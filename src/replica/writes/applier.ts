@@ -42,9 +42,8 @@ export class Applier {
   readonly #context: Context;
   readonly #dependencies: Dependencies;
   readonly #onApplied: (entry: Entry) => void;
-  /** The committed entries from the core, and how many of them have been applied. */
-  #entries: readonly Entry[] = [];
-  #appliedCount = 0;
+  /** The unapplied entries from the core, newest first. A backlog is large, so each is dropped once it is applied. */
+  #entries: Entry[] = [];
   /** Set between two time slices of `#applyEntries`. */
   #work: Work<void> | undefined;
   #isInLongCommand = false;
@@ -66,13 +65,12 @@ export class Applier {
 
   /** The core hands out no further entries until these are applied. */
   add(committed: readonly Entry[]): void {
-    if (committed.length > 0) this.#entries = committed;
+    if (committed.length > 0) this.#entries = committed.toReversed();
   }
 
   /** Forgets the entries that are not applied yet, because a snapshot replaces them. */
   discard(): void {
     this.#entries = [];
-    this.#appliedCount = 0;
     this.#work = undefined;
     this.#isInLongCommand = false;
   }
@@ -91,7 +89,7 @@ export class Applier {
     const { store } = this.#context;
     for (let count = 1; ; count += 1) {
       if (!this.#dependencies.watches.dispatchBeforeApply()) return; // the watches schedule the next cycle
-      const entry = this.#entries[this.#appliedCount] as Entry;
+      const entry = this.#entries.at(-1) as Entry;
       const { term, command } = entry;
       this.#checkVersion(entry);
       let endsStep = true;
@@ -167,8 +165,8 @@ export class Applier {
     const { state } = this.#context;
     const { writes, forwarding } = this.#dependencies;
     this.#isInLongCommand = false;
-    this.#appliedCount += 1;
-    if (this.#appliedCount === this.#entries.length) this.discard();
+    this.#entries.pop();
+    if (!this.hasEntries) this.discard();
     state.lastApplied = entry.index;
     const { ticket } = (entry.command ?? {}) as { readonly ticket?: string };
     if (ticket && outcome !== undefined) forwarding.onApplied(state.id, ticket, outcome);

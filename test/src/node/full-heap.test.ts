@@ -250,6 +250,16 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n3');
   });
 
+  it('a follower with a smaller heap applies a backlog, and removes more keys than it has a reserve for', async () => {
+    await start(id => (id === 'n3' ? 96 : 512), 3, ['--election-timeout', '2000']);
+    expect(await write(3_000, index => batch(`/${index}`, ''))).to.equal(undefined);
+    await addVoters(cluster.nodes, LineClient.request);
+    await expectCatchUp('n3');
+    expect((await send(FAILING_REMOVAL)).ok).to.equal(false);
+    await accept({ op: 'remove', prefix: '/' });
+    await expectCatchUp('n3');
+  });
+
   it('a deposed leader loads a snapshot, although it has validated a write that never committed', async () => {
     await start(128, 3, ['--election-timeout', '2000']);
     await accept({ op: 'set-policy', prefix: '/app/', schema: { type: 'object', required: ['name'] } });
