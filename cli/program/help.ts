@@ -51,7 +51,7 @@ function formatCommandGroups(commands: readonly Command[]): string {
 /** Shared by `--help` and the man page. */
 export const EXIT_STATUS_HELP: readonly (readonly [status: string, about: string])[] = [
   ['0', 'success'],
-  ['1', 'key not found, condition failed, or status found a problem'],
+  ['1', 'key not found, condition failed, or status found the cluster unavailable'],
   ['2', 'invalid command line, request or file'],
   ['3', 'cluster unavailable, lock lost, or output not writable'],
   ['4', 'access denied'],

@@ -52,7 +52,7 @@ Templates use the Liquid language (liquidjs.com) with the filters below. Include
   {% for host in hosts %} {{ host.name }} {{ host.value }} {% endfor %}
   {% assign web = "web" | service %}
   {% for one in web %} server {{ one.address }}; {% endfor %}
-  {{ env.HOSTNAME }}                 an environment variable
+  {{ env.HOME }}                     an environment variable
   {{ env.PORT | default: "80" }}     an environment variable, or 80
 
 A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
