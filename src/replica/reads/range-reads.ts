@@ -75,38 +75,46 @@ export class RangeReads {
     this.#isServing = true;
   };
 
+  /** It holds no read while it is paused, so that the copy of a cancelled one is freed at once. */
   *#serveQueue(): Work<void> {
     const { clock, memory } = this.#context;
     let now = clock.now();
-    for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
-      if (read.parsesValues && !read.hasStarted && !memory.validations.mayStartRead) {
-        // A write may be waiting for the room of a paused read, so that one must finish first.
-        const paused = this.#queue.find(holdsValues);
-        if (paused === undefined) {
-          memory.validations.awaitRoomForRead(this.#startServing);
-          break;
-        }
-        this.#queue = [paused, ...this.#queue.filter(other => other !== paused)];
-        continue;
-      }
-      this.#turnStartedAt ??= now;
-      const step = isAwaited(read, now) ? read.work.next() : undefined;
-      const isFirstStep = !read.hasStarted;
-      read.hasStarted = true;
-      if (isFirstStep) this.#countValidations();
-      now = clock.now();
-      if (step?.done === true) this.#queue.shift();
-      if (
-        step?.done !== false ||
-        (now - this.#turnStartedAt >= THRESHOLDS.readTurnMs && this.#canPause(read))
-      )
-        this.#endTurn(clientOf(read), now);
-      if (step?.done === true) read.responder.reply(step.value);
+    while (this.#chooseFirstRead()) {
+      now = this.#stepFirstRead(now);
       memory.readers.notifyIfShort(MIN_FREE_FOR_STEP_BYTES);
       if (this.#queue.length > 0) yield;
     }
     this.#isServing = false;
     if (this.#queue.length === 0) memory.readers.delete(this.#cancelAll);
+  }
+
+  /** Puts a read that may run at the front of the queue. Returns false if there is none. */
+  #chooseFirstRead(): boolean {
+    const { validations } = this.#context.memory;
+    const [read] = this.#queue;
+    if (read === undefined) return false;
+    if (!read.parsesValues || read.hasStarted || validations.mayStartRead) return true;
+    // A write may be waiting for the room of a paused read, so that one must finish first.
+    const paused = this.#queue.find(holdsValues);
+    if (paused === undefined) validations.awaitRoomForRead(this.#startServing);
+    else this.#queue = [paused, ...this.#queue.filter(other => other !== paused)];
+    return paused !== undefined;
+  }
+
+  /** Returns the time at which the step ended. */
+  #stepFirstRead(startedAt: number): number {
+    const read = this.#queue[0] as LongRead;
+    this.#turnStartedAt ??= startedAt;
+    const step = isAwaited(read, startedAt) ? read.work.next() : undefined;
+    const isFirstStep = !read.hasStarted;
+    read.hasStarted = true;
+    if (isFirstStep) this.#countValidations();
+    const now = this.#context.clock.now();
+    if (step?.done === true) this.#queue.shift();
+    if (step?.done !== false || (now - this.#turnStartedAt >= THRESHOLDS.readTurnMs && this.#canPause(read)))
+      this.#endTurn(clientOf(read), now);
+    if (step?.done === true) read.responder.reply(step.value);
+    return now;
   }
 
   readonly #cancelAll = (): void => {

@@ -1,3 +1,6 @@
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import { RangeReads } from '../../../../src/replica/reads/range-reads.ts';
 import { Store } from '../../../../src/state/store.ts';
@@ -56,6 +59,26 @@ describe('the queue of long range reads', () => {
     calls.push(read());
     node.clock.run();
     expect(calls.map(({ result }) => result)).to.deep.equal(['BUSY', 'BUSY', 'ok']);
+  });
+
+  it('a paused read that is cancelled frees its copy of the store at once', async () => {
+    node.apply({ op: 'set', key: '/other', value: '' });
+    const entry = new WeakRef(node.store.get('/other') as object);
+    node.clock.cost = 100;
+    const call = read();
+    node.clock.step();
+    node.memory.readers.notify();
+    node.apply({ op: 'remove', key: '/other' });
+    node.store.history.resetTo(node.store.rev);
+    // The store keeps the entry that its last write replaced.
+    node.apply({ op: 'set', key: '/k0', value: '' });
+    await setImmediate(); // a WeakRef holds its target until the end of the current task
+    setFlagsFromString('--expose-gc');
+    runInNewContext('gc')();
+    expect({ result: call.result, isFreed: entry.deref() === undefined }).to.eql({
+      result: 'BUSY',
+      isFreed: true,
+    });
   });
 
   long.unless(IS_MUTATION_RUN)('only a long read is told so, and can extend its deadline', () => {
