@@ -229,6 +229,12 @@ export class Headroom {
     return LIMIT_RATIO * this.#capacityBytes - this.#heldBytes - this.#ledger.accounts.history.bytes;
   }
 
+  /** Like `scratchBytes`, for an entry that is committed. The log may then hold a backlog that exceeds the margin. */
+  get bytesForApplying(): number {
+    const marginBytes = (1 - LIMIT_RATIO) * this.#capacityBytes;
+    return this.scratchBytes - Math.max(0, this.#ledger.accounts.log.bytes - marginBytes);
+  }
+
   /** How many validations may be in progress, since each may hold a parsed value while it is paused. At least one. */
   get maxValidations(): number {
     return Math.max(1, Math.floor(this.scratchBytes / (MAX_BYTES_PER_PARSED_CHARACTER * LIMITS.value)));

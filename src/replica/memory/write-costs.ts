@@ -112,7 +112,11 @@ export function removalBytesOf(command: WriteRequest | Command, store: Store): n
 /** Without `most`, even the list of the leases that are due may not fit, so any key may expire. */
 function expiringKeysOf({ at, most }: Extract<Command, { op: 'time' }>, store: Store): number {
   if (most === undefined) return store.size;
-  return store.leases.due(at, most).reduce((sum: number, id) => sum + keysOfLease(id, store), 0);
+  let keys = 0;
+  // `most` limits the leases and their keys together, but a lease is never split.
+  for (const [leaseCount, id] of store.leases.due(at, most).entries())
+    if (leaseCount + keys < most) keys += keysOfLease(id, store);
+  return keys;
 }
 
 function keysOfLease(id: LeaseId, { leases }: Store): number {

@@ -118,7 +118,7 @@ export class Applier {
    */
   #hasRoomForCopy(command: Command): boolean {
     const { store, memory } = this.#context;
-    const freeBytes = Math.max(memory.scratchBytes, MAX_SMALL_REMOVAL_BYTES);
+    const freeBytes = Math.max(memory.bytesForApplying, MAX_SMALL_REMOVAL_BYTES);
     return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
   }
 

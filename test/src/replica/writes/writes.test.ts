@@ -394,6 +394,19 @@ describe('writes at the leader', () => {
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
     });
 
+    it('is applied in place if a backlog in the log takes the room', () => {
+      node.heap.fill(0.8);
+      node.ledger.accounts.log.set(0.2 * node.heap.capacityBytes);
+      expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
+    });
+
+    it('does not count the keys of a lease that only a later entry expires', () => {
+      apply(node.store, { op: 'grant', ttl: 0.5, at: 0 });
+      for (let n = 0; n < 2_048; n += 1) node.store.put(`/early/${n}`, '', 2);
+      node.store.commit();
+      expect(node.applyEntry(entryOf({ op: 'time', at: 2_000, most: 512 }))).to.equal(false);
+    });
+
     it('is applied in time slices once there is room', () => {
       node.heap.fill(0.5);
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(false);
