@@ -34,11 +34,15 @@ export class StoreReaders {
   notifyIfShort(minFreeBytes: number): void {
     if (this.#listeners.size === 0) return;
     const maxBytes = Math.max(this.#heap.capacityBytes - minFreeBytes, this.#initialBytes + MIN_GROWTH_BYTES);
-    if (this.#heap.exceeds?.(maxBytes)) this.notify();
+    if (this.#heap.exceeds?.(maxBytes)) this.#notify();
   }
 
-  /** Tells all readers that the heap has no room for their copies. */
-  notify(): void {
+  /** Tells all readers that the heap has no room for their copies. The error of one may start the next of its pipeline. */
+  notifyAll(): void {
+    while (this.#listeners.size > 0) this.#notify();
+  }
+
+  #notify(): void {
     const listeners = [...this.#listeners];
     this.#listeners.clear();
     for (const listener of listeners) listener();

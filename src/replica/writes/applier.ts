@@ -125,7 +125,7 @@ export class Applier {
   /** Snapshots, backups and long reads would keep the removed keys too. Returns whether they have all let go. */
   #endReaders(): boolean {
     const { store, memory } = this.#context;
-    memory.readers.notify();
+    memory.readers.notifyAll();
     return store.pins.size === 0;
   }
 

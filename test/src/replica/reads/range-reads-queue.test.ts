@@ -61,13 +61,24 @@ describe('the queue of long range reads', () => {
     expect(calls.map(({ result }) => result)).to.deep.equal(['BUSY', 'BUSY', 'ok']);
   });
 
+  it('when all readers must end, so does a read that the error of another one has started', () => {
+    let next: Call | undefined;
+    read({
+      reply: () => {
+        next = read();
+      },
+    });
+    node.memory.readers.notifyAll();
+    expect(next?.result).to.equal('BUSY');
+  });
+
   it('a paused read that is cancelled frees its copy of the store at once', async () => {
     node.apply({ op: 'set', key: '/other', value: '' });
     const entry = new WeakRef(node.store.get('/other') as object);
     node.clock.cost = 100;
     const call = read();
     node.clock.step();
-    node.memory.readers.notify();
+    node.memory.readers.notifyAll();
     node.apply({ op: 'remove', key: '/other' });
     node.store.history.resetTo(node.store.rev);
     // The store keeps the entry that its last write replaced.
