@@ -284,7 +284,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     return [...this.#outbox.calls, ...(this.#session?.waitingCalls ?? [])];
   }
 
-  /** The time that encryption takes does not count against the calls that wait for it. */
+  /** The time that encryption and its reads take does not count against the calls that wait for it. */
   #discountEncryptionTime(): void {
     const encrypter = this.#encrypter;
     const workMs = encrypter?.takeWorkMs() ?? 0;

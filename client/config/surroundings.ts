@@ -13,8 +13,13 @@ export function readOuterOutlines(
   options: CallOptions,
   rev?: number,
 ): Promise<Entry[]> {
-  const directories = directoriesOf(base).filter(directory => directory !== base);
-  return readPermitted(context, directories.map(outlineKeyOf), options, rev);
+  return readPermitted(context, outerOutlineKeysOf(base), options, rev);
+}
+
+export function outerOutlineKeysOf(base: string): string[] {
+  return directoriesOf(base)
+    .filter(directory => directory !== base)
+    .map(outlineKeyOf);
 }
 
 /** Those outlines, and the values that are stored at the paths of the directories. */
@@ -31,7 +36,7 @@ export async function readSurroundings(
 }
 
 /** Leaves out what the user may not read, and keys with a lease, which are not part of a document. */
-async function readPermitted(
+export async function readPermitted(
   context: ClientContext,
   keys: readonly string[],
   options: CallOptions,

@@ -1,8 +1,8 @@
-import { directoriesOf, outlinesIn } from '../../src/document/outline.ts';
+import { outlinesIn } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
-import { readOuterOutlines, textsOf } from '../config/surroundings.ts';
+import { outerOutlineKeysOf, readPermitted, textsOf } from '../config/surroundings.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
@@ -20,24 +20,30 @@ export class PlainValueChecker {
       .map(policy => ({ ...policy, isStandard: !policy.legacySchema, encryption: policies }));
   }
 
-  /** Reads the outlines that give the values of `keys` their types. */
+  /** Reads the outlines that give the values of `keys` their types, each once, and `concurrency` at a time. */
   static async load(
     context: ClientContext,
     policies: readonly ListedPolicy[],
     keys: readonly string[],
     options: () => CallOptions,
+    concurrency: number,
   ): Promise<PlainValueChecker> {
     const checker = new PlainValueChecker(policies);
     const checkedKeys = keys.filter(key => checker.#schemasOf(key).length > 0);
-    // The keys of one directory have the same outlines.
-    const keysByDirectory = new Map(checkedKeys.map(key => [directoriesOf(key).at(-1), key]));
-    // An invalid key must fail only its own write.
-    const outlines = await Promise.all(
-      [...keysByDirectory.values()].map(
-        async key => (await readOuterOutlines(context, key, options()).catch(ignoring('BAD_REQUEST'))) ?? [],
-      ),
-    );
-    for (const [key, text] of textsOf(outlines.flat())) checker.#storedOutlines.set(key, text);
+    const unread = [...new Set(checkedKeys.flatMap(outerOutlineKeysOf))];
+    const readInTurn = async (): Promise<void> => {
+      for (let key = unread.pop(); key !== undefined; key = unread.pop()) {
+        // An invalid key must fail only its own write.
+        const [outline] =
+          (await readPermitted(context, [key], options()).catch(ignoring('BAD_REQUEST'))) ?? [];
+        if (outline !== undefined) checker.#storedOutlines.set(outline.key, outline.value ?? '');
+      }
+    };
+    try {
+      await Promise.all(Array.from({ length: Math.min(concurrency, unread.length) }, readInTurn));
+    } finally {
+      unread.length = 0; // once one read has failed, the others stop too
+    }
     return checker;
   }
 

@@ -3,6 +3,7 @@ import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Call, Fields } from '../call.ts';
 import { ClientError, errorForCall, hasCode, localError } from '../errors.ts';
 import type { Reply } from '../link.ts';
+import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import { PlainValueChecker } from './check-plain-values.ts';
 import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-request.ts';
@@ -32,7 +33,7 @@ export class RequestEncrypter {
   readonly #batchedCalls = new Set<Call>();
   readonly #blindlyHeldCalls = new WeakSet<Call>();
   #encryptingBatchCount = 0;
-  /** The time spent on encryption that `takeWorkMs` has yet to return, as of `#countedAt`. */
+  /** The time spent on encryption and on answered reads that `takeWorkMs` has yet to return, as of `#countedAt`. */
   #workMs = 0;
   #countedAt = 0;
   /** The policy changes of this client that are in flight. A read could overtake them. */
@@ -91,12 +92,12 @@ export class RequestEncrypter {
     if (isPolicyChange(call)) this.#policyChanges = [...this.#policyChanges.filter(isUnsettled), call];
   }
 
-  /** The exchange must not time such a call out. The reads of a batch end at its earliest deadline, with a better error. */
+  /** The exchange must not time such a call out. The reads of its batch time out instead, with a better error. */
   isInBatch(call: Call): boolean {
     return this.#batchedCalls.has(call);
   }
 
-  /** Returns the milliseconds that encryption has taken since the last call. */
+  /** Returns the milliseconds that encryption and its reads have taken since the last call. */
   takeWorkMs(): number {
     if (this.#encryptingBatchCount > 0) this.#countWork();
     const workMs = this.#workMs;
@@ -107,6 +108,13 @@ export class RequestEncrypter {
   #countWork(): void {
     const now = this.#context.awakeClock.now();
     if (this.#encryptingBatchCount > 0) this.#workMs += now - this.#countedAt;
+    this.#countedAt = now;
+  }
+
+  /** The wait for a read counts only once it is answered, so that calls to a silent node still time out. */
+  #countAnsweredReads(): void {
+    const now = this.#context.awakeClock.now();
+    this.#workMs += now - this.#countedAt;
     this.#countedAt = now;
   }
 
@@ -150,26 +158,34 @@ export class RequestEncrypter {
   }
 
   async #loadRulesOrFail(batch: readonly Call[]): Promise<Rules | undefined> {
-    const clock = this.#context.awakeClock;
-    const deadline = batch.reduce(
-      (earliest, call) => Math.min(earliest, call.deadline),
-      Number.POSITIVE_INFINITY,
-    );
+    this.#countWork();
+    const timeout = Math.max(1, Math.ceil(earliestDeadlineOf(batch) - this.#nowWithoutWork));
+    const optionsOfNextRead = (): CallOptions => {
+      this.#countAnsweredReads();
+      return { timeout };
+    };
     try {
-      return await this.#loadRules(batch, deadline);
+      const rules = await this.#loadRules(batch, optionsOfNextRead);
+      this.#countAnsweredReads();
+      return rules;
     } catch (error) {
       // After a transient error, calls with a later deadline join the next batch.
       const isTransient = error instanceof ClientError && (error.retry || error.code === 'TIMEOUT');
+      const cutoff = Math.max(earliestDeadlineOf(batch), this.#nowWithoutWork);
       for (const call of batch.filter(isUnsettled))
-        if (!isTransient || call.deadline <= Math.max(deadline, clock.now()))
+        if (!isTransient || call.deadline <= cutoff)
           call.fail(error instanceof ClientError ? errorForCall(call, error) : (error as ClientError));
       return undefined;
     }
   }
 
+  /** For comparison with deadlines, to which the exchange has yet to add `#workMs`. */
+  get #nowWithoutWork(): number {
+    return this.#context.awakeClock.now() - this.#workMs;
+  }
+
   /** Schemas are large, so they are read only for the values that will be encrypted. */
-  async #loadRules(batch: readonly Call[], deadline: number): Promise<Rules> {
-    const options = () => ({ timeout: Math.max(1, Math.ceil(deadline - this.#context.awakeClock.now())) });
+  async #loadRules(batch: readonly Call[], options: () => CallOptions): Promise<Rules> {
     const keys = batch.flatMap(call =>
       valueKeysOf(call).filter(key => call.encryption === 'rejected' || this.prefixes.covers(key)),
     );
@@ -183,9 +199,20 @@ export class RequestEncrypter {
     );
     if (checkedKeys.length > 0)
       policies = distinctPolicies([...policies, ...(await this.#loader.withSchemas(checkedKeys, options))]);
-    const checker = await PlainValueChecker.load(this.#context, policies, secretKeys(policies), options);
+    // One read at a time for each call, since more would wait for a rate quota until they time out.
+    const checker = await PlainValueChecker.load(
+      this.#context,
+      policies,
+      secretKeys(policies),
+      options,
+      batch.length,
+    );
     return { policies, checker };
   }
+}
+
+function earliestDeadlineOf(batch: readonly Call[]): number {
+  return batch.reduce((earliest, call) => Math.min(earliest, call.deadline), Number.POSITIVE_INFINITY);
 }
 
 function secretKeysOf(call: Call, policies: readonly ListedPolicy[]): string[] {

@@ -50,6 +50,7 @@ describe('a client with encrypted values', function () {
     work: (client: Client) => Promise<unknown>,
     address = cluster.address('n1'),
     rewrite = (text: string) => text,
+    replyDelayMs = 0,
   ): Promise<{ readonly sent: string; readonly received: string }> {
     let sent = '';
     let received = '';
@@ -61,7 +62,8 @@ describe('a client with encrypted values', function () {
       });
       node.on('data', data => {
         received += data;
-        socket.write(data);
+        if (replyDelayMs === 0) socket.write(data);
+        else setTimeout(() => socket.write(data), replyDelayMs);
       });
       for (const [from, to] of [
         [socket, node],
@@ -219,6 +221,43 @@ describe('a client with encrypted values', function () {
         policies: countOf('policies', sent),
         schemas: received.split(schema.description).length - 1,
       }).to.deep.equal({ policies: 2, schemas: 1 });
+    });
+
+    describe('a transaction with secrets in ten directories', () => {
+      const REPLY_DELAY_MS = 100;
+      const then = Array.from({ length: 10 }, (_, index) => ({
+        op: 'set' as const,
+        key: `/app/${index}/password`,
+        value: 'hunter2',
+      }));
+      const requestsOf = async (replyDelayMs: number) => {
+        const write = (client: Client) => client.request('txn', { then });
+        const sent = await sentBy(
+          { timeout: 50_000, session: false },
+          write,
+          undefined,
+          undefined,
+          replyDelayMs,
+        );
+        return sent
+          .trimEnd()
+          .split('\n')
+          .map(line => JSON.parse(line));
+      };
+
+      long.it('reads each outline once, since a rate quota counts every read', async () => {
+        const keys = (await requestsOf(0)).filter(({ op }) => op === 'range').map(({ key }) => key);
+        expect({ reads: keys.length, distinct: new Set(keys).size }).to.eql({ reads: 12, distinct: 12 });
+      });
+
+      long.it('loses none of its timeout to the reads that were answered', async () => {
+        const timeouts = (await requestsOf(REPLY_DELAY_MS))
+          .filter(({ op }) => op !== 'status')
+          .map(({ timeout }) => timeout);
+        const readingMs = (timeouts.length - 1) * REPLY_DELAY_MS;
+        expect(timeouts).to.have.length(15);
+        expect(Math.max(...timeouts) - Math.min(...timeouts)).to.be.below(readingMs / 2);
+      });
     });
 
     long.it('a node that does not know omitSchemas is asked for it only once', async () => {
