@@ -107,19 +107,34 @@ function findOverridden(all: readonly Property[], idOf: (name: string) => string
   const firstLayer = all.reduce((first, each) => Math.min(first, layerOf(each)), Number.POSITIVE_INFINITY);
   /** For each name, the last layer that has it as a value, or has its item 0. The first layer overrides nothing. */
   const lastLayers = new Map<string, number>();
-  for (const property of all) {
-    const layer = layerOf(property);
-    if (layer === firstLayer) continue;
-    const startedLists = listsOf(property.name).filter(({ isFirstItem }) => isFirstItem);
-    for (const id of [property, ...startedLists].map(({ name }) => idOf(name)))
-      lastLayers.set(id, Math.max(layer, lastLayers.get(id) ?? layer));
-  }
+  const laterProperties = all.filter(property => layerOf(property) > firstLayer);
+  const startedListsOf = ({ name }: Property) =>
+    listsOf(name).flatMap(list => (list.index === 0 ? idOf(list.name) : []));
+  const maps = findMaps(all, laterProperties.flatMap(startedListsOf), idOf);
+  for (const property of laterProperties)
+    for (const id of [idOf(property.name), ...startedListsOf(property).filter(list => !maps.has(list))])
+      lastLayers.set(id, Math.max(layerOf(property), lastLayers.get(id) ?? 0));
   // Spring takes a whole list from one source, where it is either items or one text with commas.
   const isOverridden = (property: Property) =>
     [property, ...listsOf(property.name)].some(
       ({ name }) => (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
     );
   return new Set(lastLayers.size === 0 ? [] : all.filter(isOverridden));
+}
+
+/** The `lists` whose indexes have a gap, such as `codes[0]` and `codes[404]`. Spring can bind those only as maps. */
+function findMaps(
+  all: readonly Property[],
+  lists: readonly string[],
+  idOf: (name: string) => string,
+): Set<string> {
+  const usedIndexes = new Map(lists.map(id => [id, [] as (true | undefined)[]]));
+  for (const property of lists.length === 0 ? [] : all)
+    for (const { name, index } of listsOf(property.name)) {
+      const used = usedIndexes.get(idOf(name));
+      if (used !== undefined) used[Math.min(index, all.length)] = true;
+    }
+  return new Set([...usedIndexes].flatMap(([id, used]) => (used.includes(undefined) ? id : [])));
 }
 
 /** As in Spring, a null and an empty list are an empty value, and an empty object has no property. */
@@ -206,8 +221,11 @@ function relaxedIdOf(name: string): string {
 }
 
 /** The lists that a property is in, from the outermost. */
-function listsOf(name: string): { readonly name: string; readonly isFirstItem: boolean }[] {
+function listsOf(name: string): { readonly name: string; readonly index: number }[] {
   return [...name.matchAll(ELEMENT)]
     .filter(([element]) => LIST_INDEX.test(element))
-    .map(({ 0: element, index }) => ({ name: name.slice(0, index), isFirstItem: element === '[0]' }));
+    .map(({ 0: element, index: start }) => ({
+      name: name.slice(0, start),
+      index: Number(element.slice(1, -1)),
+    }));
 }

@@ -39,6 +39,11 @@ const CASES: readonly Case[] = [
     lost: 'shop.users[0].roles',
   },
   {
+    rule: 'indexes with a gap are the keys of a map, which keeps its other entries',
+    layers: ['shop.errors[0]=ok\nshop.errors[404]=missing', 'shop.errors[0]=fine'],
+    rendered: 'shop.errors[0]=fine\nshop.errors[404]=missing',
+  },
+  {
     rule: 'items and a text with commas replace each other',
     layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.zones=p,q', 'shop.hosts=x,y\nshop.zones[0]=r'],
     rendered: 'shop.hosts=x,y\nshop.zones[0]=r',
