@@ -2,6 +2,7 @@ import { outlinesIn } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
+import type { Call } from '../call.ts';
 import { outerOutlineKeysOf, readPermitted, textsOf } from '../config/surroundings.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -11,40 +12,41 @@ import type { ValueField } from './value-fields.ts';
 
 /** Checks values against their schemas before they are encrypted, since no node will see the plain text. */
 export class PlainValueChecker {
+  readonly #context: ClientContext;
+  readonly #optionsOfNextRead: () => CallOptions;
   readonly #schemas: readonly SchemaPolicy[];
+  readonly #outlineReads = new Map<string, Promise<void>>();
   readonly #storedOutlines = new Map<string, string>();
 
-  private constructor(policies: readonly ListedPolicy[]) {
+  constructor(
+    context: ClientContext,
+    policies: readonly ListedPolicy[],
+    optionsOfNextRead: () => CallOptions,
+  ) {
+    this.#context = context;
+    this.#optionsOfNextRead = optionsOfNextRead;
     this.#schemas = policies
       .filter(({ schema }) => schema !== undefined)
       .map(policy => ({ ...policy, isStandard: !policy.legacySchema, encryption: policies }));
   }
 
-  /** Reads the outlines that give the values of `keys` their types, each once, and `concurrency` at a time. */
-  static async load(
-    context: ClientContext,
-    policies: readonly ListedPolicy[],
-    keys: readonly string[],
-    options: () => CallOptions,
-    concurrency: number,
-  ): Promise<PlainValueChecker> {
-    const checker = new PlainValueChecker(policies);
-    const checkedKeys = keys.filter(key => checker.#schemasOf(key).length > 0);
-    const unread = [...new Set(checkedKeys.flatMap(outerOutlineKeysOf))];
-    const readInTurn = async (): Promise<void> => {
-      for (let key = unread.pop(); key !== undefined; key = unread.pop()) {
-        // An invalid key must fail only its own write.
-        const [outline] =
-          (await readPermitted(context, [key], options()).catch(ignoring('BAD_REQUEST'))) ?? [];
-        if (outline !== undefined) checker.#storedOutlines.set(outline.key, outline.value ?? '');
-      }
-    };
-    try {
-      await Promise.all(Array.from({ length: Math.min(concurrency, unread.length) }, readInTurn));
-    } finally {
-      unread.length = 0; // once one read has failed, the others stop too
+  /**
+   * Reads the outlines that give the values of a call their types, until the call ends. Each is read once for all calls,
+   * and one at a time, since more reads would wait for a rate quota until they time out.
+   */
+  async readOutlines(call: Pick<Call, 'isSettled'>, keys: readonly string[]): Promise<void> {
+    for (const key of keys.filter(key => this.#schemasOf(key).length > 0).flatMap(outerOutlineKeysOf)) {
+      if (call.isSettled) return;
+      if (!this.#outlineReads.has(key)) this.#outlineReads.set(key, this.#readOutline(key));
+      await this.#outlineReads.get(key);
     }
-    return checker;
+  }
+
+  /** The write itself reports an invalid key. */
+  async #readOutline(key: string): Promise<void> {
+    const read = readPermitted(this.#context, [key], this.#optionsOfNextRead());
+    const [outline] = (await read.catch(ignoring('BAD_REQUEST'))) ?? [];
+    if (outline !== undefined) this.#storedOutlines.set(key, outline.value ?? '');
   }
 
   /** The outlines in `writes` replace the stored ones. */

@@ -21,8 +21,8 @@ interface Rules {
  * Encrypts requests while they wait in `HeldWrites` or the outbox, so that they keep their place.
  *
  * It works in batches. The requests of a batch share one read of their policies. That read starts after all of them
- * were made, so no value is encrypted for a recipient that had been removed by then. One batch reads at a time, but
- * several may encrypt, so that a large batch does not hold up the next.
+ * were made, so no value is encrypted for a recipient that had been removed by then. One batch reads policies at a time,
+ * but several may read outlines and encrypt, so that a large batch does not hold up the next.
  */
 export class RequestEncrypter {
   readonly prefixes: EncryptedPrefixes;
@@ -119,7 +119,7 @@ export class RequestEncrypter {
   }
 
   /** Starts a batch with the queued calls that are held and in no batch, unless that is not possible yet. */
-  startBatch(queued: readonly Call[], onEnd: () => void): void {
+  startBatch(queued: readonly Call[], onProgress: () => void): void {
     if (this.#isLoading || this.prefixes.knowledge === 'pending') return;
     if (this.#policyChanges.some(isUnsettled)) return;
     const batch: Call[] = [];
@@ -130,52 +130,77 @@ export class RequestEncrypter {
     }
     if (batch.length === 0) return;
     for (const call of batch) this.#batchedCalls.add(call);
-    void this.#run(batch).then(onEnd);
+    void this.#run(batch, onProgress);
   }
 
-  async #run(batch: readonly Call[]): Promise<void> {
+  async #run(batch: readonly Call[], onProgress: () => void): Promise<void> {
+    const mostUrgent = batch.reduce((first, call) => (call.deadline < first.deadline ? call : first));
+    const options = this.#startReads(mostUrgent);
     this.#isLoading = true;
-    const rules = await this.#loadRulesOrFail(batch);
+    const policies = await this.#loadPolicies(batch, options).catch(error =>
+      this.#drop(batch, mostUrgent, error),
+    );
     this.#isLoading = false;
-    if (rules !== undefined) await this.#encrypt(batch, rules);
-    else for (const call of batch) this.#batchedCalls.delete(call);
+    if (policies === undefined) return onProgress();
+    const rules = { policies, checker: new PlainValueChecker(this.#context, policies, options) };
+    const reads = new Map(batch.map(call => [call, this.#readOutlines(call, mostUrgent, rules)]));
+    for (const [size, calls] of callsBySize(batch)) {
+      const groupLength = Math.max(1, Math.floor(CONCURRENT_VALUES / Math.max(1, size)));
+      for (let start = 0; start < calls.length; start += groupLength) {
+        const group = calls.slice(start, start + groupLength);
+        const hasOutlines = await Promise.all(group.map(call => reads.get(call)));
+        await this.#encrypt(
+          group.filter((_, index) => hasOutlines[index]),
+          rules,
+        );
+      }
+      onProgress();
+    }
   }
 
-  async #encrypt(batch: readonly Call[], rules: Rules): Promise<void> {
+  /** Returns what makes the options of each read. A read may take as long as the most urgent call has left. */
+  #startReads(mostUrgent: Call): () => CallOptions {
+    this.#countWork();
+    const timeout = Math.max(1, Math.ceil(mostUrgent.deadline - this.#nowWithoutWork));
+    return () => {
+      this.#countAnsweredReads();
+      return { timeout };
+    };
+  }
+
+  /** Resolves with false if the call has left its batch. */
+  async #readOutlines(call: Call, mostUrgent: Call, { policies, checker }: Rules): Promise<boolean> {
+    try {
+      await checker.readOutlines(call, secretKeysOf(call, policies));
+      this.#countAnsweredReads();
+      return true;
+    } catch (error) {
+      this.#drop([call], mostUrgent, error);
+      return false;
+    }
+  }
+
+  async #encrypt(group: readonly Call[], rules: Rules): Promise<void> {
     this.#countWork();
     this.#encryptingBatchCount += 1;
-    for (const group of groupsOf(batch)) {
-      await Promise.all(
-        group.map(
-          call =>
-            call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error)),
-        ),
-      );
-      for (const call of group) this.#batchedCalls.delete(call);
-    }
+    await Promise.all(
+      group.map(
+        call => call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error)),
+      ),
+    );
+    for (const call of group) this.#batchedCalls.delete(call);
     this.#countWork();
     this.#encryptingBatchCount -= 1;
   }
 
-  async #loadRulesOrFail(batch: readonly Call[]): Promise<Rules | undefined> {
-    this.#countWork();
-    const timeout = Math.max(1, Math.ceil(earliestDeadlineOf(batch) - this.#nowWithoutWork));
-    const optionsOfNextRead = (): CallOptions => {
-      this.#countAnsweredReads();
-      return { timeout };
-    };
-    try {
-      const rules = await this.#loadRules(batch, optionsOfNextRead);
-      this.#countAnsweredReads();
-      return rules;
-    } catch (error) {
-      // After a transient error, calls with a later deadline join the next batch.
-      const isTransient = error instanceof ClientError && (error.retry || error.code === 'TIMEOUT');
-      const cutoff = Math.max(earliestDeadlineOf(batch), this.#nowWithoutWork);
-      for (const call of batch.filter(isUnsettled))
-        if (!isTransient || call.deadline <= cutoff)
-          call.fail(error instanceof ClientError ? errorForCall(call, error) : (error as ClientError));
-      return undefined;
+  /** Takes calls out of their batch after a read has failed. If that may pass, those with time left join the next one. */
+  #drop(calls: readonly Call[], mostUrgent: Call, error: unknown): undefined {
+    const isTransient = error instanceof ClientError && (error.retry || error.code === 'TIMEOUT');
+    const cutoff = Math.max(mostUrgent.deadline, this.#nowWithoutWork);
+    for (const call of calls) {
+      this.#batchedCalls.delete(call);
+      if (!call.isSettled && (!isTransient || call.deadline <= cutoff))
+        call.fail(error instanceof ClientError ? errorForCall(call, error) : (error as ClientError));
     }
   }
 
@@ -185,34 +210,18 @@ export class RequestEncrypter {
   }
 
   /** Schemas are large, so they are read only for the values that will be encrypted. */
-  async #loadRules(batch: readonly Call[], options: () => CallOptions): Promise<Rules> {
+  async #loadPolicies(batch: readonly Call[], options: () => CallOptions): Promise<ListedPolicy[]> {
     const keys = batch.flatMap(call =>
       valueKeysOf(call).filter(key => call.encryption === 'rejected' || this.prefixes.covers(key)),
     );
-    const secretKeys = (policies: readonly ListedPolicy[]) =>
-      batch.flatMap(call => secretKeysOf(call, policies));
-
-    let policies = await this.#loader.withoutSchemas(keys, options);
+    const policies = await this.#loader.withoutSchemas(keys, options);
     const omitted = policies.filter(({ hasSchema }) => hasSchema);
-    const checkedKeys = secretKeys(policies).filter(key =>
-      omitted.some(({ prefix }) => `${key}/`.startsWith(prefix)),
-    );
-    if (checkedKeys.length > 0)
-      policies = distinctPolicies([...policies, ...(await this.#loader.withSchemas(checkedKeys, options))]);
-    // One read at a time for each call, since more would wait for a rate quota until they time out.
-    const checker = await PlainValueChecker.load(
-      this.#context,
-      policies,
-      secretKeys(policies),
-      options,
-      batch.length,
-    );
-    return { policies, checker };
+    const checkedKeys = batch
+      .flatMap(call => secretKeysOf(call, policies))
+      .filter(key => omitted.some(({ prefix }) => `${key}/`.startsWith(prefix)));
+    if (checkedKeys.length === 0) return policies;
+    return distinctPolicies([...policies, ...(await this.#loader.withSchemas(checkedKeys, options))]);
   }
-}
-
-function earliestDeadlineOf(batch: readonly Call[]): number {
-  return batch.reduce((earliest, call) => Math.min(earliest, call.deadline), Number.POSITIVE_INFINITY);
 }
 
 function secretKeysOf(call: Call, policies: readonly ListedPolicy[]): string[] {
@@ -220,18 +229,16 @@ function secretKeysOf(call: Call, policies: readonly ListedPolicy[]): string[] {
   return values.filter(({ key, value }) => plainParts(policies, key, value).length > 0).map(({ key }) => key);
 }
 
-/** The requests to encrypt concurrently. The smallest come first, so that an urgent one need not wait for large ones. */
-function* groupsOf(batch: readonly Call[]): Generator<Call[]> {
-  const sized = batch.map(call => ({ call, size: valueKeysOf(call).length }));
-  let group: Call[] = [];
-  for (const { call, size } of sized.sort((a, b) => a.size - b.size)) {
-    if (group.length > 0 && (group.length + 1) * size > CONCURRENT_VALUES) {
-      yield group;
-      group = [];
-    }
-    group.push(call);
+/** By their number of values. The smallest come first, so that an urgent one waits for no large one or its outlines. */
+function callsBySize(batch: readonly Call[]): [size: number, calls: Call[]][] {
+  const bySize = new Map<number, Call[]>();
+  for (const call of batch) {
+    const size = valueKeysOf(call).length;
+    const calls = bySize.get(size) ?? [];
+    calls.push(call);
+    bySize.set(size, calls);
   }
-  yield group;
+  return [...bySize].sort(([a], [b]) => a - b);
 }
 
 async function encryptCall(call: Call, { policies, checker }: Rules): Promise<void> {

@@ -250,6 +250,34 @@ describe('a client with encrypted values', function () {
         expect({ reads: keys.length, distinct: new Set(keys).size }).to.eql({ reads: 12, distinct: 12 });
       });
 
+      for (const when of ['at the same time', 'later'])
+        long.it(`does not hold up a write with a signal that is made ${when}`, async () => {
+          const write = async (client: Client) => {
+            await client.set('/app/password', 'loaded');
+            const transaction = client.request('txn', { then });
+            if (when === 'later') await client.get('/app/password');
+            await client.set('/app/size', '1', { signal: new AbortController().signal });
+            await transaction;
+          };
+          const sent = await sentBy({ timeout: 50_000 }, write, undefined, undefined, REPLY_DELAY_MS);
+          expect(sent.indexOf('"key":"/app/size"')).to.be.within(0, sent.lastIndexOf('"op":"range"'));
+        });
+
+      long.it('reads no more outlines once it is aborted', async () => {
+        const controller = new AbortController();
+        const write = async (client: Client) => {
+          await failureOf(client.request('txn', { then }, { signal: controller.signal }));
+          for (let count = 0; count < 5; count += 1) await client.status();
+        };
+        const abortAtFirstRead = (text: string) => {
+          if (text.includes('"op":"range"')) controller.abort();
+          return text;
+        };
+        expect(
+          countOf('range', await sentBy({ timeout: 50_000 }, write, undefined, abortAtFirstRead)),
+        ).to.equal(1);
+      });
+
       long.it('loses none of its timeout to the reads that were answered', async () => {
         const timeouts = (await requestsOf(REPLY_DELAY_MS))
           .filter(({ op }) => op !== 'status')
