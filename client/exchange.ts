@@ -287,7 +287,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   /** The time that encryption and its reads take does not count against the calls that wait for it. */
   #discountEncryptionTime(): void {
     const encrypter = this.#encrypter;
-    const workMs = encrypter?.takeWorkMs() ?? 0;
+    const workMs = encrypter?.excusedTime.take() ?? 0;
     if (workMs === 0) return;
     for (const call of this.#unsentCalls)
       if (call.isOrdered || call.encryption !== 'unchecked' || encrypter?.holds(call))

@@ -8,6 +8,7 @@ import type { ClientContext } from '../recipes/context.ts';
 import { PlainValueChecker } from './check-plain-values.ts';
 import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-request.ts';
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
+import { ExcusedTime } from './excused-time.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
 import { valueFieldsOf, valueKeysOf } from './value-fields.ts';
 import { findOvertakers } from './write-order.ts';
@@ -26,21 +27,19 @@ interface Rules {
  */
 export class RequestEncrypter {
   readonly prefixes: EncryptedPrefixes;
+  readonly excusedTime: ExcusedTime;
   readonly #context: ClientContext;
   readonly #loader: PolicyLoader;
   #isLoading = false;
   /** The calls of all batches that have yet to be encrypted. */
   readonly #batchedCalls = new Set<Call>();
   readonly #blindlyHeldCalls = new WeakSet<Call>();
-  #encryptingBatchCount = 0;
-  /** The time spent on encryption and on answered reads that `takeWorkMs` has yet to return, as of `#countedAt`. */
-  #workMs = 0;
-  #countedAt = 0;
   /** The policy changes of this client that are in flight. A read could overtake them. */
   #policyChanges: Call[] = [];
 
   constructor(context: ClientContext, logsIn: boolean) {
     this.prefixes = new EncryptedPrefixes(logsIn);
+    this.excusedTime = new ExcusedTime(context);
     this.#context = context;
     this.#loader = new PolicyLoader(context, this.prefixes);
   }
@@ -97,27 +96,6 @@ export class RequestEncrypter {
     return this.#batchedCalls.has(call);
   }
 
-  /** Returns the milliseconds that encryption and its reads have taken since the last call. */
-  takeWorkMs(): number {
-    if (this.#encryptingBatchCount > 0) this.#countWork();
-    const workMs = this.#workMs;
-    this.#workMs = 0;
-    return workMs;
-  }
-
-  #countWork(): void {
-    const now = this.#context.awakeClock.now();
-    if (this.#encryptingBatchCount > 0) this.#workMs += now - this.#countedAt;
-    this.#countedAt = now;
-  }
-
-  /** The wait for a read counts only once it is answered, so that calls to a silent node still time out. */
-  #countAnsweredReads(): void {
-    const now = this.#context.awakeClock.now();
-    this.#workMs += now - this.#countedAt;
-    this.#countedAt = now;
-  }
-
   /** Starts a batch with the queued calls that are held and in no batch, unless that is not possible yet. */
   startBatch(queued: readonly Call[], onProgress: () => void): void {
     if (this.#isLoading || this.prefixes.knowledge === 'pending') return;
@@ -160,10 +138,10 @@ export class RequestEncrypter {
 
   /** Returns what makes the options of each read. A read may take as long as the most urgent call has left. */
   #startReads(mostUrgent: Call): () => CallOptions {
-    this.#countWork();
-    const timeout = Math.max(1, Math.ceil(mostUrgent.deadline - this.#nowWithoutWork));
+    this.excusedTime.onReadsStarted();
+    const timeout = Math.max(1, Math.ceil(mostUrgent.deadline - this.excusedTime.now));
     return () => {
-      this.#countAnsweredReads();
+      this.excusedTime.onReadAnswered();
       return { timeout };
     };
   }
@@ -172,7 +150,7 @@ export class RequestEncrypter {
   async #readOutlines(call: Call, mostUrgent: Call, { policies, checker }: Rules): Promise<boolean> {
     try {
       await checker.readOutlines(call, secretKeysOf(call, policies));
-      this.#countAnsweredReads();
+      this.excusedTime.onReadAnswered();
       return true;
     } catch (error) {
       this.#drop([call], mostUrgent, error);
@@ -181,32 +159,21 @@ export class RequestEncrypter {
   }
 
   async #encrypt(group: readonly Call[], rules: Rules): Promise<void> {
-    this.#countWork();
-    this.#encryptingBatchCount += 1;
-    await Promise.all(
-      group.map(
-        call => call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error)),
-      ),
-    );
+    const encrypt = async (call: Call) =>
+      call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error));
+    await this.excusedTime.whileEncrypting(() => Promise.all(group.map(encrypt)));
     for (const call of group) this.#batchedCalls.delete(call);
-    this.#countWork();
-    this.#encryptingBatchCount -= 1;
   }
 
   /** Takes calls out of their batch after a read has failed. If that may pass, those with time left join the next one. */
   #drop(calls: readonly Call[], mostUrgent: Call, error: unknown): undefined {
     const isTransient = error instanceof ClientError && (error.retry || error.code === 'TIMEOUT');
-    const cutoff = Math.max(mostUrgent.deadline, this.#nowWithoutWork);
+    const cutoff = Math.max(mostUrgent.deadline, this.excusedTime.now);
     for (const call of calls) {
       this.#batchedCalls.delete(call);
       if (!call.isSettled && (!isTransient || call.deadline <= cutoff))
         call.fail(error instanceof ClientError ? errorForCall(call, error) : (error as ClientError));
     }
-  }
-
-  /** For comparison with deadlines, to which the exchange has yet to add `#workMs`. */
-  get #nowWithoutWork(): number {
-    return this.#context.awakeClock.now() - this.#workMs;
   }
 
   /** Schemas are large, so they are read only for the values that will be encrypted. */
