@@ -36,6 +36,10 @@ const ENTRIES_PER_OFFER = 4_096;
 
 type KeyEntryPair = readonly [key: string, entry: Entry];
 
+/** Stands between the keys of a scan where its reader must yield. */
+const END_OF_STEP = undefined;
+type Scan = Iterable<KeyEntryPair | typeof END_OF_STEP>;
+
 /** A key as it appears in a reply. */
 export type RangeEntry = ReplyOf<'range'>['entries'][number];
 
@@ -142,7 +146,7 @@ function* pageOfRange(
   // Fetch one key more than a page can hold, to learn whether more follow. A page always has room for one key.
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
-    return yield* pageOf(yield* firstMatches(keys.entries(desc), query, neededCount, meter), options);
+    return yield* pageOf(firstMatches(keys.entries(desc), query, neededCount, meter), options);
   const candidates = isSortBounded ? yield* sortableMatches(keys, query, by, meter) : keys.entries(false);
   if ('code' in candidates) return candidates;
   return yield* pageOf(yield* firstSorted(candidates, query, by, neededCount, meter), options);
@@ -155,7 +159,11 @@ function* sortableMatches(
   by: SortField,
   meter: WorkMeter,
 ): Work<KeyEntryPair[] | Rejection> {
-  const matches = yield* firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter);
+  const matches: KeyEntryPair[] = [];
+  for (const pair of firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter)) {
+    if (pair === END_OF_STEP) yield;
+    else matches.push(pair);
+  }
   if (matches.length > MAX_SORTED_KEYS) {
     const details = { field: 'by', limit: MAX_SORTED_KEYS };
     return rejection('TOO_LARGE', 'tooManyKeysToSort', { by, limit: MAX_SORTED_KEYS }, details);
@@ -185,7 +193,7 @@ export function* entriesWithin(
 }
 
 function* pageOf(
-  pairs: Iterable<KeyEntryPair>,
+  pairs: Scan,
   options: PageLimit & { readonly limit?: number | undefined; readonly isKeysOnly?: boolean },
 ): Work<Page> {
   const { limit = Number.POSITIVE_INFINITY, maxBytes, isJson, offerEntries, isKeysOnly = false } = options;
@@ -194,7 +202,12 @@ function* pageOf(
   let more = false;
   let bytesLeft = maxBytes;
   let isExact = false;
-  for (const [key, entry] of pairs) {
+  for (const pair of pairs) {
+    if (pair === END_OF_STEP) {
+      yield;
+      continue;
+    }
+    const [key, entry] = pair;
     more = size === limit;
     if (more) break;
     const item = toRangeEntry(key, entry, isKeysOnly);
@@ -238,20 +251,22 @@ function passesFilters(query: RangeParams, { mod, create }: Entry): boolean {
   return mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate;
 }
 
-/** The first `count` keys that pass the filters of a query. */
+/** The first `count` keys that pass the filters of a query. A node that drops the results has no room for a list. */
 function* firstMatches(
   keys: Iterable<KeyEntryPair>,
   query: RangeParams,
   count: number,
   meter: WorkMeter,
-): Work<KeyEntryPair[]> {
-  const matches: KeyEntryPair[] = [];
+): Scan {
+  let matchCount = 0;
   for (const pair of keys) {
-    if (passesFilters(query, pair[1])) matches.push(pair);
-    if (matches.length === count) break;
-    if (meter.endsStep(1, pair[0].length)) yield;
+    if (passesFilters(query, pair[1])) {
+      matchCount += 1;
+      yield pair;
+    }
+    if (matchCount === count) break;
+    if (meter.endsStep(1, pair[0].length)) yield END_OF_STEP;
   }
-  return matches;
 }
 
 interface SortedKey {

@@ -42,6 +42,27 @@ describe('the results of a transaction that reads the keys that it creates', () 
   });
 });
 
+describe('a filtered range in a write', () => {
+  it('offers its first entries before it has visited all keys, so that a node can drop them', () => {
+    const store = storeAfter();
+    for (let index = 0; index < 5_000; index += 1) store.put(`/${index}`, '');
+    store.commit();
+    let visitedCount = 0;
+    const entriesInRange = store.entriesInRange.bind(store);
+    store.entriesInRange = function* (...args) {
+      for (const pair of entriesInRange(...args)) {
+        visitedCount += 1;
+        yield pair;
+      }
+    };
+    const visitedAtOffers: number[] = [];
+    const keepsEntries = () => visitedAtOffers.push(visitedCount) < 0;
+    const then = [{ op: 'range', key: '/', to: '0', minMod: 1 }];
+    apply(store, { op: 'txn', then, ticket: 'n2 1', keepsEntries } as Command);
+    expect(visitedAtOffers).to.eql([4_096, 5_000]);
+  });
+});
+
 describe('the verdict on a write whose entries a node drops', () => {
   const keyCount = 5_000;
   /** The size limit has room for the keys of two ranges, but not of three. */
