@@ -32,13 +32,6 @@ export interface Backup {
   readonly hash: string;
 }
 
-/** The copy of the store that a backup reads. */
-interface Source {
-  /** Why the node has taken the copy back, if it has. */
-  interruption(): Failure | undefined;
-  release(): void;
-}
-
 /**
  * Streams the current state to the client. The backup is downgraded to the lowest feature level that its content
  * allows, so that earlier versions can restore it. The hash in the reply is that of the live store.
@@ -64,21 +57,39 @@ export function streamBackup(
   // restores them keeps the level of the state, and then refuses to start a node on it.
   const format = Math.min(copy.level, LEVEL_OF_RECORD_FORMAT);
   const text = storage.snapshots.openStream({ ...header, format }, frozen.records(true));
-  sendBackup({ text, ...reply }, responder, context, sourceOf(frozen, memory.readers));
+  const source = new Source(frozen, text, memory.readers);
+  sendBackup({ text: source, ...reply }, responder, context, source);
 }
 
-function sourceOf(frozen: FrozenStore, readers: StoreReaders): Source {
-  let isCancelled = false;
-  const cancel = (): void => {
-    isCancelled = true;
-  };
-  readers.add(cancel);
-  return {
-    interruption: () => (isCancelled ? NO_MEMORY : frozen.isReleased ? FELL_BEHIND : undefined),
-    release() {
-      readers.delete(cancel);
-      frozen.release();
-    },
+/** The text of a copy of the store. A short heap takes the copy back at once, since the next entry may need its room. */
+class Source implements SnapshotStream {
+  readonly #readers: StoreReaders;
+  #open: { readonly frozen: FrozenStore; readonly text: SnapshotStream } | undefined;
+
+  constructor(frozen: FrozenStore, text: SnapshotStream, readers: StoreReaders) {
+    this.#open = { frozen, text };
+    this.#readers = readers;
+    readers.add(this.release);
+  }
+
+  /** Why the node has taken the copy back, if it has. */
+  get interruption(): Failure | undefined {
+    if (this.#open === undefined) return NO_MEMORY;
+    return this.#open.frozen.isReleased ? FELL_BEHIND : undefined;
+  }
+
+  get hash(): string | undefined {
+    return this.#open?.text.hash;
+  }
+
+  read(isEnough: (bytes: number) => boolean): string {
+    return this.#open?.text.read(isEnough) ?? '';
+  }
+
+  readonly release = (): void => {
+    this.#readers.delete(this.release);
+    this.#open?.frozen.release();
+    this.#open = undefined;
   };
 }
 
@@ -97,7 +108,7 @@ export function sendBackup(
       return failed(failure('BAD_REQUEST', 'backup must be sent to a node directly, not forwarded'));
     for (;;) {
       if (client.isClosed || clock.now() >= deadline) return 'abandoned';
-      const interruption = source?.interruption();
+      const interruption = source?.interruption;
       if (interruption !== undefined) return failed(interruption);
       if (client.isFull) return 'backpressure';
       client.push([new Notification({ chunk: text.read(bytes => bytes >= THRESHOLDS.backupChunkBytes) })]);

@@ -99,7 +99,7 @@ export class Applier {
         const local = results?.command ?? withoutResults(command);
         const steps = startLongCommand(store, local);
         const isInPlace = steps !== undefined && !this.#hasRoomForCopy(local);
-        if (isInPlace && !this.#endReaders()) return; // a later cycle tries again
+        if (isInPlace && !this.#endReaders()) return; // the snapshot schedules the next cycle
         this.#observeTime(term, command);
         this.#isInLongCommand = steps !== undefined;
         let outcome: Outcome;
@@ -122,7 +122,7 @@ export class Applier {
     return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
   }
 
-  /** Snapshots, backups and long reads would keep the removed keys too. Returns whether they have all let go. */
+  /** Backups and long reads would keep the removed keys too. Returns false while a snapshot has yet to be written. */
   #endReaders(): boolean {
     const { store, memory } = this.#context;
     memory.readers.notifyAll();

@@ -96,8 +96,9 @@ describe('streaming a backup', () => {
     node.clock.advance(10);
     expect([call.result, node.store.pins.size]).to.deep.equal(['pending', 1]);
     node.memory.readers.notifyIfShort(0);
+    expect(node.store.pins.size, 'the copies before the next entry is applied').to.equal(0);
     node.clock.advance(10);
-    expect([call.result, node.store.pins.size]).to.deep.equal(['BUSY', 0]);
+    expect(call.result).to.equal('BUSY');
   });
 
   it('a short heap has room for only 16 backups at once', () => {
