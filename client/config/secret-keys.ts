@@ -87,8 +87,5 @@ function policiesAround(
   keys: readonly string[],
   options: CallOptions = {},
 ): Promise<ListedPolicy[]> {
-  return new PolicyLoader(contextOfClient(client), new EncryptedPrefixes()).withoutSchemas(
-    keys,
-    () => options,
-  );
+  return new PolicyLoader(contextOfClient(client), new EncryptedPrefixes()).withoutSchemas(keys, options);
 }

@@ -37,7 +37,7 @@ export async function readSurroundings(
 
 /** Leaves out what the user may not read, and keys with a lease, which are not part of a document. */
 export async function readPermitted(
-  context: ClientContext,
+  context: Pick<ClientContext, 'request'>,
   keys: readonly string[],
   options: CallOptions,
   rev?: number,

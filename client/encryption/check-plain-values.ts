@@ -12,19 +12,19 @@ import type { ValueField } from './value-fields.ts';
 
 /** Checks values against their schemas before they are encrypted, since no node will see the plain text. */
 export class PlainValueChecker {
-  readonly #context: ClientContext;
-  readonly #optionsOfNextRead: () => CallOptions;
+  readonly #context: Pick<ClientContext, 'request'>;
+  readonly #options: CallOptions;
   readonly #schemas: readonly SchemaPolicy[];
   readonly #outlineReads = new Map<string, Promise<void>>();
   readonly #storedOutlines = new Map<string, string>();
 
   constructor(
-    context: ClientContext,
+    context: Pick<ClientContext, 'request'>,
     policies: readonly ListedPolicy[],
-    optionsOfNextRead: () => CallOptions,
+    options: CallOptions,
   ) {
     this.#context = context;
-    this.#optionsOfNextRead = optionsOfNextRead;
+    this.#options = options;
     this.#schemas = policies
       .filter(({ schema }) => schema !== undefined)
       .map(policy => ({ ...policy, isStandard: !policy.legacySchema, encryption: policies }));
@@ -44,7 +44,7 @@ export class PlainValueChecker {
 
   /** The write itself reports an invalid key. */
   async #readOutline(key: string): Promise<void> {
-    const read = readPermitted(this.#context, [key], this.#optionsOfNextRead());
+    const read = readPermitted(this.#context, [key], this.#options);
     const [outline] = (await read.catch(ignoring('BAD_REQUEST'))) ?? [];
     if (outline !== undefined) this.#storedOutlines.set(key, outline.value ?? '');
   }

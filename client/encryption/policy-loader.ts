@@ -8,12 +8,12 @@ import type { EncryptedPrefixes } from './encrypted-prefixes.ts';
 
 /** Reads the policies of given keys, and few others, so that the cost of a write does not grow with the cluster. */
 export class PolicyLoader {
-  readonly #context: ClientContext;
+  readonly #context: Pick<ClientContext, 'request'>;
   readonly #prefixes: EncryptedPrefixes;
   /** False if the connected node has rejected `omitSchemas`, as 0.7.0 does. */
   #canOmitSchemas = true;
 
-  constructor(context: ClientContext, prefixes: EncryptedPrefixes) {
+  constructor(context: Pick<ClientContext, 'request'>, prefixes: EncryptedPrefixes) {
     this.#context = context;
     this.#prefixes = prefixes;
   }
@@ -24,7 +24,7 @@ export class PolicyLoader {
   }
 
   /** A policy in the result may have `hasSchema` instead of its schema. */
-  async withoutSchemas(keys: readonly string[], options: () => CallOptions): Promise<ListedPolicy[]> {
+  async withoutSchemas(keys: readonly string[], options: CallOptions): Promise<ListedPolicy[]> {
     if (this.#canOmitSchemas) {
       try {
         return await this.#load(keys, { omitSchemas: true }, options);
@@ -36,12 +36,12 @@ export class PolicyLoader {
     return this.withSchemas(keys, options);
   }
 
-  withSchemas(keys: readonly string[], options: () => CallOptions): Promise<ListedPolicy[]> {
+  withSchemas(keys: readonly string[], options: CallOptions): Promise<ListedPolicy[]> {
     return this.#load(keys, {}, options);
   }
 
   /** Sends one request for the keys of each encrypting prefix. */
-  async #load(keys: readonly string[], fields: Fields, options: () => CallOptions): Promise<ListedPolicy[]> {
+  async #load(keys: readonly string[], fields: Fields, options: CallOptions): Promise<ListedPolicy[]> {
     const commonPrefixes = new Map<string | undefined, string>();
     for (const key of keys) {
       const group = this.#prefixes.prefixOf(key);
@@ -55,12 +55,12 @@ export class PolicyLoader {
     return distinctPolicies(lists.flat());
   }
 
-  async #list(fields: Fields, options: () => CallOptions): Promise<ListedPolicy[]> {
+  async #list(fields: Fields, options: CallOptions): Promise<ListedPolicy[]> {
     const policies: ListedPolicy[] = [];
     let after: string | undefined;
     do {
       const page = await this.#context
-        .request('policies', { ...fields, after }, options())
+        .request('policies', { ...fields, after }, options)
         .catch(ignoreUnsupported);
       this.#prefixes.confirmRevision(page?.rev ?? 0);
       policies.push(...(page?.policies ?? []));

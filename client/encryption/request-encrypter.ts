@@ -8,7 +8,7 @@ import type { ClientContext } from '../recipes/context.ts';
 import { PlainValueChecker } from './check-plain-values.ts';
 import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-request.ts';
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';
-import { ExcusedTime } from './excused-time.ts';
+import { ExcusedTime, isTransient } from './excused-time.ts';
 import { distinctPolicies, PolicyLoader } from './policy-loader.ts';
 import { valueFieldsOf, valueKeysOf } from './value-fields.ts';
 import { findOvertakers } from './write-order.ts';
@@ -16,6 +16,13 @@ import { findOvertakers } from './write-order.ts';
 interface Rules {
   readonly policies: readonly ListedPolicy[];
   readonly checker: PlainValueChecker;
+}
+
+interface Write {
+  readonly call: Call;
+  readonly secretCount: number;
+  /** Resolves with undefined if a read has failed, and the call has left its batch. */
+  readonly hasOutlines: Promise<boolean | undefined>;
 }
 
 /**
@@ -28,7 +35,7 @@ interface Rules {
 export class RequestEncrypter {
   readonly prefixes: EncryptedPrefixes;
   readonly excusedTime: ExcusedTime;
-  readonly #context: ClientContext;
+  readonly #reader: Pick<ClientContext, 'request'>;
   readonly #loader: PolicyLoader;
   #isLoading = false;
   /** The calls of all batches that have yet to be encrypted. */
@@ -40,8 +47,8 @@ export class RequestEncrypter {
   constructor(context: ClientContext, logsIn: boolean) {
     this.prefixes = new EncryptedPrefixes(logsIn);
     this.excusedTime = new ExcusedTime(context);
-    this.#context = context;
-    this.#loader = new PolicyLoader(context, this.prefixes);
+    this.#reader = { request: (...args) => this.excusedTime.afterRead(context.request(...args)) };
+    this.#loader = new PolicyLoader(this.#reader, this.prefixes);
   }
 
   get isLoading(): boolean {
@@ -108,76 +115,58 @@ export class RequestEncrypter {
     }
     if (batch.length === 0) return;
     for (const call of batch) this.#batchedCalls.add(call);
-    void this.#run(batch, onProgress);
+    void this.excusedTime.duringBatch(() => this.#run(batch, onProgress));
   }
 
   async #run(batch: readonly Call[], onProgress: () => void): Promise<void> {
     const mostUrgent = batch.reduce((first, call) => (call.deadline < first.deadline ? call : first));
-    const options = this.#startReads(mostUrgent);
+    // Each read may take as long as the most urgent call has left.
+    const options = { timeout: Math.max(1, Math.ceil(mostUrgent.deadline - this.excusedTime.now)) };
     this.#isLoading = true;
     const policies = await this.#loadPolicies(batch, options).catch(error =>
       this.#drop(batch, mostUrgent, error),
     );
     this.#isLoading = false;
     if (policies === undefined) return onProgress();
-    const rules = { policies, checker: new PlainValueChecker(this.#context, policies, options) };
-    const reads = new Map(batch.map(call => [call, this.#readOutlines(call, mostUrgent, rules)]));
-    for (const [size, calls] of callsBySize(batch)) {
-      const groupLength = Math.max(1, Math.floor(CONCURRENT_VALUES / Math.max(1, size)));
-      for (let start = 0; start < calls.length; start += groupLength) {
-        const group = calls.slice(start, start + groupLength);
-        const hasOutlines = await Promise.all(group.map(call => reads.get(call)));
-        await this.#encrypt(
-          group.filter((_, index) => hasOutlines[index]),
-          rules,
-        );
-      }
+    const checker = new PlainValueChecker(this.#reader, policies, options);
+    const writes = batch.map(call => {
+      const keys = secretKeysOf(call, policies);
+      const hasOutlines = checker.readOutlines(call, keys).then(
+        () => true,
+        error => this.#drop([call], mostUrgent, error),
+      );
+      return { call, secretCount: keys.length, hasOutlines };
+    });
+    for (const [secretCount, sameSized] of bySecretCount(writes)) {
+      const groupLength = Math.max(1, Math.floor(CONCURRENT_VALUES / Math.max(1, secretCount)));
+      for (let start = 0; start < sameSized.length; start += groupLength)
+        await this.#encrypt(sameSized.slice(start, start + groupLength), { policies, checker });
       onProgress();
     }
   }
 
-  /** Returns what makes the options of each read. A read may take as long as the most urgent call has left. */
-  #startReads(mostUrgent: Call): () => CallOptions {
-    this.excusedTime.onReadsStarted();
-    const timeout = Math.max(1, Math.ceil(mostUrgent.deadline - this.excusedTime.now));
-    return () => {
-      this.excusedTime.onReadAnswered();
-      return { timeout };
-    };
-  }
-
-  /** Resolves with false if the call has left its batch. */
-  async #readOutlines(call: Call, mostUrgent: Call, { policies, checker }: Rules): Promise<boolean> {
-    try {
-      await checker.readOutlines(call, secretKeysOf(call, policies));
-      this.excusedTime.onReadAnswered();
-      return true;
-    } catch (error) {
-      this.#drop([call], mostUrgent, error);
-      return false;
-    }
-  }
-
-  async #encrypt(group: readonly Call[], rules: Rules): Promise<void> {
+  async #encrypt(group: readonly Write[], rules: Rules): Promise<void> {
+    const calls: Call[] = [];
+    for (const { call, hasOutlines } of group) if (await hasOutlines) calls.push(call);
+    if (calls.length === 0) return;
     const encrypt = async (call: Call) =>
       call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error));
-    await this.excusedTime.whileEncrypting(() => Promise.all(group.map(encrypt)));
-    for (const call of group) this.#batchedCalls.delete(call);
+    await this.excusedTime.duringEncryption(() => Promise.all(calls.map(encrypt)));
+    for (const call of calls) this.#batchedCalls.delete(call);
   }
 
   /** Takes calls out of their batch after a read has failed. If that may pass, those with time left join the next one. */
   #drop(calls: readonly Call[], mostUrgent: Call, error: unknown): undefined {
-    const isTransient = error instanceof ClientError && (error.retry || error.code === 'TIMEOUT');
     const cutoff = Math.max(mostUrgent.deadline, this.excusedTime.now);
     for (const call of calls) {
       this.#batchedCalls.delete(call);
-      if (!call.isSettled && (!isTransient || call.deadline <= cutoff))
+      if (!call.isSettled && (!isTransient(error) || call.deadline <= cutoff))
         call.fail(error instanceof ClientError ? errorForCall(call, error) : (error as ClientError));
     }
   }
 
   /** Schemas are large, so they are read only for the values that will be encrypted. */
-  async #loadPolicies(batch: readonly Call[], options: () => CallOptions): Promise<ListedPolicy[]> {
+  async #loadPolicies(batch: readonly Call[], options: CallOptions): Promise<ListedPolicy[]> {
     const keys = batch.flatMap(call =>
       valueKeysOf(call).filter(key => call.encryption === 'rejected' || this.prefixes.covers(key)),
     );
@@ -196,16 +185,15 @@ function secretKeysOf(call: Call, policies: readonly ListedPolicy[]): string[] {
   return values.filter(({ key, value }) => plainParts(policies, key, value).length > 0).map(({ key }) => key);
 }
 
-/** By their number of values. The smallest come first, so that an urgent one waits for no large one or its outlines. */
-function callsBySize(batch: readonly Call[]): [size: number, calls: Call[]][] {
-  const bySize = new Map<number, Call[]>();
-  for (const call of batch) {
-    const size = valueKeysOf(call).length;
-    const calls = bySize.get(size) ?? [];
-    calls.push(call);
-    bySize.set(size, calls);
+/** The fewest secrets come first, so that an urgent write waits for no large one or its outlines. */
+function bySecretCount(writes: readonly Write[]): [secretCount: number, writes: Write[]][] {
+  const groups = new Map<number, Write[]>();
+  for (const write of writes) {
+    const group = groups.get(write.secretCount) ?? [];
+    group.push(write);
+    groups.set(write.secretCount, group);
   }
-  return [...bySize].sort(([a], [b]) => a - b);
+  return [...groups].sort(([a], [b]) => a - b);
 }
 
 async function encryptCall(call: Call, { policies, checker }: Rules): Promise<void> {

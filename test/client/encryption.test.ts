@@ -263,6 +263,24 @@ describe('a client with encrypted values', function () {
           expect(sent.indexOf('"key":"/app/size"')).to.be.within(0, sent.lastIndexOf('"op":"range"'));
         });
 
+      long.it('does not hold up a larger transaction with a signal that has no secret', async () => {
+        const plain = Array.from({ length: 11 }, (_, index) => ({
+          op: 'set' as const,
+          key: `/app/plain${index}`,
+          value: '',
+        }));
+        const write = async (client: Client) => {
+          await client.set('/app/password', 'loaded');
+          const { signal } = new AbortController();
+          await Promise.all([
+            client.request('txn', { then }),
+            client.request('txn', { then: plain }, { signal }),
+          ]);
+        };
+        const sent = await sentBy({ timeout: 50_000 }, write, undefined, undefined, REPLY_DELAY_MS);
+        expect(sent.indexOf('"key":"/app/plain0"')).to.be.within(0, sent.lastIndexOf('"op":"range"'));
+      });
+
       long.it('reads no more outlines once it is aborted', async () => {
         const controller = new AbortController();
         const write = async (client: Client) => {
