@@ -26,7 +26,7 @@ const PLAIN_NAME = /^[\w.-]+$/;
 const INDEXED_NAME = /^[\w.-]*(?:\[[^\]]*\][\w.-]*)+$/;
 /** Brackets, or the text between dots and brackets. */
 const ELEMENT = /\[[^\]]*\]|[^.[]+/g;
-const LIST_INDEX = /^\[\d+\]$/;
+const LIST_INDEX = /^\[(?:0|[1-9]\d*)\]$/;
 /** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
 const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
 
@@ -67,7 +67,8 @@ export function splitIntoDocuments(properties: readonly Property[]): Property[][
   // A second document would not share the conditions under which Spring uses the first.
   const isConditional = properties.some(({ name }) => name.startsWith('spring.config.activate.'));
   if (ids.size === 0 || isConditional) return [[...properties]];
-  return [properties.filter(property => !overrides(property)), properties.filter(overrides)];
+  const documents = [properties.filter(property => !overrides(property)), properties.filter(overrides)];
+  return documents.filter(({ length }) => length > 0);
 }
 
 /** The properties that a later layer overrides for Spring, from another path. */
@@ -122,17 +123,18 @@ function findOverridden(all: readonly Property[], idOf: (name: string) => string
   return new Set(lastLayers.size === 0 ? [] : all.filter(isOverridden));
 }
 
-/** The `lists` whose indexes have a gap, such as `codes[0]` and `codes[404]`. Spring can bind those only as maps. */
+/** The `lists` that Spring can bind only as maps, since their indexes have a gap or they have other members too. */
 function findMaps(
   all: readonly Property[],
   lists: readonly string[],
   idOf: (name: string) => string,
 ): Set<string> {
   const usedIndexes = new Map(lists.map(id => [id, [] as (true | undefined)[]]));
-  for (const property of lists.length === 0 ? [] : all)
-    for (const { name, index } of listsOf(property.name)) {
-      const used = usedIndexes.get(idOf(name));
-      if (used !== undefined) used[Math.min(index, all.length)] = true;
+  for (const { name } of lists.length === 0 ? [] : all)
+    for (const { 0: element, index: start } of name.matchAll(ELEMENT)) {
+      const used = usedIndexes.get(idOf(name.slice(0, start).replace(/\.$/, '')));
+      // No list has an index of `all.length` without a gap below it.
+      if (used !== undefined) used[Math.min(indexOf(element) ?? all.length, all.length)] = true;
     }
   return new Set([...usedIndexes].flatMap(([id, used]) => (used.includes(undefined) ? id : [])));
 }
@@ -222,10 +224,12 @@ function relaxedIdOf(name: string): string {
 
 /** The lists that a property is in, from the outermost. */
 function listsOf(name: string): { readonly name: string; readonly index: number }[] {
-  return [...name.matchAll(ELEMENT)]
-    .filter(([element]) => LIST_INDEX.test(element))
-    .map(({ 0: element, index: start }) => ({
-      name: name.slice(0, start),
-      index: Number(element.slice(1, -1)),
-    }));
+  return [...name.matchAll(ELEMENT)].flatMap(({ 0: element, index: start }) => {
+    const index = indexOf(element);
+    return index === undefined ? [] : { name: name.slice(0, start), index };
+  });
+}
+
+function indexOf(element: string): number | undefined {
+  return LIST_INDEX.test(element) ? Number(element.slice(1, -1)) : undefined;
 }

@@ -44,6 +44,15 @@ const CASES: readonly Case[] = [
     rendered: 'shop.errors[0]=fine\nshop.errors[404]=missing',
   },
   {
+    rule: 'indexes beside other names, or with leading zeros, are the keys of a map too',
+    layers: [
+      'shop.levels[0]=a\nshop.levels[1]=b\nshop.levels[other]=c\nshop.routes[00]=a\nshop.routes[01]=b',
+      'shop.levels[0]=x\nshop.routes[00]=y',
+    ],
+    rendered:
+      'shop.levels[0]=x\nshop.levels[1]=b\nshop.levels[other]=c\nshop.routes[00]=y\nshop.routes[01]=b',
+  },
+  {
     rule: 'items and a text with commas replace each other',
     layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.zones=p,q', 'shop.hosts=x,y\nshop.zones[0]=r'],
     rendered: 'shop.hosts=x,y\nshop.zones[0]=r',
