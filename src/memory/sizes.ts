@@ -1,7 +1,7 @@
 /** Estimates of the heap that V8 uses for values, on a 64-bit machine. Replicated limits must not depend on them. */
 
 const STRING_HEADER_BYTES = 16;
-const WORD_BYTES = 8;
+export const WORD_BYTES = 8;
 /** V8 allocates from pages, and no object spans two. An object above half a page gets a page of its own size. */
 const PAGE_BYTES = 262_144;
 const PAGE_HEADER_BYTES = 4_608;

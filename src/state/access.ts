@@ -1,6 +1,6 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { binaryOverhang, isWithinPrefix, type KeyRange, type KeyTarget, rangeOf } from '../kv/key-range.ts';
-import { OBJECT_BYTES, stringBytes, valueBytes } from '../memory/sizes.ts';
+import { OBJECT_BYTES, stringBytes, valueBytes, WORD_BYTES } from '../memory/sizes.ts';
 import { hasPrefix, isBinaryKey } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
@@ -126,6 +126,14 @@ export class Access {
   /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The memory of the new lists that the users of a role get when it is removed, while their old ones still exist. */
+  bytesToRemoveRole(role: string): number {
+    let bytes = 0;
+    for (const [, { roles }] of this.#users.entries())
+      if (roles.includes(role)) bytes += OBJECT_BYTES.account + WORD_BYTES * roles.length;
+    return bytes;
   }
 
   get isOn(): boolean {

@@ -99,7 +99,7 @@ export class Applier {
         const local = results?.command ?? withoutResults(command);
         const steps = startLongCommand(store, local);
         const isInPlace = steps !== undefined && !this.#hasRoomForCopy(local);
-        if (isInPlace && !this.#endReaders()) return; // the snapshot schedules the next cycle
+        if (!this.#makeRoom(local, isInPlace)) return; // the snapshot schedules the next cycle
         this.#observeTime(term, command);
         this.#isInLongCommand = steps !== undefined;
         let outcome: Outcome;
@@ -122,11 +122,16 @@ export class Applier {
     return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
   }
 
-  /** Backups and long reads would keep the removed keys too. Returns false while a snapshot has yet to be written. */
-  #endReaders(): boolean {
+  /**
+   * Backups, long reads and a snapshot keep what a command replaces, and the heap is otherwise checked only between steps.
+   * So they must yield before a command that takes much in one step. Returns false until the snapshot is written.
+   */
+  #makeRoom(command: Command, isInPlace: boolean): boolean {
     const { store, memory } = this.#context;
-    memory.readers.notifyAll();
-    return store.pins.size === 0;
+    if (isInPlace) memory.readers.notifyAll();
+    else if (command.op === 'remove-role')
+      memory.readers.notifyIfShort(memory.workingBytes + store.access.bytesToRemoveRole(command.role));
+    return memory.snapshot !== 'urgent';
   }
 
   /** Undefined unless this node must reply to a write whose results may be large. */

@@ -10,7 +10,6 @@ import { Applier } from '../../../../src/replica/writes/applier.ts';
 import { Writes } from '../../../../src/replica/writes/writes.ts';
 import { type Command, OutdatedVersionError } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
-import { FrozenStore } from '../../../../src/state/frozen-store.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
@@ -346,6 +345,23 @@ describe('writes at the leader', () => {
     expect([call.result, node.store.size]).to.deep.equal(['ok', 0]);
   });
 
+  function startSnapshot(): void {
+    node.memory.readers.add(() => {
+      node.memory.snapshot = 'urgent';
+    });
+  }
+
+  it('the removal of a role waits for a snapshot if the heap has no room for new lists of its users', () => {
+    for (const role of ['unused', 'used']) apply(node.store, { op: 'set-role', role } as Command);
+    apply(node.store, { op: 'set-user', user: 'ann', roles: ['used'] } as Command);
+    const usedBytes = node.heap.capacityBytes - node.memory.workingBytes;
+    Object.assign(node.heap, { exceeds: (maxBytes: number) => usedBytes > maxBytes });
+    startSnapshot();
+    const isApplied = (role: string) =>
+      node.applyEntry({ index: 11, term: 2, command: { op: 'remove-role', role }, size: 1 });
+    expect({ unused: isApplied('unused'), used: isApplied('used') }).to.eql({ unused: true, used: false });
+  });
+
   describe('a removal that does not fit beside the store', () => {
     const KEYS = 12_000;
     const REMOVAL = { op: 'remove', prefix: '/' };
@@ -380,17 +396,10 @@ describe('writes at the leader', () => {
       expect(JSON.stringify([...node.store.ownedEntries()]) === JSON.stringify(entries)).to.equal(true);
     });
 
-    it('tells a backup or snapshot to end, and waits for it', () => {
-      const frozen = new FrozenStore(node.store);
-      let isTold = false;
-      node.memory.readers.add(() => {
-        isTold = true;
-      });
-      expect({ isApplied: node.applyEntry(entryOf(REMOVAL)), isTold }).to.eql({
-        isApplied: false,
-        isTold: true,
-      });
-      frozen.release();
+    it('makes a snapshot urgent, and waits for it', () => {
+      startSnapshot();
+      expect(node.applyEntry(entryOf(REMOVAL))).to.equal(false);
+      node.memory.snapshot = 'none';
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
     });
 
