@@ -260,7 +260,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #sendTo(link: Link): void {
-    this.#discountEncryptionTime();
+    this.#extendDeadlines();
     const isAnyHeld = this.#outbox.sendTo(link, this.#clock.now(), this.#encrypter);
     if (isAnyHeld) this.#startEncryption();
   }
@@ -285,18 +285,19 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   /** The time that encryption and its reads take does not count against the calls that wait for it. */
-  #discountEncryptionTime(): void {
+  #extendDeadlines(): void {
     const encrypter = this.#encrypter;
-    const workMs = encrypter?.excusedTime.take() ?? 0;
-    if (workMs === 0) return;
+    const excusedMs = encrypter?.excusedTime.take() ?? 0;
+    if (excusedMs === 0) return;
+    const now = this.#clock.now();
     for (const call of this.#unsentCalls)
       if (call.isOrdered || call.encryption !== 'unchecked' || encrypter?.holds(call))
-        call.deadline += workMs;
+        call.deadline += Math.min(excusedMs, now - call.madeAt);
   }
 
   #resumeAfterEncryption(): void {
     if (this.#lifecycle.is === 'closed') return;
-    this.#discountEncryptionTime();
+    this.#extendDeadlines();
     // The node may have accepted the login or caught up by now, and then lists the encrypted prefixes.
     const link = this.#link;
     if (link?.isOpen && this.#encrypter?.prefixes.knowledge === 'unknown') this.#verifier.refresh(link);
@@ -569,7 +570,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #sweep(): void {
-    this.#discountEncryptionTime();
+    this.#extendDeadlines();
     const now = this.#clock.now();
     for (const call of this.#outbox.takeResumed(now)) this.#enqueue(call);
     const overdueHeld = [...(this.heldWrites?.values() ?? [])].filter(

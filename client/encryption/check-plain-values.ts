@@ -31,8 +31,8 @@ export class PlainValueChecker {
   }
 
   /**
-   * Reads the outlines that give the values of a call their types, until the call ends. Each is read once for all calls,
-   * and one at a time, since more reads would wait for a rate quota until they time out.
+   * Reads the outlines that give the values of a call their types, until the call ends. Each is read once for all calls.
+   * A call reads one at a time, since more reads would wait for a rate quota until they time out.
    */
   async readOutlines(call: Pick<Call, 'isSettled'>, keys: readonly string[]): Promise<void> {
     for (const key of keys.filter(key => this.#schemasOf(key).length > 0).flatMap(outerOutlineKeysOf)) {

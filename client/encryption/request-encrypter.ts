@@ -21,8 +21,8 @@ interface Rules {
 interface Write {
   readonly call: Call;
   readonly secretCount: number;
-  /** Resolves with undefined if a read has failed, and the call has left its batch. */
-  readonly hasOutlines: Promise<boolean | undefined>;
+  /** Resolves once its outlines are read, or with false if a read has failed. */
+  readonly staysInBatch: Promise<boolean>;
 }
 
 /**
@@ -104,7 +104,7 @@ export class RequestEncrypter {
   }
 
   /** Starts a batch with the queued calls that are held and in no batch, unless that is not possible yet. */
-  startBatch(queued: readonly Call[], onProgress: () => void): void {
+  startBatch(queued: readonly Call[], resume: () => void): void {
     if (this.#isLoading || this.prefixes.knowledge === 'pending') return;
     if (this.#policyChanges.some(isUnsettled)) return;
     const batch: Call[] = [];
@@ -115,10 +115,10 @@ export class RequestEncrypter {
     }
     if (batch.length === 0) return;
     for (const call of batch) this.#batchedCalls.add(call);
-    void this.excusedTime.duringBatch(() => this.#run(batch, onProgress));
+    void this.excusedTime.duringBatch(() => this.#run(batch, resume));
   }
 
-  async #run(batch: readonly Call[], onProgress: () => void): Promise<void> {
+  async #run(batch: readonly Call[], resume: () => void): Promise<void> {
     const mostUrgent = batch.reduce((first, call) => (call.deadline < first.deadline ? call : first));
     // Each read may take as long as the most urgent call has left.
     const options = { timeout: Math.max(1, Math.ceil(mostUrgent.deadline - this.excusedTime.now)) };
@@ -127,27 +127,27 @@ export class RequestEncrypter {
       this.#drop(batch, mostUrgent, error),
     );
     this.#isLoading = false;
-    if (policies === undefined) return onProgress();
+    if (policies === undefined) return resume();
     const checker = new PlainValueChecker(this.#reader, policies, options);
     const writes = batch.map(call => {
       const keys = secretKeysOf(call, policies);
-      const hasOutlines = checker.readOutlines(call, keys).then(
+      const staysInBatch = checker.readOutlines(call, keys).then(
         () => true,
-        error => this.#drop([call], mostUrgent, error),
+        error => this.#drop([call], mostUrgent, error) ?? false,
       );
-      return { call, secretCount: keys.length, hasOutlines };
+      return { call, secretCount: keys.length, staysInBatch };
     });
     for (const [secretCount, sameSized] of bySecretCount(writes)) {
       const groupLength = Math.max(1, Math.floor(CONCURRENT_VALUES / Math.max(1, secretCount)));
       for (let start = 0; start < sameSized.length; start += groupLength)
         await this.#encrypt(sameSized.slice(start, start + groupLength), { policies, checker });
-      onProgress();
+      resume();
     }
   }
 
   async #encrypt(group: readonly Write[], rules: Rules): Promise<void> {
     const calls: Call[] = [];
-    for (const { call, hasOutlines } of group) if (await hasOutlines) calls.push(call);
+    for (const { call, staysInBatch } of group) if (await staysInBatch) calls.push(call);
     if (calls.length === 0) return;
     const encrypt = async (call: Call) =>
       call.isSettled || encryptCall(call, rules).catch(error => call.isSettled || call.fail(error));
@@ -155,7 +155,7 @@ export class RequestEncrypter {
     for (const call of calls) this.#batchedCalls.delete(call);
   }
 
-  /** Takes calls out of their batch after a read has failed. If that may pass, those with time left join the next one. */
+  /** Takes calls out of their batch after a failed read. If the error is transient, those with time left join the next. */
   #drop(calls: readonly Call[], mostUrgent: Call, error: unknown): undefined {
     const cutoff = Math.max(mostUrgent.deadline, this.excusedTime.now);
     for (const call of calls) {

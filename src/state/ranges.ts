@@ -251,7 +251,7 @@ function passesFilters(query: RangeParams, { mod, create }: Entry): boolean {
   return mod >= minMod && mod <= maxMod && create >= minCreate && create <= maxCreate;
 }
 
-/** The first `count` keys that pass the filters of a query. A node that drops the results has no room for a list. */
+/** Yields the first `count` keys that pass the filters one by one, since a node may have no room for a list of them. */
 function* firstMatches(
   keys: Iterable<KeyEntryPair>,
   query: RangeParams,

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect as connectSocket, createServer } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { type Client, type ClientError, type ClientOptions, connect } from '../../client/client.ts';
 import { generateKeyPair } from '../../client/encryption/age.ts';
@@ -304,6 +305,18 @@ describe('a client with encrypted values', function () {
         expect(timeouts).to.have.length(15);
         expect(Math.max(...timeouts) - Math.min(...timeouts)).to.be.below(readingMs / 2);
       });
+    });
+
+    long.it('a write that is made during a read is not excused the time before it', async () => {
+      const write = async (client: Client) => {
+        await client.status();
+        const first = client.set('/app/password', 'hunter2');
+        await sleep(200);
+        await Promise.all([first, client.set('/app/size', '1')]);
+      };
+      const sent = await sentBy({ timeout: 50_000, session: false }, write, undefined, undefined, 300);
+      const timeouts = [...sent.matchAll(/"timeout":(\d+)/g)].map(([, ms]) => Number(ms));
+      expect(Math.max(...timeouts)).to.be.at.most(50_000);
     });
 
     long.it('a node that does not know omitSchemas is asked for it only once', async () => {

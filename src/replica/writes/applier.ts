@@ -101,7 +101,7 @@ export class Applier {
         const isInPlace = steps !== undefined && !this.#hasRoomForCopy(local);
         if (!this.#makeRoom(local, isInPlace)) return; // the snapshot schedules the next cycle
         this.#observeTime(term, command);
-        this.#isInLongCommand = steps !== undefined;
+        this.#isInLongCommand = steps !== undefined && !isInPlace;
         let outcome: Outcome;
         if (isInPlace) outcome = store.withLazyUndo(() => apply(store, local));
         else outcome = steps === undefined ? this.#applyAtOnce(term, local) : yield* steps;
