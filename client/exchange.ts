@@ -292,7 +292,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     const now = this.#clock.now();
     for (const call of this.#unsentCalls)
       if (call.isOrdered || call.encryption !== 'unchecked' || encrypter?.holds(call))
-        call.deadline += Math.min(excusedMs, now - call.madeAt);
+        call.deadline = Math.min(call.deadline + excusedMs, now + call.timeout);
   }
 
   #resumeAfterEncryption(): void {
