@@ -14,6 +14,11 @@ interface Problem {
   readonly message: string;
 }
 
+/** The notice of full memory names its largest consumer and a size, which change while the problem lasts. */
+function identityOf({ code, message }: Problem): string {
+  return code === 'memory-full' ? code : message;
+}
+
 interface Connections {
   isUp(id: string): boolean;
   /** Whether the member is reachable, but one of the two nodes rejects the other's handshake. */
@@ -30,8 +35,8 @@ export class EventDetector {
   /** Set while this member has no leader. */
   #outage: { readonly since: number; isReported: boolean } | undefined;
   #snapshotReportedAt: number | undefined;
-  /** The reported problems that are still unresolved, by message. */
-  readonly #problems = new Map<string, { readonly code: Problem['code']; readonly lastSeenAt: number }>();
+  /** The unresolved problems as they were reported, by `identityOf`. */
+  readonly #problems = new Map<string, Problem & { readonly lastSeenAt: number }>();
   /** Leader only: when each unresponsive member went silent. */
   readonly #silentSince = new Map<string, number>();
 
@@ -97,18 +102,20 @@ export class EventDetector {
   ): Generator<NodeEvent> {
     const { node, notices } = status;
     const current = [...notices, ...this.#silentMembers(status, now, connections)];
-    for (const { code, message } of current) {
-      if (!this.#problems.has(message)) yield { event: 'attention', level: 'warn', message, node, code };
-      this.#problems.set(message, { code, lastSeenAt: now });
+    for (const problem of current) {
+      const reported = this.#problems.get(identityOf(problem));
+      const { code, message } = reported ?? problem;
+      if (reported === undefined) yield { event: 'attention', level: 'warn', message, node, code };
+      this.#problems.set(identityOf(problem), { code, message, lastSeenAt: now });
     }
-    for (const [problem, { code, lastSeenAt }] of this.#problems) {
-      if (current.some(({ message }) => message === problem)) continue;
+    for (const [identity, { code, message, lastSeenAt }] of this.#problems) {
+      if (current.some(problem => identityOf(problem) === identity)) continue;
       // Only a leader sees other members' problems. If one vanished together with this node's leadership, it is not
       // solved, so drop it without an event. The next leader reports it if it persists.
-      if (hasLostLeadership && lastSeenAt === this.#lastCheck?.at) this.#problems.delete(problem);
+      if (hasLostLeadership && lastSeenAt === this.#lastCheck?.at) this.#problems.delete(identity);
       else if (now - lastSeenAt >= PROBLEM_SOLVED_AFTER_MS) {
-        this.#problems.delete(problem);
-        yield { event: 'solved', level: 'info', message: `solved: ${problem}`, node, code };
+        this.#problems.delete(identity);
+        yield { event: 'solved', level: 'info', message: `solved: ${message}`, node, code };
       }
     }
   }

@@ -93,6 +93,17 @@ describe('the events of a node', () => {
     expect(eventsFor({}, ...flapping)).to.deep.equal([notice]);
   });
 
+  it('full memory is one problem, although the figures in its notice change', () => {
+    const growing = Array.from({ length: 30 }, (_, second) => ({
+      notices: [noticeOf('memory-full', `keys take ${80 + second} MB`)],
+    }));
+    const idleSeconds = Array.from({ length: 11 }, () => ({}));
+    expect(eventsFor({}, ...growing, ...idleSeconds)).to.deep.equal([
+      'keys take 80 MB',
+      'solved: keys take 80 MB',
+    ]);
+  });
+
   it('simultaneous problems are reported separately', () => {
     const [disk, memory] = ['the disk is full', 'the memory is full'];
     const twoNotices = withNotices(disk, memory);
