@@ -101,7 +101,8 @@ function* applyOnCopy(store: Store, command: LongCommand): Work<Outcome> {
   return outcome;
 }
 
-function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
+/** Changes the store itself, so nothing else may use it between the steps. */
+export function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
   recordTimeAndUser(store, command);
   if (command.op === 'time') {
     const outcome = yield* expireLeasesAndSessions(store, command.most);
@@ -129,9 +130,9 @@ function recordTimeAndUser(store: Store, command: Exclude<Command, UpgradeComman
 
 /** Commands that may change any number of keys or kept versions. */
 const LONG_OPS = ['remove', 'txn', 'revoke', 'time', 'set-policy', 'remove-policy', 'purge'] as const;
-type LongCommand = Extract<Command, { op: (typeof LONG_OPS)[number] }>;
+export type LongCommand = Extract<Command, { op: (typeof LONG_OPS)[number] }>;
 
-function mayBeLong(command: Command): command is LongCommand {
+export function mayBeLong(command: Command): command is LongCommand {
   const { op } = command;
   if (op === 'set') return false;
   return op === 'remove' ? isRangeRemoval(command) : LONG_OPS.some(longOp => longOp === op);

@@ -8,23 +8,24 @@ import {
   OutdatedVersionError,
   requiredFeatureLevel,
 } from '../../state/command-levels.ts';
-import { apply, startLongCommand } from '../../state/commands.ts';
+import { apply, mayBeLong, startLongCommand } from '../../state/commands.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
-import { removalBytesOf } from '../memory/write-costs.ts';
+import { applyInPlace, hasRoomForCopy } from '../memory/in-place-removal.ts';
 import type { Watches } from '../watches/watches.ts';
 import { LargeResults, ticketOf, withoutResults } from './large-results.ts';
 import type { Writes } from './writes.ts';
 
 const MAX_SMALL_WRITE_BYTES = 1_024;
-/** A removal that needs less fits in any heap that still works. */
-const MAX_SMALL_REMOVAL_BYTES = 1_000_000;
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'memory' | 'scheduler' | 'scheduleReadyCycle'>;
+type Context = Pick<
+  ReplicaContext,
+  'store' | 'state' | 'memory' | 'ledger' | 'scheduler' | 'scheduleReadyCycle'
+>;
 
 interface Dependencies {
   readonly time: ClusterTime;
@@ -98,12 +99,12 @@ export class Applier {
         const results = this.#awaitedResultsOf(entry, command);
         const local = results?.command ?? withoutResults(command);
         const steps = startLongCommand(store, local);
-        const isInPlace = steps !== undefined && !this.#hasRoomForCopy(local);
-        if (!this.#makeRoom(local, isInPlace)) return; // the snapshot schedules the next cycle
+        const isInPlace = steps !== undefined && mayBeLong(local) && !hasRoomForCopy(local, this.#context);
+        if (!this.#releaseCopies(local, isInPlace)) return; // the snapshot schedules the next cycle
         this.#observeTime(term, command);
         this.#isInLongCommand = steps !== undefined && !isInPlace;
         let outcome: Outcome;
-        if (isInPlace) outcome = store.withLazyUndo(() => apply(store, local));
+        if (isInPlace) outcome = applyInPlace(local, this.#context);
         else outcome = steps === undefined ? this.#applyAtOnce(term, local) : yield* steps;
         this.#finish(entry, results?.replyFor(outcome) ?? outcome);
       } else this.#finish(entry, undefined);
@@ -113,20 +114,10 @@ export class Applier {
   }
 
   /**
-   * A long command works on a copy, so the store frees no key before it ends. A follower with a smaller heap than its
-   * leader may lack the memory for that. It then removes the keys in place, which blocks it, but frees them as it goes.
-   */
-  #hasRoomForCopy(command: Command): boolean {
-    const { store, memory } = this.#context;
-    const freeBytes = Math.max(memory.bytesForApplying, MAX_SMALL_REMOVAL_BYTES);
-    return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
-  }
-
-  /**
    * Backups, long reads and a snapshot keep what a command replaces, and the heap is otherwise checked only between steps.
    * So they must yield before a command that takes much in one step. Returns false until the snapshot is written.
    */
-  #makeRoom(command: Command, isInPlace: boolean): boolean {
+  #releaseCopies(command: Command, isInPlace: boolean): boolean {
     const { store, memory } = this.#context;
     if (isInPlace) memory.readers.notifyAll();
     else if (command.op === 'remove-role')

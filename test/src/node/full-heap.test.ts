@@ -32,6 +32,8 @@ const FAILING_REMOVAL = txn([
 ]);
 
 let cluster: Cluster;
+/** A node reads its list at each start, so a test can give it another heap. */
+const nodeFlagsById = new Map<string, string[]>();
 
 async function start(
   heapMebibytes: number | ((id: string) => number),
@@ -39,7 +41,11 @@ async function start(
   flags: readonly string[] = [],
 ): Promise<void> {
   const heapOf = typeof heapMebibytes === 'number' ? () => heapMebibytes : heapMebibytes;
-  const nodeFlags = (id: string) => [`--max-old-space-size=${heapOf(id)}`];
+  const nodeFlags = (id: string) => {
+    const flagsOfNode = [`--max-old-space-size=${heapOf(id)}`];
+    nodeFlagsById.set(id, flagsOfNode);
+    return flagsOfNode;
+  };
   cluster = await startCluster({ nodes, waiting: nodes - 1, isDirect: true, nodeFlags, flags });
   await accept(set('/first', ''));
 }
@@ -257,6 +263,22 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n3');
     expect((await send(FAILING_REMOVAL)).ok).to.equal(false);
     await accept({ op: 'remove', prefix: '/' });
+    await expectCatchUp('n3');
+  });
+
+  it('a follower that cannot hold the versions of a removal says how much heap it needs, and catches up with that', async () => {
+    await start(id => (id === 'n3' ? 64 : 512), 3, ['--election-timeout', '2000']);
+    expect(await write(1_300, index => batch(`/${index}`, ''))).to.equal(undefined);
+    await accept({ op: 'set-policy', prefix: '/', keepVersions: 2 });
+    await addVoters(cluster.nodes, LineClient.request);
+    await expectCatchUp('n3');
+    await accept({ op: 'remove', prefix: '/' });
+    const follower = cluster.node('n3');
+    await eventually('the follower has stopped', () => follower.exit !== undefined, TIMEOUT_MS);
+    const output = follower.stderr.join('\n');
+    expect(follower.exit, output).to.include({ status: 1 });
+    nodeFlagsById.get('n3')?.splice(0, 1, /--max-old-space-size=\d+/.exec(output)?.[0] ?? '');
+    await follower.start();
     await expectCatchUp('n3');
   });
 

@@ -396,6 +396,29 @@ describe('writes at the leader', () => {
       expect(JSON.stringify([...node.store.ownedEntries()]) === JSON.stringify(entries)).to.equal(true);
     });
 
+    describe('on a heap that runs out meanwhile', () => {
+      beforeEach(() => {
+        for (let n = KEYS; n < 3 * KEYS; n += 1) node.store.put(`/${n}`, '');
+        node.store.commit();
+        Object.assign(node.heap, { capacityBytes: 100_000_000, exceeds: () => true });
+      });
+      const keepVersions = () => apply(node.store, { op: 'set-policy', prefix: '/', keepVersions: 2 });
+
+      it('stops the node with advice if it adds versions', () => {
+        keepVersions();
+        expect(() => node.applyEntry(entryOf(REMOVAL))).to.throw(/start it with NODE_OPTIONS=/);
+      });
+
+      it('goes on if it frees keys', () => {
+        expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
+      });
+
+      it('goes on if its versions fit in the margin of the heap', () => {
+        keepVersions();
+        expect(node.applyEntry(entryOf({ op: 'remove', prefix: '/1' }))).to.equal(true);
+      });
+    });
+
     it('makes a snapshot urgent, and waits for it', () => {
       startSnapshot();
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(false);
