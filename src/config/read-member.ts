@@ -1,6 +1,6 @@
 /* The merged document that `read` returns. */
 import type { ConfigMap, ConfigNode } from '../document/tree.ts';
-import { isArmoured, mayHoldCiphertext, type Secret } from './ciphertext.ts';
+import { isArmoured, mayHoldCiphertext, type Secret, secretsInValue } from './ciphertext.ts';
 import type { StoredValue } from './read-place.ts';
 
 /** A member has a value, or members. It has both only for a reader that keeps the keys below a value. */
@@ -46,6 +46,8 @@ export function secretsOf(members: Iterable<Member>): Secret[] {
   return [...members].flatMap(({ value, source, base }) => {
     if (base?.text !== undefined && isArmoured(base.text)) return { key: base.key, ciphertext: base.text };
     if (source === undefined || !mayHoldCiphertext(source.text)) return [];
+    // An outline can declare a whole JSON text to be a string.
+    if (value === source.text) return secretsInValue(source.key, source.text);
     return stringsIn(value ?? null)
       .filter(isArmoured)
       .map(ciphertext => ({ key: source.key, ciphertext }));

@@ -96,6 +96,18 @@ describe('secrets in layers', function () {
     expect(JSON.parse(out)).to.deep.equal({ a: 'x', 'a/b': 'ours' });
   });
 
+  long.it('render finds a secret in JSON that an exact document stores as a string', async () => {
+    const file = join(directory, 'app.json');
+    writeFileSync(file, JSON.stringify({ login: '{}' }));
+    await cluster.run('import', file, '--prefix', '/prod/', '--exact');
+    await write({ '/prod/login': JSON.stringify({ password: ours }) });
+    const render = (...flags: string[]) => cluster.run('render', '/prod/', ...flags);
+    const login = JSON.stringify({ password: 'ours' });
+    expect(JSON.parse((await render('--format', 'json', '--identity', identity)).out)).to.eql({ login });
+    expect((await render('--format', 'properties', '--identity', identity)).out).to.include('"ours"');
+    expect((await render('--format', 'yaml')).err).to.include('/prod/login');
+  });
+
   long.it('settings fail over a secret that they fall back to', async () => {
     await write({ '/common/pin': theirs, '/prod/pin': 'not a number' });
     const { message } = await failureOf<ClientError>(reader.settings(LAYERS, { pin: 0 }).$ready);
