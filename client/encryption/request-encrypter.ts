@@ -35,6 +35,7 @@ interface Write {
 export class RequestEncrypter {
   readonly prefixes: EncryptedPrefixes;
   readonly excusedTime: ExcusedTime;
+  readonly #clock: ClientContext['awakeClock'];
   readonly #reader: Pick<ClientContext, 'request'>;
   readonly #loader: PolicyLoader;
   #isLoading = false;
@@ -47,6 +48,7 @@ export class RequestEncrypter {
   constructor(context: ClientContext, logsIn: boolean) {
     this.prefixes = new EncryptedPrefixes(logsIn);
     this.excusedTime = new ExcusedTime(context);
+    this.#clock = context.awakeClock;
     this.#reader = { request: (...args) => this.excusedTime.afterRead(context.request(...args)) };
     this.#loader = new PolicyLoader(this.#reader, this.prefixes);
   }
@@ -73,7 +75,9 @@ export class RequestEncrypter {
     if (!this.holds(call)) return false;
     if (call.encryption !== 'unchecked') return true;
     call.encryption = 'claimed';
-    if (this.prefixes.knowledge !== 'known') this.#blindlyHeldCalls.add(call);
+    // A secret needs more round trips than other writes, so the wait for a connection and a session does not count.
+    if (this.prefixes.knowledge === 'known') call.deadline = this.#clock.now() + call.timeout;
+    else this.#blindlyHeldCalls.add(call);
     return true;
   }
 

@@ -319,6 +319,13 @@ describe('a client with encrypted values', function () {
       expect(Math.max(...timeouts)).to.be.at.most(50_000);
     });
 
+    long.it('the first secret of a client loses none of its timeout to opening the session', async () => {
+      const write = (client: Client) => client.set('/app/password', 'hunter2');
+      const sent = await sentBy({ timeout: 50_000 }, write, undefined, undefined, 1_000);
+      const firstRead = sent.split('\n').find(line => line.includes('"op":"policies"'));
+      expect(JSON.parse(firstRead ?? '').timeout).to.be.above(49_000);
+    });
+
     long.it('a node that does not know omitSchemas is asked for it only once', async () => {
       const write = async (client: Client) => {
         await client.set('/app/password', 'hunter2');
