@@ -29,7 +29,9 @@ export function isLongerThan(text: string, maxBytes: number): boolean {
  * since the message must be valid UTF-8.
  */
 export function truncateText(text: string, maxLength = 60): string {
-  return text.length <= maxLength ? text.toWellFormed() : `${text.slice(0, maxLength).toWellFormed()}…`;
+  if (text.length <= maxLength) return text.toWellFormed();
+  // `join` copies. A concatenated slice would keep all of `text` alive.
+  return [text.slice(0, maxLength).toWellFormed(), '…'].join('');
 }
 
 /**
