@@ -211,6 +211,8 @@ export class SimNode implements LinkEnd {
         clock: loop.clock,
         segmentBytes,
         voteFileBytes,
+        // Every other start keeps its log encoded, as a node with a small heap does.
+        ...(this.incarnation % 2 === 0 && { maxDecodedBytes: 0 }),
         newInstance: () => `${id}-${this.incarnation}`,
         fatal: error => events.onFatal(this, error),
         warn: () => {},

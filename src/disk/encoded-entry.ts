@@ -1,30 +1,40 @@
 import type { Entry } from '../raft/log.ts';
-import { decodeRecord } from './record.ts';
+import { parseJson } from '../wire/json.ts';
+import { PREFIX_LENGTH } from './checksum.ts';
 
 /** Caches the last decoded entry, since applying an entry reads its command several times. */
 let lastDecoded: { readonly entry: EncodedEntry; readonly command: unknown } | undefined;
 
 /**
- * An entry that keeps its record in a buffer outside the JavaScript heap, and decodes its command on demand. At startup
- * a node loads its whole log since the last snapshot, which can take far more memory than the running node needed.
+ * An entry that keeps its record outside the JavaScript heap, and decodes its command on demand. At startup a node loads
+ * its whole log since the last snapshot, which can take far more memory than the running node needed.
  */
 export class EncodedEntry implements Entry {
   readonly index: number;
   readonly term: number;
   readonly size: number;
-  readonly bytes: Buffer;
+  /** Small records share the memory of Node's buffer pool. A `Buffer` for each would take more heap than this object. */
+  readonly #memory: ArrayBufferLike;
+  readonly #offset: number;
   line: string | undefined = undefined;
 
-  constructor({ index, term, size }: Entry, record: string) {
+  /** The checksum of `record` must have been verified. */
+  constructor({ index, term }: Entry, record: string) {
+    const { buffer, byteOffset, length } = Buffer.from(`${record}\n`);
     this.index = index;
     this.term = term;
-    this.size = size;
-    this.bytes = Buffer.from(`${record}\n`);
+    this.size = length - 1;
+    this.#memory = buffer;
+    this.#offset = byteOffset;
+  }
+
+  get bytes(): Buffer {
+    return Buffer.from(this.#memory, this.#offset, this.size + 1);
   }
 
   get command(): unknown {
     if (lastDecoded?.entry !== this) {
-      const [, , command] = decodeRecord(this.bytes.toString('utf8', 0, this.bytes.length - 1)) as unknown[];
+      const [, , command] = parseJson(this.bytes.toString('utf8', PREFIX_LENGTH, this.size)) as unknown[];
       lastDecoded = { entry: this, command };
     }
     return lastDecoded.command;

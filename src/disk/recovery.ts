@@ -35,9 +35,6 @@ export interface RecoveredLog {
   readonly unfinished: readonly string[];
 }
 
-/** Entries below this size stay decoded, since keeping them encoded would save no heap. */
-const MIN_ENCODED_ENTRY_BYTES = 256;
-
 const LOG_START: Position = { index: 0, term: 0 };
 
 /**
@@ -321,8 +318,7 @@ export class LogReplay {
     if (!this.#keepsCommands) return { ...entry, command: null };
     if (entry.index <= this.#base.index) return entry; // `#append` discards it anyway
     this.#decodedBytesLeft -= DECODED_TO_ENCODED_RATIO * entry.size;
-    const staysDecoded = this.#decodedBytesLeft >= 0 || entry.size < MIN_ENCODED_ENTRY_BYTES;
-    return staysDecoded ? entry : new EncodedEntry(entry, reader.line);
+    return this.#decodedBytesLeft >= 0 ? entry : new EncodedEntry(entry, reader.line);
   }
 
   /** Throws for a command that only a later version can apply. */

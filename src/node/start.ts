@@ -13,7 +13,7 @@ import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
 import type { StatusQuery } from '../replica/cluster/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
-import { limitsForHeap, maxReplayBytes, NO_COMPACTION } from '../replica/snapshots/compaction.ts';
+import { limitsForHeap, maxDecodedBytes, NO_COMPACTION } from '../replica/snapshots/compaction.ts';
 import { viewOf } from '../replica/view.ts';
 import { DEFAULT_HISTORY } from '../state/history.ts';
 import { formatAddress } from '../wire/address.ts';
@@ -176,7 +176,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     clock: platform.clock,
     heap: ledger.heap,
     maxStoreBytes: snapshotLimitsOf(ledger).storeBytes,
-    maxDecodedBytes: maxReplayBytes(ledger),
+    maxDecodedBytes: maxDecodedBytes(ledger),
     ...(options.segmentBytes !== undefined && { segmentBytes: options.segmentBytes }),
   });
   const queries = new AbortController();

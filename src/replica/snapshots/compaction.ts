@@ -62,19 +62,30 @@ const MAX_LARGE_SNAPSHOT_INTERVAL_BYTES = 6 * MAX_SNAPSHOT_INTERVAL_BYTES;
 /** Even for a huge store, snapshots write at most this many bytes per byte of log. */
 const MAX_WRITE_AMPLIFICATION = 4;
 
-/** The heap that a small entry takes at most while a restart replays it. */
-const REPLAYED_ENTRY_BYTES = 256;
+/** The fraction of the heap for the entries that a restart replays. Even a state at the ceiling leaves this much free. */
+const REPLAY_RATIO = 1 / 20;
+/** The heap that an `EncodedEntry` takes during a restart, with its slots in lists. */
+const ENCODED_ENTRY_BYTES = 102;
 
-/** A restart holds all entries since the last snapshot in memory, so a small heap limits their size. */
-export function maxReplayBytes({ heap }: Ledger): number {
+/** A restart holds all records since the last snapshot in memory, so a small heap limits their size. */
+function maxReplayBytes({ heap }: Ledger): number {
   return Math.floor(heap.capacityBytes / 8);
+}
+
+function maxReplayEntries({ heap }: Ledger): number {
+  const entries = Math.floor((REPLAY_RATIO * heap.capacityBytes) / ENCODED_ENTRY_BYTES);
+  return Math.min(DEFAULT_COMPACTION_LIMITS.entries, entries);
+}
+
+/** The heap that a restart has left for decoded entries, which it replays faster than encoded ones. */
+export function maxDecodedBytes(ledger: Ledger): number {
+  return REPLAY_RATIO * ledger.heap.capacityBytes - ENCODED_ENTRY_BYTES * maxReplayEntries(ledger);
 }
 
 /** The limits that replace the defaults on a small heap. */
 export function limitsForHeap(ledger: Ledger): CompactionLimits {
   const bytes = maxReplayBytes(ledger);
-  const entries = Math.min(DEFAULT_COMPACTION_LIMITS.entries, Math.floor(bytes / REPLAYED_ENTRY_BYTES));
-  return { entries, ...(bytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes }) };
+  return { entries: maxReplayEntries(ledger), ...(bytes < MAX_SNAPSHOT_INTERVAL_BYTES && { bytes }) };
 }
 
 /** After this long without a request, a snapshot is written at full speed. */

@@ -137,7 +137,7 @@ long.describe('a node with little memory', function () {
     let last = 0;
     for (const line of readFileSync(segment, 'utf8').split('\n'))
       last = Math.max(last, parseEntry(line)?.index ?? 0);
-    for (const command of commands) appendFileSync(segment, `${encodeRecord([++last, term, command])}\n`);
+    appendFileSync(segment, commands.map(command => `${encodeRecord([++last, term, command])}\n`).join(''));
   }
 
   /** Expects the node to stop for lack of heap, and starts it with the heap that it asks for. */
@@ -191,6 +191,23 @@ long.describe('a node with little memory', function () {
     const then = Array.from({ length: 100 }, (_, n) => ({ op: 'set', key: `/small/${n}`, value: '' }));
     appendToLog(term, Array(100).fill({ op: 'txn', then }));
     nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
+    await node.start();
+    expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
+  });
+
+  it('a nearly full node replays the longest log of small entries that it allows', async () => {
+    await node.kill();
+    nodeFlags[0] = '--max-old-space-size=512';
+    await node.start();
+    const value = 'x'.repeat(1_000_000);
+    for (let n = 0; n < 104; n += 1) await send({ op: 'set', key: `/${n}`, value });
+    await send({ op: 'snapshot' });
+    const { term } = await send({ op: 'status' });
+    await node.kill();
+    const removalOf = (n: number) => ({ op: 'remove', key: `/absent/€${n}`.padEnd(180, 'x') });
+    const removals = Array.from({ length: 65_000 }, (_, n) => removalOf(n));
+    appendToLog(term, [...removals, { op: 'set', key: '/last', value: 'kept' }]);
+    nodeFlags[0] = '--max-old-space-size=128';
     await node.start();
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
   });
