@@ -1,10 +1,8 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
-import { bytesOfValue, type ValueBytes } from '../wire/data-url.ts';
 import type { Failure } from '../wire/errors.ts';
 import { jsonBytesOf, maxJsonBytesOf } from '../wire/json.ts';
 import type { SingleOp } from '../wire/key-ops.ts';
-import { byCodePoint } from '../wire/key-order.ts';
 import { MAX_SORTED_KEYS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import { type ApplyResult, type Rejection, rejection } from '../wire/rejection.ts';
@@ -14,17 +12,15 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import { firstUnreadableRange, leasedOmission } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
+import { firstSorted, type SortField } from './sorted-keys.ts';
 import type { Store } from './store.ts';
 import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
 type RangeParams = Omit<RangeQuery, 'op'>;
-type SortField = Exclude<RangeParams['by'], 'key' | undefined>;
 
 /** A lower bound for the JSON of one entry. */
 const MIN_ENTRY_BYTES = 48;
-/** Placing a key in a sorted selection takes about as long as visiting this many keys. */
-const VISITS_PER_SORTED_KEY = 4;
 /**
  * Counting this many keys costs about as much as visiting one. It is part of a transaction's work limit, so changing it
  * needs a new feature level.
@@ -147,29 +143,34 @@ function* pageOfRange(
   const neededCount = Math.min(limit, Math.floor(maxBytes / MIN_ENTRY_BYTES) + 1) + 1;
   if (by === 'key')
     return yield* pageOf(firstMatches(keys.entries(desc), query, neededCount, meter), options);
-  const candidates = isSortBounded ? yield* sortableMatches(keys, query, by, meter) : keys.entries(false);
-  if ('code' in candidates) return candidates;
-  return yield* pageOf(yield* firstSorted(candidates, query, by, neededCount, meter), options);
+  const tooLarge = isSortBounded ? yield* chargeSort(keys, query, by, meter) : undefined;
+  if (tooLarge !== undefined) return tooLarge;
+  const order = { by, desc, bytes: query.bytes === true };
+  const isMatch = (entry: Entry) => passesFilters(query, entry);
+  return yield* pageOf(yield* firstSorted(keys.entries(false), isMatch, order, neededCount, meter), options);
 }
 
-/** The keys that pass the filters of a query, unless sorting them exceeds a limit. */
-function* sortableMatches(
+/** Charges for sorting the keys that pass the filters of a query, and returns a rejection if that exceeds a limit. */
+function* chargeSort(
   keys: KeySource,
   query: RangeParams,
   by: SortField,
   meter: WorkMeter,
-): Work<KeyEntryPair[] | Rejection> {
-  const matches: KeyEntryPair[] = [];
+): Work<Rejection | undefined> {
+  let matchCount = 0;
+  let characters = 0;
   for (const pair of firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter)) {
     if (pair === END_OF_STEP) yield;
-    else matches.push(pair);
+    else {
+      matchCount += 1;
+      if (by === 'value') characters += pair[1].value.length;
+    }
   }
-  if (matches.length > MAX_SORTED_KEYS) {
+  if (matchCount > MAX_SORTED_KEYS) {
     const details = { field: 'by', limit: MAX_SORTED_KEYS };
     return rejection('TOO_LARGE', 'tooManyKeysToSort', { by, limit: MAX_SORTED_KEYS }, details);
   }
-  const characters = by === 'value' ? matches.reduce((sum, [, { value }]) => sum + value.length, 0) : 0;
-  return meter.chargeCharacters(characters * (query.bytes ? DECODE_TO_COMPARE_COST_RATIO : 1)) ?? matches;
+  return meter.chargeCharacters(characters * (query.bytes ? DECODE_TO_COMPARE_COST_RATIO : 1));
 }
 
 function resultOf(
@@ -267,77 +268,4 @@ function* firstMatches(
     if (matchCount === count) break;
     if (meter.endsStep(1, pair[0].length)) yield END_OF_STEP;
   }
-}
-
-interface SortedKey {
-  readonly pair: KeyEntryPair;
-  readonly sortKey: number | string | ValueBytes;
-}
-
-type Comparator = (a: SortedKey, b: SortedKey) => number;
-
-function compareSortKeys({ sortKey: a }: SortedKey, { sortKey: b }: SortedKey): number {
-  if (typeof a === 'number') return a - (b as number);
-  return typeof a === 'string' ? byCodePoint(a, b as string) : a.compare(b as ValueBytes);
-}
-
-/**
- * A stable top-k selection among the keys that pass the filters. Each step sorts one run, and runs of similar length are
- * merged and cut to `count`. So if `count` is small, most keys take one comparison, and few are retained.
- */
-function* firstSorted(
-  keys: Iterable<KeyEntryPair>,
-  query: RangeParams,
-  by: SortField,
-  count: number,
-  meter: WorkMeter,
-): Work<KeyEntryPair[]> {
-  const compare: Comparator = query.desc ? (a, b) => compareSortKeys(b, a) : compareSortKeys;
-  const decodesValues = by === 'value' && query.bytes === true;
-  const costPerCharacter = VISITS_PER_SORTED_KEY + (decodesValues ? DECODE_TO_COMPARE_COST_RATIO : 0);
-  const runs: SortedKey[][] = [];
-  let unsorted: SortedKey[] = [];
-  function* closeRun(isLast: boolean): Work<void> {
-    let run = unsorted.sort(compare).slice(0, count);
-    unsorted = [];
-    while (runs.length > 0 && (isLast || (runs.at(-1) as SortedKey[]).length <= 2 * run.length))
-      run = yield* merge(runs.pop() as SortedKey[], run, compare, count, meter);
-    runs.push(run);
-  }
-  for (const pair of keys) {
-    const entry = pair[1];
-    const isMatch = passesFilters(query, entry);
-    if (isMatch) {
-      const key = { pair, sortKey: decodesValues ? bytesOfValue(entry.value) : entry[by] };
-      const last = runs[0]?.[count - 1];
-      if (last === undefined || compare(key, last) < 0) unsorted.push(key);
-    }
-    const characters = isMatch && by === 'value' ? costPerCharacter * entry.value.length : 0;
-    if (!meter.endsStep(isMatch ? VISITS_PER_SORTED_KEY : 1, characters)) continue;
-    yield;
-    yield* closeRun(false);
-  }
-  yield* closeRun(true);
-  return (runs[0] ?? []).map(({ pair }) => pair);
-}
-
-/** The first `count` keys of two sorted runs. Among equal keys, those of `earlier` come first. */
-function* merge(
-  earlier: readonly SortedKey[],
-  later: readonly SortedKey[],
-  compare: Comparator,
-  count: number,
-  meter: WorkMeter,
-): Work<SortedKey[]> {
-  const merged: SortedKey[] = [];
-  const length = Math.min(count, earlier.length + later.length);
-  for (let taken = 0; merged.length < length; ) {
-    const a = earlier[taken];
-    const b = later[merged.length - taken];
-    const key = a !== undefined && (b === undefined || compare(a, b) <= 0) ? a : (b as SortedKey);
-    if (key === a) taken += 1;
-    merged.push(key);
-    if (meter.endsStep(1, typeof key.sortKey === 'number' ? 0 : key.pair[1].value.length)) yield;
-  }
-  return merged;
 }

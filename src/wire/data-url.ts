@@ -13,6 +13,10 @@ export function bytesOfValue(value: string): ValueBytes {
   return parseDataUrl(value) ?? Buffer.from(value);
 }
 
+export function viewOfMemory(memory: ArrayBufferLike): ValueBytes {
+  return Buffer.from(memory);
+}
+
 /** Undefined unless the value is a canonical data URL. One with a line break or a typo counts as text. */
 export function parseDataUrl(value: string): Buffer | undefined {
   if (!value.startsWith(DATA_URL_PREFIX)) return undefined;
