@@ -64,6 +64,8 @@ const MAX_WRITE_AMPLIFICATION = 4;
 
 /** The fraction of the heap for the entries that a restart replays. Even a state at the ceiling leaves this much free. */
 const REPLAY_RATIO = 1 / 20;
+/** The log grows while its snapshot is written. On a full heap it may exceed `REPLAY_RATIO` by this factor. */
+const MAX_REPLAY_EXCESS = 1.25;
 /** The heap that an `EncodedEntry` takes during a restart, with its slots in lists. */
 const ENCODED_ENTRY_BYTES = 102;
 
@@ -176,6 +178,7 @@ export class Compaction {
   afterReadyCycle(isServing: boolean): void {
     const isWriting = this.#context.memory.snapshot !== 'none';
     if (isServing && isWriting) this.#lastServedAt = this.#clock.now();
+    if (isWriting && this.#isLogTooLongToReplay) this.#context.memory.snapshot = 'urgent';
     // A snapshot must not have a later term than the vote file, or the node could not start from it.
     if (isWriting || this.#state.isApplying || !this.#state.isVoteDurable) return;
     const isDue =
@@ -184,6 +187,17 @@ export class Compaction {
       this.#isSnapshotCorrupt;
     if (this.#queuedRequests.length > 0 || (isDue && this.#clock.now() >= this.#nextAttemptAt))
       this.#startSnapshot();
+  }
+
+  /** Whether the node could not restart if it crashed before its snapshot is written. */
+  get #isLogTooLongToReplay(): boolean {
+    const { memory, ledger } = this.#context;
+    const replayBytes = ENCODED_ENTRY_BYTES * (this.#state.lastApplied - this.#state.snapshot.index);
+    const reservedBytes = MAX_REPLAY_EXCESS * REPLAY_RATIO * ledger.heap.capacityBytes;
+    // A restart does not have the copy of the store that the snapshot reads.
+    return (
+      replayBytes > reservedBytes + Math.max(0, memory.reservableBytes + ledger.accounts.snapshots.bytes)
+    );
   }
 
   /** Makes a snapshot the newest, and sets the threshold for the next one in proportion to its size. */

@@ -174,6 +174,22 @@ describe('the snapshots that a replica takes', () => {
     expect(node.memory.snapshot).to.equal('none');
   });
 
+  it('a snapshot is urgent once a restart would lack the memory for the log since the last one', () => {
+    const stateAfter = (entries: number, heapRatio: number) => {
+      const node = new CompactingNode({ entries: 1 });
+      node.heap.fill(heapRatio);
+      node.cycle(1);
+      node.state.lastApplied += entries;
+      node.cycle();
+      return node.memory.snapshot;
+    };
+    expect({
+      longOnFullHeap: stateAfter(3_000_000, 0.9),
+      shortOnFullHeap: stateAfter(2_000_000, 0.9),
+      longWithRoom: stateAfter(3_000_000, 0.5),
+    }).to.deep.equal({ longOnFullHeap: 'urgent', shortOnFullHeap: 'writing', longWithRoom: 'writing' });
+  });
+
   it('the log keeps a tail of cached entries before a snapshot', () => {
     const baseFor = (firstCachedIndex: number, base: number) => {
       const node = new CompactingNode({ tail: 4 });
