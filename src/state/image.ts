@@ -26,9 +26,10 @@ import { StringPool, shareIfEqual } from './string-pool.ts';
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
  *    If there are users or roles: `{access: [lastId, isOn]}`, each `{role: {name, …}}` and each `{user: {name, …}}`.
- *    From level 8 on, each `{policy: {prefix, …}}`, and the kept versions (see `kept-versions-image.ts`).
+ *    From level 8 on, each `{policy: {prefix, …}}`.
  * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
  *    fingerprint. From level 7 on, the outcome of a failed write is a `Rejection`.
+ *    Then the kept versions (see `kept-versions-image.ts`). Before 0.8.0 they came first; all versions read both orders.
  * 4. Each key, `[key, value, create, mod, version, lease?, owner?]`. With an owner and no lease, `lease` is 0.
  * 5. The history: `{history: rev}` with the last compacted revision, then each `{revision: rev}` with its events,
  *    `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if the key existed.
@@ -63,11 +64,11 @@ export function* serializeStore(
   for (const [name, role] of access.roles()) yield { role: { name, ...role } };
   for (const [name, user] of access.users()) yield { user: { name, ...user } };
   for (const policy of store.policies.all()) yield { policy };
-  yield* serializeKeptVersions(store.versions);
   for (const { id, results } of sessions.entries()) {
     for (const { seq, fingerprint, outcome } of results)
       yield { result: [id, seq, fingerprint.high, fingerprint.low, outcome] };
   }
+  yield* serializeKeptVersions(store.versions);
   for (const [key, entry, owner] of store.ownedEntries())
     yield owner === 0 ? [key, ...entryToTuple(entry)] : [key, ...entryToTuple({ lease: 0, ...entry }), owner];
   // Older versions would let a watch start anywhere in the history, so they do not get the inherited part.
@@ -135,15 +136,15 @@ interface HistoryHeader {
 /** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
 export class ImageReader {
   readonly #store = new Store(undefined, UNBOUNDED_HISTORY);
-  readonly #keptVersions = new KeptVersionsReader(this.#store.versions);
   readonly #maxBytes: number;
   #header: ImageHeader | undefined;
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
   #attribution = UNATTRIBUTED;
   readonly #internedNames = new Map<string | undefined, string>();
-  /** The strings of retained results, pooled so that keys and history events can share them. */
+  /** The strings of retained results, pooled so that kept versions, keys and history events can share them. */
   readonly #strings = new StringPool();
+  readonly #keptVersions = new KeptVersionsReader(this.#store.versions, this.#strings);
   /** The last event of each key in the history, unless that removed the key. */
   readonly #latestEvents = new Map<string, KeyEvent>();
   /** The entry that the last event replaced. */
@@ -172,6 +173,11 @@ export class ImageReader {
   /** Only current keys have an owner; those in the history do not. */
   #readKey(record: unknown[]): void {
     const isOwned = record.length === 7;
+    const lastChange = this.#store.versions.get(String(record[0]))?.changes.at(-1);
+    if (lastChange !== undefined) {
+      record[0] = shareIfEqual(lastChange.key, record[0] as string);
+      record[1] = shareIfEqual(lastChange.prev?.value, record[1] as string);
+    }
     const entry = this.#entryOf(record, isOwned ? (record[5] === 0 ? 5 : 6) : record.length);
     this.#store.restore(this.#strings.find(record[0] as string), entry, isOwned ? parseCount(record[6]) : 0);
     if (entry.lease !== undefined && this.#header?.gaps === undefined)

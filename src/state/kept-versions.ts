@@ -140,6 +140,12 @@ export class KeptVersions {
     return this.#byPosition.values(start);
   }
 
+  /** The attributions of the changes just before and after a position. */
+  attributionsAround(position: Position): Attribution[] {
+    const pairs = [this.#byPosition.nextLowerPair(position), this.#byPosition.getPairOrNextHigher(position)];
+    return pairs.flatMap(pair => pair?.[1].attribution ?? []);
+  }
+
   /** The last revision with a kept change that was made before `date`. */
   lastBefore(date: number): Moment | undefined {
     let found: Moment | undefined;
