@@ -48,7 +48,9 @@ export class StringPool {
   #slotOf(text: string): number {
     const slots = this.#slots;
     const mask = slots.length - 1;
-    let slot = hashOfText(text, true).low & mask;
+    // Each half of the hash of a long string misses some differences.
+    const { high, low } = hashOfText(text, true);
+    let slot = (high ^ low) & mask;
     while (slots[slot] !== undefined && slots[slot] !== text) slot = (slot + 1) & mask;
     return slot;
   }
