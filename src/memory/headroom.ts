@@ -67,7 +67,7 @@ export class Headroom {
   readonly stop: () => void;
   /**
    * The snapshot that this node is writing. Unlike a backup, it ends without the help of a client. It is urgent once the
-   * heap has run out, and no entry may then be applied until it is written.
+   * heap has run out, or the log is too long for a restart. No entry may then be applied until it is written.
    */
   snapshot: 'none' | 'writing' | 'urgent' = 'none';
   readonly pending = new PendingGrowth();

@@ -29,7 +29,7 @@ import { StringPool, shareIfEqual } from './string-pool.ts';
  *    From level 8 on, each `{policy: {prefix, …}}`.
  * 3. Each retained result, `{result: [session, seq, high, low, outcome]}`, where `high` and `low` are the write's
  *    fingerprint. From level 7 on, the outcome of a failed write is a `Rejection`.
- *    Then the kept versions (see `kept-versions-image.ts`). Before 0.8.0 they came first; all versions read both orders.
+ *    Then the kept versions (see `kept-versions-image.ts`). Before 0.8.0 they came first; no reader depends on that.
  * 4. Each key, `[key, value, create, mod, version, lease?, owner?]`. With an owner and no lease, `lease` is 0.
  * 5. The history: `{history: rev}` with the last compacted revision, then each `{revision: rev}` with its events,
  *    `{set: [key, …]}` or `{removed: key}`, each followed by `{prev: […]}` if the key existed.
