@@ -10,7 +10,7 @@ const MAX_POOLED_STRINGS = 4_194_304;
  * Interns strings while a snapshot is loaded. In a running node, many retained results can share one key or value. A
  * snapshot repeats the string each time, so without interning, loading could need far more memory than the writer had.
  *
- * It is a hash table with linear probing. No account knows its memory, and a `Map` would take over three times as much.
+ * It is a hash table with linear probing. No account knows its memory, and a `Map` takes up to 3.5 times as much.
  */
 export class StringPool {
   #slots = new Array<string | undefined>(MIN_SLOTS);
