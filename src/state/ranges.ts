@@ -12,7 +12,7 @@ import { failed, type Outcome } from '../wire/reply.ts';
 import { HistoricalKeys } from './historical-keys.ts';
 import { firstUnreadableRange, leasedOmission } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
-import { firstSorted, type SortField } from './sorted-keys.ts';
+import { firstSorted, type KeyEntryPair, type SortField } from './sorted-keys.ts';
 import type { Store } from './store.ts';
 import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
 
@@ -29,8 +29,6 @@ export const KEYS_COUNTED_PER_VISIT = 16;
 /** More entries than fit in `MAX_PAGE_BYTES`, so that an ordinary page is built in one step. */
 const ENTRIES_PER_STEP = 32_768;
 const ENTRIES_PER_OFFER = 4_096;
-
-type KeyEntryPair = readonly [key: string, entry: Entry];
 
 /** Stands between the keys of a scan where its reader must yield. */
 const END_OF_STEP = undefined;

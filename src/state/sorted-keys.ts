@@ -19,7 +19,7 @@ interface SortOrder {
   readonly bytes: boolean;
 }
 
-type KeyEntryPair = readonly [key: string, entry: Entry];
+export type KeyEntryPair = readonly [key: string, entry: Entry];
 
 interface SortedKey {
   readonly key: string;
