@@ -20,6 +20,7 @@ type Knowledge = 'pending' | 'unknown' | 'known';
 export class EncryptedPrefixes {
   readonly #prefixes = new Set<string>();
   #knowledge: Knowledge = 'pending';
+  #hasStatus = false;
   /** The revision of the latest linearizable read of policies. A node that has reached it is up to date. */
   #confirmedRev = Number.POSITIVE_INFINITY;
   /** The error of a rejected login, which may be BAD_REQUEST, takes the place of the `status` reply. */
@@ -38,6 +39,7 @@ export class EncryptedPrefixes {
   }
 
   observeStatus(status: Reply): void {
+    this.#hasStatus = status.ok;
     if (!status.ok) {
       const { code } = (status.error ?? {}) as { readonly code?: unknown };
       // A server that has no `status` has no policies either. Any other error says nothing about them.
@@ -68,8 +70,10 @@ export class EncryptedPrefixes {
     return longest;
   }
 
-  covers(key: string): boolean {
-    return this.#knowledge !== 'known' || this.prefixOf(key) !== undefined;
+  /** A request for one node must not wait for a leader, so it relies on that node's list. */
+  covers(key: string, isLocal = false): boolean {
+    const isListed = this.#knowledge === 'known' || (isLocal && this.#hasStatus);
+    return !isListed || this.prefixOf(key) !== undefined;
   }
 
   get coversNothing(): boolean {

@@ -67,7 +67,9 @@ export class RequestEncrypter {
     if (call.encryption === 'claimed' || call.encryption === 'rejected' || this.isInBatch(call)) return true;
     // A write that may have been applied must be repeated exactly.
     if (call.encryption !== 'unchecked' || call.unansweredBy !== undefined) return false;
-    return !this.prefixes.coversNothing && valueKeysOf(call).some(key => this.prefixes.covers(key));
+    if (this.prefixes.coversNothing) return false;
+    const { read, forward }: Fields = this.prefixes.knowledge === 'unknown' ? call.parseFields() : {};
+    return valueKeysOf(call).some(key => this.prefixes.covers(key, read === 'stale' || forward === false));
   }
 
   /** Like `holds`, but the call is then checked even if the prefixes turn out not to concern it. */

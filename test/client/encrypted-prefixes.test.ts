@@ -1,6 +1,9 @@
 import { expect } from 'chai';
 import { EncryptedPrefixes } from '../../client/encryption/encrypted-prefixes.ts';
 import type { Reply } from '../../client/link.ts';
+import { eventually } from '../shared/cluster.ts';
+import { simulated } from '../shared/simulated.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 
 const CURRENT = { ok: true, rev: 5, stage: 8, leader: { id: 'n1' }, applied: 9, commit: 9 } as const;
 const refusal = (code: string, retry = false): Reply => ({ ok: false, error: { code, retry } });
@@ -31,6 +34,15 @@ describe('the encrypted prefixes that a client knows', () => {
     );
   });
 
+  it('a request for one node relies on its list without a leader, but not on a failed login', () => {
+    const prefixes = new EncryptedPrefixes();
+    const coveredKeys = () => ['/any', '/app/a'].filter(key => prefixes.covers(key, true));
+    prefixes.observeStatus({ ...CURRENT, leader: null, encrypted: ['/app/'] });
+    expect(coveredKeys()).to.eql(['/app/a']);
+    prefixes.observeStatus(refusal('UNAUTHENTICATED'));
+    expect(coveredKeys()).to.eql(['/any', '/app/a']);
+  });
+
   it('a server without status has none', () => {
     expect(coversAnyKeyAfter(refusal('UNKNOWN_OP'))).to.equal(false);
   });
@@ -48,3 +60,31 @@ describe('the encrypted prefixes that a client knows', () => {
     expect(prefixes.knowledge).to.equal('known');
   });
 });
+
+describe(
+  'a new client of a node without a leader',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 2 });
+    let survivor: string;
+
+    beforeEach(async () => {
+      const [leader = '', follower = ''] = await cluster.idsFromLeader();
+      survivor = leader;
+      await cluster.client().setPolicy('/app/', { schema: { properties: { port: { type: 'integer' } } } });
+      await cluster.stop(follower);
+      await eventually('the leader steps down', async () => (await cluster.status(leader)).leader === null);
+    });
+
+    it('validates a value with a stale read', async () => {
+      const request = { key: '/app/port', value: 'x', read: 'stale' } as const;
+      const { violations } = await cluster.client([survivor]).request('validate', request);
+      expect(violations).to.have.nested.property('[0].rule', 'type');
+    });
+
+    it('gets NOT_LEADER for a write that must not be forwarded', async () => {
+      const write = { key: '/app/port', value: '1', forward: false };
+      const reply = cluster.client([survivor], { session: false }).request('set', write);
+      expect(await reply.catch(error => error)).to.include({ code: 'NOT_LEADER' });
+    });
+  }),
+);
