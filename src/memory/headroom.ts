@@ -70,6 +70,8 @@ export class Headroom {
    * heap has run out, or the log is too long for a restart. No entry may then be applied until it is written.
    */
   snapshot: 'none' | 'writing' | 'urgent' = 'none';
+  /** The part of the `sessions` account that long values take. */
+  longResultBytes = 0;
   readonly pending = new PendingGrowth();
   readonly validations = new PausedValidations(() => this.maxValidations);
   readonly readers: StoreReaders;
@@ -82,6 +84,8 @@ export class Headroom {
   /** The `sessions` account at the last update, and the part of it that the last garbage collection has seen. */
   #lastSessionBytes = 0;
   #measuredSessionBytes = 0;
+  /** The unused space in V8's pages after the last garbage collection. */
+  #slackBytes = 0;
   #isBuildingStore = false;
   /** The estimated heap use that no account explains, and the lower bound for it from the last garbage collection. */
   #unaccountedBytes = MIN_RUNTIME_BYTES;
@@ -299,11 +303,11 @@ export class Headroom {
   /**
    * The `sessions` account, reduced if the measured heap is smaller than the ledger says, since cached results may
    * share strings. No other account is reduced, because a measurement misses the unused space at the ends of V8's
-   * pages.
+   * pages. For the same reason, long values are reduced only as far as the size of the pages proves.
    */
   get #sessionBytes(): number {
-    const { bytes } = this.#ledger.accounts.sessions;
-    return Math.max(0, bytes + this.#unaccountedBytes - this.#runtimeBytes);
+    const reducedBytes = this.#ledger.accounts.sessions.bytes + this.#unaccountedBytes - this.#runtimeBytes;
+    return Math.max(0, reducedBytes, Math.min(this.longResultBytes, reducedBytes + this.#slackBytes));
   }
 
   get #runtimeBytes(): number {
@@ -398,6 +402,7 @@ export class Headroom {
     this.#verifiedRuntimeBytes = Math.min(this.#verifiedRuntimeBytes, this.#runtimeBytes);
     this.#lastMinBytes = minBytes;
     this.#measuredSessionBytes = onHeap.sessions.bytes;
+    this.#slackBytes = this.#ledger.heap.slackBytes?.() ?? 0;
   }
 }
 

@@ -1,5 +1,5 @@
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, type HeapSpaceInfo, setFlagsFromString } from 'node:v8';
 import { measureMemory, runInNewContext } from 'node:vm';
 import { Worker } from 'node:worker_threads';
 import { setRoomMaker } from '../document/heap-room.ts';
@@ -13,6 +13,11 @@ const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
 const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
 /** Blocking collections are at least this fraction of the heap apart, or they would take forever near the limit. */
 const MIN_COLLECTION_INTERVAL_RATIO = 0.015;
+/** Above this fraction of the heap, V8 compacts pages as far as it can. What then stays free in them may be lost. */
+const COMPACTING_RATIO = 7 / 8;
+/** The pages of any heap are this much larger than their objects, and the margins of a node allow for that. */
+const USUAL_SLACK_BYTES = 3 * MEBIBYTE;
+const USUAL_SLACK_RATIO = 0.02;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
@@ -100,12 +105,13 @@ export const PROCESS_HEAP: Heap = {
   exceeds(bytes) {
     allowFullHeap();
     const minBytes = bytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity();
-    if (getHeapStatistics().used_heap_size <= Math.max(bytes, minBytes)) return false;
+    if (occupiedBytes() <= Math.max(bytes, minBytes)) return false;
     collectNow();
     return bytesAfterCollection > bytes;
   },
 
   exceedsNow,
+  slackBytes,
 };
 
 /**
@@ -117,11 +123,11 @@ function makeRoomFor(bytes: number, isRequired: boolean): boolean {
   const maxUsedBytes = heapCapacity() - 2 * bytes;
   if (isRequired) return !exceedsNow(maxUsedBytes);
   PROCESS_HEAP.exceeds?.(maxUsedBytes);
-  return getHeapStatistics().used_heap_size <= maxUsedBytes;
+  return occupiedBytes() <= maxUsedBytes;
 }
 
 function exceedsNow(bytes: number): boolean {
-  if (getHeapStatistics().used_heap_size <= bytes) return false;
+  if (occupiedBytes() <= bytes) return false;
   collectNow();
   return bytesAfterCollection > bytes;
 }
@@ -129,7 +135,7 @@ function exceedsNow(bytes: number): boolean {
 function collectNow(): void {
   collectGarbage ??= exposeGc();
   collectGarbage();
-  bytesAfterCollection = getHeapStatistics().used_heap_size;
+  bytesAfterCollection = occupiedBytes();
 }
 
 /** The flag affects only new contexts. */
@@ -146,6 +152,26 @@ function allowFullHeap(): void {
 
 /** The heap in use. It excludes the young generation, which refills with garbage before a collection is reported. */
 function usedBytes(): number {
-  const oldSpaces = getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith('new_'));
-  return oldSpaces.reduce((sum, { space_used_size }) => sum + space_used_size, 0);
+  return oldSpaces().reduce((sum, { space_used_size }) => sum + space_used_size, 0);
+}
+
+function slackBytes(): number {
+  return oldSpaces().reduce((sum, space) => sum + space.space_size - space.space_used_size, 0);
+}
+
+function oldSpaces(): HeapSpaceInfo[] {
+  return getHeapSpaceStatistics().filter(({ space_name }) => !space_name.startsWith('new_'));
+}
+
+/**
+ * The size of all objects, garbage included. V8 limits the pages, however, and a string of 130 kB leaves half of its
+ * page unused. So near the limit, the slack in the pages counts too.
+ */
+function occupiedBytes(): number {
+  const { used_heap_size: objectBytes, total_heap_size: allPagesBytes } = getHeapStatistics();
+  const compactingBytes = COMPACTING_RATIO * heapCapacity();
+  if (allPagesBytes <= compactingBytes) return objectBytes;
+  const pageBytes = objectBytes + slackBytes();
+  if (pageBytes <= compactingBytes) return objectBytes;
+  return Math.max(objectBytes, pageBytes - USUAL_SLACK_BYTES - USUAL_SLACK_RATIO * heapCapacity());
 }

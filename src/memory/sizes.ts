@@ -20,6 +20,11 @@ export function stringBytes(text: string): number {
   return Math.ceil(PAGE_BYTES / Math.floor((PAGE_BYTES - PAGE_HEADER_BYTES) / bytes));
 }
 
+/** Like `stringBytes`, but 0 for a string that is short enough to fill the gaps in pages. */
+export function longStringBytes(text: string): number {
+  return text.length > MAX_WELL_PACKED_BYTES ? stringBytes(text) : 0;
+}
+
 /** The heap size of a parsed JSON value, such as a request. */
 export function valueBytes(value: unknown): number {
   if (typeof value === 'string') return stringBytes(value);

@@ -12,6 +12,8 @@ export interface Heap {
   exceeds?(bytes: number): boolean;
   /** Like `exceeds`, but it never relies on an earlier collection, so the caller has to limit how often it asks. */
   exceedsNow?(bytes: number): boolean;
+  /** The unused space in the pages of the heap. Measurements count it as free, but a long string may not fit in it. */
+  slackBytes?(): number;
 }
 
 /** A heap without a limit, as for a simulated node. It never needs to be measured. */

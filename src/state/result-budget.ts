@@ -1,5 +1,5 @@
 import { MAX_PAGE_BYTES } from '../kv/list.ts';
-import { OBJECT_BYTES } from '../memory/sizes.ts';
+import { longStringBytes, OBJECT_BYTES } from '../memory/sizes.ts';
 import { isLargeValue } from '../wire/fields.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
@@ -61,6 +61,14 @@ export function objectBytesOfResult(result: object): number {
   const { returnedName, returnedKey, operationResult } = OBJECT_BYTES;
   const bytes = (keys?.length ?? 0) * returnedName + (entries?.length ?? 0) * returnedKey;
   return results?.reduce((sum, each) => sum + operationResult + objectBytesOfResult(each), bytes) ?? bytes;
+}
+
+/** The memory of the long values in a result, if it does not share them. This size is local too. */
+export function longValueBytesOfResult(result: object): number {
+  const { value, prev, entries, results }: OperationResult = result;
+  let bytes = longStringBytes(value ?? '') + longStringBytes(prev?.value ?? '');
+  for (const part of entries ?? results ?? []) bytes += longValueBytesOfResult(part);
+  return bytes;
 }
 
 /** Whether a write returns stored values, and has a size limit for them. */

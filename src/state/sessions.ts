@@ -15,7 +15,7 @@ import { combineHashes, type Digest, type Hash, hashOfNumbers, hashOfText } from
 import { LazyDigest, type LazyDigestItem } from './lazy-digest.ts';
 import { retainedForm } from './legacy-messages.ts';
 import type { QuotaUsage } from './quota-usage.ts';
-import { objectBytesOfResult } from './result-budget.ts';
+import { longValueBytesOfResult, objectBytesOfResult } from './result-budget.ts';
 
 /** The outcome of a write, and a fingerprint of its request. */
 export interface WriteResult {
@@ -43,9 +43,16 @@ export class RetainedResult implements WriteResult, LazyDigestItem {
     this.seq = seq;
     this.outcome = outcome;
     this.characters = serializeOutcome(outcome).length;
-    this.bytes = OBJECT_BYTES.retainedResult + Math.max(this.characters, objectBytesOfResult(outcome));
+    this.bytes =
+      OBJECT_BYTES.retainedResult +
+      Math.max(this.characters, objectBytesOfResult(outcome), this.longValueBytes);
     this.#session = session;
     this.#fingerprint = fingerprint;
+  }
+
+  /** The part of `bytes` that needs fresh pages. It is computed on demand, since a field would enlarge every result. */
+  get longValueBytes(): number {
+    return this.characters > MAX_SMALL_RESULT_CHARACTERS ? longValueBytesOfResult(this.outcome) : 0;
   }
 
   /** The size of a large successful result, which may be evicted; otherwise 0. */
@@ -95,6 +102,7 @@ export class Session implements LazyDigestItem {
   #floor: number;
   #characters = 0;
   #resultBytes = 0;
+  #longValueBytes = 0;
   #evictableCharacters = 0;
   #hash: Hash | undefined;
   isInDigest = false;
@@ -114,6 +122,7 @@ export class Session implements LazyDigestItem {
     const copy = new Session(owner, this, this.#results.slice());
     copy.#characters = this.#characters;
     copy.#resultBytes = this.#resultBytes;
+    copy.#longValueBytes = this.#longValueBytes;
     copy.#evictableCharacters = this.#evictableCharacters;
     copy.isInDigest = this.isInDigest;
     copy.#hash = this.#hash;
@@ -140,6 +149,10 @@ export class Session implements LazyDigestItem {
   /** Estimated memory use. */
   get bytes(): number {
     return OBJECT_BYTES.session + this.#resultBytes;
+  }
+
+  get longValueBytes(): number {
+    return this.#longValueBytes;
   }
 
   get results(): readonly RetainedResult[] {
@@ -196,8 +209,12 @@ export class Session implements LazyDigestItem {
     return dropped;
   }
 
-  #adjustTotals({ characters, bytes, evictableCharacters }: RetainedResult, sign: 1 | -1): void {
+  #adjustTotals(
+    { characters, bytes, longValueBytes, evictableCharacters }: RetainedResult,
+    sign: 1 | -1,
+  ): void {
     this.#resultBytes += sign * bytes;
+    this.#longValueBytes += sign * longValueBytes;
     this.#characters += sign * characters;
     this.#evictableCharacters += sign * evictableCharacters;
   }
@@ -235,6 +252,7 @@ export class Sessions {
   readonly #quotaUsage: QuotaUsage;
   #lastId: number;
   #bytes: number;
+  #longValueBytes: number;
   /** The total size of evictable results, and the sessions that have any, in LRU order. */
   #evictableCharacters: number;
   readonly #evictionOrder: Deadlines;
@@ -249,6 +267,7 @@ export class Sessions {
     this.#digest = new LazyDigest(source === undefined ? undefined : source.#digest);
     this.#lastId = source === undefined ? 0 : source.#lastId;
     this.#bytes = source === undefined ? 0 : source.#bytes;
+    this.#longValueBytes = source === undefined ? 0 : source.#longValueBytes;
     this.#evictableCharacters = source === undefined ? 0 : source.#evictableCharacters;
     this.#evictionOrder = new Deadlines(source === undefined ? undefined : source.#evictionOrder);
     if (source !== undefined) source.#ownerToken = {};
@@ -261,6 +280,11 @@ export class Sessions {
   /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The part of `bytes` that long values in retained results take. */
+  get longValueBytes(): number {
+    return this.#longValueBytes;
   }
 
   /** Session ids are never reused. */
@@ -311,6 +335,7 @@ export class Sessions {
   #addToTotals(session: Session): void {
     this.#digest.add(session);
     this.#bytes += session.bytes;
+    this.#longValueBytes += session.longValueBytes;
     this.#evictableCharacters += session.evictableCharacters;
     if (session.evictableCharacters > 0) this.#evictionOrder.add(session.used, session.id);
   }
@@ -318,6 +343,7 @@ export class Sessions {
   #removeFromTotals(session: Session): void {
     this.#digest.remove(session);
     this.#bytes -= session.bytes;
+    this.#longValueBytes -= session.longValueBytes;
     this.#evictableCharacters -= session.evictableCharacters;
     if (session.evictableCharacters > 0) this.#evictionOrder.delete(session.used, session.id);
   }

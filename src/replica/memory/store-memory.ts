@@ -53,6 +53,7 @@ export class StoreMemory {
     accounts.versions.set(sizes.versions);
     accounts.leases.set(sizes.leases);
     accounts.sessions.set(sizes.sessions);
+    memory.longResultBytes = store.sessions.longValueBytes;
     accounts.access.set(store.access.bytes);
     accounts.removals.set(store.removalBytes());
     accounts.snapshots.set(pinnedBytes(store));

@@ -72,6 +72,21 @@ describe('the memory that a node has left', () => {
     expect(memory.usage).to.include({ sessions: 12 * MB, runtime: 8 * MB });
   });
 
+  it('long values in sessions are discounted only as far as the size of the pages proves', () => {
+    const sessionsWith = (longMegabytes: number, slackMegabytes: number) => {
+      const scripted = Object.assign(new ScriptedHeap(), { slackBytes: () => slackMegabytes * MB });
+      scripted.memory.longResultBytes = longMegabytes * MB;
+      scripted.hold({ sessions: 700 });
+      scripted.report(358);
+      return scripted.memory.usage.sessions / MB;
+    };
+    expect({
+      badlyPacked: sessionsWith(700, 350),
+      shared: sessionsWith(700, 10),
+      short: sessionsWith(0, 350),
+    }).to.eql({ badlyPacked: 700, shared: 360, short: 350 });
+  });
+
   it('a measurement does not discount the unused ends of the pages that hold the keys', () => {
     heap.hold({ keys: 660 });
     heap.report(440);

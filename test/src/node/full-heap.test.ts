@@ -16,6 +16,8 @@ const TIMEOUT_MS = 200_000;
 const WRITERS = 4;
 /** Two bytes per character, and just too long for three to share a page of the heap. */
 const AWKWARD_VALUE = `€${'x'.repeat(43_199)}`;
+/** Just too long for two to share a page, so half of its memory shows in no measurement of objects. */
+const HALF_PAGE_VALUE = 'x'.repeat(130_000);
 
 const set = (key: string, value: string, fields = {}) => ({ op: 'set', key, value, ...fields });
 const txn = (ops: readonly object[]) =>
@@ -223,6 +225,30 @@ long.describe('a node whose memory fills up', function () {
     }
     for (const stalled of backups) stalled.destroy();
     expect(await backUp()).to.be.above(50_000_000);
+  });
+
+  it('stalled backups end before old values that take twice their size fill the heap', async () => {
+    await start(128, 1);
+    const backups: Socket[] = [];
+    while (backups.length < 5) {
+      expect(await write(150, index => set(`/k/${index}`, HALF_PAGE_VALUE))).to.equal(undefined);
+      const stalled = connect(parseAddress(cluster.node('n1').address)).on('error', () => {});
+      backups.push(stalled.end(`${JSON.stringify({ op: 'backup', timeout: TIMEOUT_MS })}\n`));
+      await once(stalled, 'readable');
+    }
+    for (const stalled of backups) stalled.destroy();
+    expect(await backUp()).to.be.above(150 * HALF_PAGE_VALUE.length);
+  });
+
+  it('sessions that retain values of twice their size make the memory full in time', async () => {
+    await start(128, 1);
+    const sessions: number[] = [];
+    while (sessions.length < 20) sessions.push((await accept({ op: 'session' })).session);
+    const overwrite = (index: number) =>
+      set('/k', HALF_PAGE_VALUE, { prev: true, session: sessions[index % sessions.length], seq: index + 1 });
+    expect((await write(1_000, overwrite))?.message).to.include('results retained by client sessions');
+    await restart();
+    await accept({ op: 'remove', key: '/k' });
   });
 
   it('a heap full of leases survives their renewal during a snapshot', async () => {
