@@ -41,7 +41,7 @@ const MAX_UNCONFIRMED_RATIO = 0.1;
 const SESSION_GROWTH_RATIO = 0.01;
 /** A node whose memory was full accepts writes again once this fraction of the heap is free. */
 const RECOVERY_RATIO = 0.02;
-/** The history, schemas and watches each keep this fraction of the heap however full it is, so that they work. */
+/** The caches and the watches each keep this fraction of the heap however full it is, so that they work. */
 const MIN_SHARE_RATIO = 1 / 64;
 export const MIN_RUNTIME_BYTES = 8_000_000;
 /** However full the heap is, the largest request can be received. */
@@ -256,6 +256,15 @@ export class Headroom {
       this.#freeBytesDuringSnapshot,
     );
     return Math.max(MIN_SHARE_RATIO * this.#capacityBytes, spareBytes);
+  }
+
+  /** The applied entries in memory only save a leader from reading its disk, so they get what the history leaves. */
+  get maxLogCacheBytes(): number {
+    const { history, watchers } = this.#ledger.accounts;
+    return Math.max(
+      MIN_SHARE_RATIO * this.#capacityBytes,
+      this.reservableBytes - history.bytes - watchers.bytes,
+    );
   }
 
   /** It is 0 before memory counts as full, since schemas may take more than their account shows. */

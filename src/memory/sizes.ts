@@ -79,6 +79,8 @@ export const OBJECT_BYTES = {
   page: 400,
   /** The event and the undo record of a key, while the write that removes it is applied. */
   removal: 88,
+  /** A small entry in the cache of the log, with its command. */
+  logEntry: 280,
 } as const;
 
 /** `JSON.parse` interns strings up to this length, so equal values share one. */
@@ -89,8 +91,13 @@ export function entryBytes(value: string): number {
   return OBJECT_BYTES.entry + (value.length > MAX_INTERNED_LENGTH ? stringBytes(value) : 0);
 }
 
-/** An upper bound for the heap size of a decoded log entry, per byte of its encoded record. */
+/** An upper bound for the heap size of a decoded log entry that is not tiny, per byte of its encoded record. */
 export const DECODED_TO_ENCODED_RATIO = 3;
+
+/** The heap size of this many log entries, whose records have this total size. */
+export function decodedLogBytes(count: number, recordBytes: number): number {
+  return Math.max(DECODED_TO_ENCODED_RATIO * recordBytes, recordBytes + OBJECT_BYTES.logEntry * count);
+}
 
 /** What a heap holds beyond its accounts once all modules are loaded. */
 export const MAX_IDLE_RUNTIME_BYTES = 20_000_000;

@@ -77,6 +77,10 @@ export class Log {
     return this.#cache[0]?.index ?? this.#last.index + 1;
   }
 
+  get cachedLength(): number {
+    return this.#cache.length;
+  }
+
   get cachedBytes(): number {
     return this.#cacheBytes;
   }

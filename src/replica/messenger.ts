@@ -5,6 +5,9 @@ import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { Components } from './components.ts';
 import type { ReplicaContext } from './context.ts';
 
+/** Limits one message from disk, since tiny entries take many times the size of their records once they are decoded. */
+const MAX_STORED_ENTRIES = 8_192;
+
 type Context = Pick<ReplicaContext, 'state' | 'storage' | 'transport' | 'scheduleReadyCycle'>;
 type Dependencies = Pick<
   Components,
@@ -57,7 +60,8 @@ export class Messenger {
   /** Sends a batch of entries from disk. The core requests more in the next cycle. */
   #sendStored(to: string, { stored: _, ...header }: AppendEntries, range: StoredEntryRange): void {
     const { state, storage, transport, scheduleReadyCycle } = this.#context;
-    const entries = storage.read(range.from, range.to, THRESHOLDS.diskReadBytes);
+    const lastIndex = Math.min(range.to, range.from + MAX_STORED_ENTRIES - 1);
+    const entries = storage.read(range.from, lastIndex, THRESHOLDS.diskReadBytes);
     const lastEntry = entries.at(-1);
     if (lastEntry === undefined) throw new BrokenInvariantError(`entry ${range.from} is not on disk`);
     const size = entries.reduce((sum, entry) => sum + entry.size, 0);

@@ -4,6 +4,7 @@
  */
 import { makeRoom } from '../../document/heap-room.ts';
 import { SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
+import { decodedLogBytes } from '../../memory/sizes.ts';
 import type { Entry } from '../../raft/log.ts';
 import { addsData } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
@@ -30,7 +31,10 @@ export function hasMemoryForEntries(entries: readonly Entry[], context: Context)
  * Nothing else slows the leader to the pace of a busy follower. Only committed entries count, since applying them needs
  * no further message.
  */
-function mustApplyFirst({ state, ledger }: Context): boolean {
-  const { bytes, maxBytes } = ledger.accounts.log;
-  return state.lastApplied < state.commitIndex && bytes > maxBytes / 2 && !makeRoom(maxBytes / 2);
+function mustApplyFirst({ state, memory, ledger }: Context): boolean {
+  if (state.lastApplied >= state.commitIndex) return false;
+  // Many messages can arrive between two updates of the account.
+  const bytes = decodedLogBytes(state.log.cachedLength, state.log.cachedBytes);
+  const halfBytes = ledger.accounts.log.maxBytes / 2;
+  return bytes > Math.min(halfBytes, 2 * memory.maxLogCacheBytes) && !makeRoom(halfBytes);
 }

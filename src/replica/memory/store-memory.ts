@@ -4,7 +4,7 @@ import {
   marginBytesOf,
   warnOfTightHeap,
 } from '../../memory/heap-too-small.ts';
-import { DECODED_TO_ENCODED_RATIO } from '../../memory/sizes.ts';
+import { decodedLogBytes } from '../../memory/sizes.ts';
 import { evictSchemas, schemaCacheVersion } from '../../schema/policy-schemas.ts';
 import { pinnedBytes } from '../../state/frozen-store.ts';
 import type { Policies } from '../../state/policies.ts';
@@ -17,7 +17,7 @@ import { dataBytesOf, metadataBytesOf, writeOf } from './write-costs.ts';
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'ledger'>;
 
 /** The applied entries that a leader caches for lagging followers take at most this fraction of the log's account. */
-const LOG_CACHE_RATIO = 1 / 8;
+const LOG_CACHE_RATIO = 3 / 8;
 /** The state counts as growing once it has gained this fraction of the heap since the node started. */
 const GROWTH_RATIO = 0.01;
 
@@ -47,8 +47,7 @@ export class StoreMemory {
     const { accounts } = ledger;
     const { history, memory: sizes } = store;
     const now = clock.now();
-    state.log.shrinkCache(state.lastApplied, LOG_CACHE_RATIO * accounts.log.maxBytes);
-    accounts.log.set(DECODED_TO_ENCODED_RATIO * state.log.cachedBytes);
+    this.#fitLogCache();
     accounts.keys.set(sizes.keys);
     accounts.versions.set(sizes.versions);
     accounts.leases.set(sizes.leases);
@@ -69,6 +68,17 @@ export class StoreMemory {
     this.#fitSchemas();
     state.isFull = memory.isFull;
     this.#stopIfLogDoesNotFit();
+  }
+
+  #fitLogCache(): void {
+    const { state, memory, ledger } = this.#context;
+    const { log } = state;
+    const maxHeapBytes = Math.min(LOG_CACHE_RATIO * ledger.accounts.log.maxBytes, memory.maxLogCacheBytes);
+    const heapBytes = decodedLogBytes(log.cachedLength, log.cachedBytes);
+    // The log knows only the size of its records.
+    if (heapBytes > maxHeapBytes)
+      log.shrinkCache(state.lastApplied, (maxHeapBytes / heapBytes) * log.cachedBytes);
+    ledger.accounts.log.set(decodedLogBytes(log.cachedLength, log.cachedBytes));
   }
 
   /**

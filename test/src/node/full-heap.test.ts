@@ -282,6 +282,33 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n3');
   });
 
+  it('nodes at their ceiling send and receive a long backlog of tiny entries', async () => {
+    // The leader resends entries that a follower has dropped after an election timeout.
+    await start(128, 2, ['--election-timeout', '2000']);
+    const { id, address } = cluster.node('n2');
+    await accept({ op: 'add-learner', node: { id, address } });
+    await fill(128, index => set(`/k/${index}`, 'x'.repeat(500_000)));
+    const roleOf = (index: number) => {
+      const read = Array.from({ length: 100 }, (_, item) => `/${index}/${item}/`.padEnd(1_000, 'p'));
+      return { op: 'set-role', role: `role${index}`, read };
+    };
+    expect(await write(Number.POSITIVE_INFINITY, roleOf)).to.include({ code: 'NO_SPACE' });
+    await expectCatchUp('n2');
+    for (const node of ['n1', 'n2']) expect((await send({ op: 'snapshot' }, node)).ok).to.equal(true);
+    await cluster.node('n2').kill();
+    const client = await LineClient.connect(cluster.node('n1').address);
+    for (let thousands = 0; thousands < 60; thousands += 1) {
+      for (let count = 0; count < 1_000; count += 1)
+        client.send({ op: 'remove', key: 'a', timeout: TIMEOUT_MS });
+      for (let count = 0; count < 1_000; count += 1)
+        expect(JSON.parse(await client.readLine(TIMEOUT_MS)).error).to.equal(undefined);
+    }
+    await client.close();
+    await accept({ op: 'remove', key: '/first' });
+    await cluster.node('n2').start();
+    await expectCatchUp('n2');
+  });
+
   it('a follower with a smaller heap applies a backlog, and removes more keys than it has a reserve for', async () => {
     await start(id => (id === 'n3' ? 96 : 512), 3, ['--election-timeout', '2000']);
     expect(await write(3_000, index => batch(`/${index}`, ''))).to.equal(undefined);

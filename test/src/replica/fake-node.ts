@@ -147,6 +147,7 @@ export class FakeNode {
       last: { index: 10, term: 2 },
       firstCachedIndex: 1,
       termAt: () => 2,
+      cachedLength: 0,
       cachedBytes: 0,
       shrinkCache: () => {},
     },

@@ -1,5 +1,8 @@
 import { expect } from 'chai';
+import { SimHeap } from '../../../../sim/world/sim-heap.ts';
 import { setRoomMaker } from '../../../../src/document/heap-room.ts';
+import { Headroom } from '../../../../src/memory/headroom.ts';
+import { Ledger } from '../../../../src/memory/ledger.ts';
 import type { Entry } from '../../../../src/raft/log.ts';
 import { hasMemoryForEntries } from '../../../../src/replica/memory/entry-admission.ts';
 import { checkMemory, describeMemoryUse, isMemoryFull } from '../../../../src/replica/memory/full-memory.ts';
@@ -229,11 +232,13 @@ describe('metadata in a full memory', () => {
   });
 
   it('a follower that is short of heap takes no entries while it has many committed ones to apply', () => {
-    const dropsAt = ({ commitIndex = 9, logShare = 0.6, hasRoom = false }) => {
+    const dropsAt = ({ commitIndex = 9, logShare = 0.6, heldShare = 0, hasRoom = false }) => {
       const node = new FakeNode();
       Object.assign(node.state, { lastApplied: 1, commitIndex });
-      const { log } = node.ledger.accounts;
-      log.set(logShare * log.maxBytes);
+      const ledger = new Ledger(new SimHeap(128 * 1_048_576));
+      Object.assign(node.context, { ledger, memory: new Headroom(ledger) });
+      ledger.accounts.access.set(heldShare * ledger.heap.capacityBytes);
+      Object.assign(node.state.log, { cachedBytes: (logShare * ledger.accounts.log.maxBytes) / 3 });
       setRoomMaker(() => hasRoom);
       try {
         return !isTakenByFollower(node, SET);
@@ -245,8 +250,15 @@ describe('metadata in a full memory', () => {
       behind: dropsAt({}),
       withRoom: dropsAt({ hasRoom: true }),
       withShortLog: dropsAt({ logShare: 0.4 }),
+      withShortLogWhenFull: dropsAt({ logShare: 0.4, heldShare: 0.88 }),
       withNothingToApply: dropsAt({ commitIndex: 1 }),
-    }).to.eql({ behind: true, withRoom: false, withShortLog: false, withNothingToApply: false });
+    }).to.eql({
+      behind: true,
+      withRoom: false,
+      withShortLog: false,
+      withShortLogWhenFull: true,
+      withNothingToApply: false,
+    });
   });
 
   it('a follower with a smaller heap drops data first, then large metadata, and never a removal', () => {

@@ -1,6 +1,10 @@
 import { expect } from 'chai';
+import { SimHeap } from '../../../../sim/world/sim-heap.ts';
+import { Headroom } from '../../../../src/memory/headroom.ts';
 import { HeapTooSmallError } from '../../../../src/memory/heap-too-small.ts';
+import { Ledger } from '../../../../src/memory/ledger.ts';
 import { addEventsListener } from '../../../../src/ports/events.ts';
+import { Log } from '../../../../src/raft/log.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import type { HistoryBounds } from '../../../../src/state/history.ts';
@@ -132,5 +136,34 @@ describe('committed entries on a nearly full heap', () => {
     }
     expect(warnings).to.have.length(2);
     expect(() => nodeWithUnapplied(0.06).update()).to.throw(HeapTooSmallError);
+  });
+});
+
+describe('the applied entries that a leader keeps for a lagging follower', () => {
+  /** The share of the heap that they take, if each tiny entry takes 300 bytes. */
+  function cachedShareAt(heldShare: number): number {
+    const capacityBytes = 128 * 1_048_576;
+    const ledger = new Ledger(new SimHeap(capacityBytes));
+    const node = new FakeNode();
+    const length = Math.floor(capacityBytes / 16 / 300);
+    const entries = Array.from({ length }, (_, offset) => ({
+      index: offset + 1,
+      term: 1,
+      command: null,
+      size: 40,
+    }));
+    const log = new Log(undefined, entries);
+    Object.assign(node.state, { log, lastApplied: length, commitIndex: length });
+    ledger.accounts.access.set(heldShare * capacityBytes);
+    new StoreMemory({ ...node.context, ledger, memory: new Headroom(ledger) }).update();
+    return (300 * log.cachedLength) / capacityBytes;
+  }
+
+  it('tiny ones are limited by the heap that they take', () => {
+    expect(cachedShareAt(0)).to.be.within(2 / 64, 3 / 64);
+  });
+
+  it('they give way when the heap is full', () => {
+    expect(cachedShareAt(0.88)).to.be.within(1 / 128, 1 / 64);
   });
 });
