@@ -6,7 +6,7 @@ import { makeRoom, requireRoom } from '../document/heap-room.ts';
 import { JsonText } from '../document/json-text.ts';
 import { countOf } from '../document/parse-value.ts';
 import { RaftlineError, rejectRequest } from '../wire/errors.ts';
-import { UnparsedRequestError } from '../wire/request.ts';
+import { UnparsedRequestError } from '../wire/request-line.ts';
 
 /** A request that takes less is not checked. */
 const MIN_CHECKED_BYTES = 4_000_000;

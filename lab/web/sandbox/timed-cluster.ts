@@ -6,7 +6,7 @@ import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { messageViewOf } from '../../../src/replica/view.ts';
 import { isOfKind } from '../../../src/wire/ops.ts';
 import { encodeReply, type Outcome } from '../../../src/wire/reply.ts';
-import { parseRequestLine } from '../../../src/wire/request.ts';
+import { parseRequestLine } from '../../../src/wire/request-line.ts';
 import { truncateText } from '../../../src/wire/text.ts';
 import { DecisionTracer } from './decision-tracer.ts';
 import { NaiveNodes } from './naive-nodes.ts';

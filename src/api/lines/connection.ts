@@ -33,7 +33,7 @@ import {
   maxBytesOfLine,
   parseRequestLine,
   startsLikeObject,
-} from '../../wire/request.ts';
+} from '../../wire/request-line.ts';
 import type { ReplyLine } from '../reply-line.ts';
 import { parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { parseRequestJson } from '../../../src/api/request-memory.ts';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
-import { parseRequestLine } from '../../../src/wire/request.ts';
+import { parseRequestLine } from '../../../src/wire/request-line.ts';
 
 const STEP = {
   op: 'txn',

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { describePosition, findJsonFault } from '../../../src/text/json-fault.ts';
-import { parseRequestLine } from '../../../src/wire/request.ts';
+import { parseRequestLine } from '../../../src/wire/request-line.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { long } from '../../shared/long.ts';
 

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { OPS } from '../../../src/wire/ops.ts';
-import { checkRequest, isHttp, parseRequestLine } from '../../../src/wire/request.ts';
+import { checkRequest } from '../../../src/wire/request.ts';
+import { isHttp, parseRequestLine } from '../../../src/wire/request-line.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
