@@ -94,6 +94,22 @@ export function jsonBytesOf(value: unknown): number {
   return Buffer.byteLength(JSON.stringify(value));
 }
 
+/** Like `jsonBytesOf`, but it makes no copy of a long string. A full heap may have no room for one. */
+export function jsonBytesOfLong(value: unknown): number {
+  let bytes = 0;
+  const rest = JSON.stringify(value, (_, member: unknown) => {
+    if (typeof member !== 'string' || member.length <= ENCODE_CHUNK_LENGTH) return member;
+    for (let start = 0, end = 0; end < member.length; start = end) {
+      end += ENCODE_CHUNK_LENGTH;
+      // A surrogate pair must stay whole, or each half would count as an escape.
+      if ((member.codePointAt(end - 1) ?? 0) > 0xffff) end += 1;
+      bytes += jsonBytesOf(member.slice(start, end)) - '""'.length;
+    }
+    return '';
+  });
+  return bytes + Buffer.byteLength(rest);
+}
+
 /** An upper bound for the bytes of a value as JSON. It is rough, but quick to compute. */
 export function maxJsonBytesOf(content: unknown): number {
   if (typeof content === 'string') return content.length * 6 + 2;
