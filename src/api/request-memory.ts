@@ -15,6 +15,8 @@ const MAX_CONTAINER_BYTES = 350;
 const MAX_MEMBER_BYTES = 100;
 /** A text of up to this many characters is parsed at once. */
 const MAX_PIECE_CHARACTERS = 32_768;
+/** A long request exists as a line, parsed and as a record. Near the limit, the garbage of earlier ones must go first. */
+const TEMPORARY_BYTES_PER_CHARACTER = 6;
 const MIN_ROOM_BYTES = 4_000_000;
 /**
  * The room that must be left for each character of lists and objects that has been parsed. A request is copied when it
@@ -36,6 +38,7 @@ export function ensureRoomToDecode(bytes: number): void {
 /** Like `JSON.parse`. If the worst case does not fit, it parses piece by piece, and throws BUSY once the heap is short. */
 export function parseRequestJson(text: string): unknown {
   if (text.length <= MAX_PIECE_CHARACTERS) return JSON.parse(text);
+  makeRoom(TEMPORARY_BYTES_PER_CHARACTER * text.length);
   const maxBytes = MAX_CONTAINER_BYTES * countOf('[{', text) + MAX_MEMBER_BYTES * countOf(',', text);
   if (maxBytes < MIN_CHECKED_BYTES || makeRoom(maxBytes)) return JSON.parse(text);
   const json = new JsonText(text);

@@ -48,3 +48,15 @@ describe('a request with very many parts on a heap that lacks room for the worst
     expect(parse(line)).to.nested.include({ 'failure.code': 'BAD_REQUEST' });
   });
 });
+
+describe('a request with a long value', () => {
+  afterEach(() => setRoomMaker(() => true));
+
+  it('lets a full heap collect garbage first, and is parsed even if that frees nothing', () => {
+    const requestedBytes: number[] = [];
+    setRoomMaker(bytes => requestedBytes.push(bytes) === 0);
+    const request = { op: 'set', key: 'k', value: '€'.repeat(300_000) };
+    expect(parseRequestJson(JSON.stringify(request))).to.eql(request);
+    expect(requestedBytes[0]).to.be.above(2 * 2 * request.value.length);
+  });
+});
