@@ -84,7 +84,7 @@ export class Headroom {
   /** The `sessions` account at the last update, and the part of it that the last garbage collection has seen. */
   #lastSessionBytes = 0;
   #measuredSessionBytes = 0;
-  /** The unused space in V8's pages after the last garbage collection. */
+  /** `Heap.slackBytes` after the last garbage collection. */
   #slackBytes = 0;
   #isBuildingStore = false;
   /** The estimated heap use that no account explains, and the lower bound for it from the last garbage collection. */

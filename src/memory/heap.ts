@@ -15,9 +15,6 @@ const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
 const MIN_COLLECTION_INTERVAL_RATIO = 0.015;
 /** Above this fraction of the heap, V8 compacts pages as far as it can. What then stays free in them may be lost. */
 const COMPACTING_RATIO = 7 / 8;
-/** The pages of any heap are this much larger than their objects, and the margins of a node allow for that. */
-const USUAL_SLACK_BYTES = 3 * MEBIBYTE;
-const USUAL_SLACK_RATIO = 0.02;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
@@ -156,7 +153,13 @@ function usedBytes(): number {
 }
 
 function slackBytes(): number {
-  return oldSpaces().reduce((sum, space) => sum + space.space_size - space.space_used_size, 0);
+  const unusedBytes = oldSpaces().reduce((sum, space) => sum + space.space_size - space.space_used_size, 0);
+  return Math.max(0, unusedBytes - usualSlackBytes());
+}
+
+/** The pages of any heap are this much larger than their objects, and the margins of a node allow for that. */
+function usualSlackBytes(): number {
+  return 3 * MEBIBYTE + 0.02 * heapCapacity();
 }
 
 function oldSpaces(): HeapSpaceInfo[] {
@@ -171,7 +174,6 @@ function occupiedBytes(): number {
   const { used_heap_size: objectBytes, total_heap_size: allPagesBytes } = getHeapStatistics();
   const compactingBytes = COMPACTING_RATIO * heapCapacity();
   if (allPagesBytes <= compactingBytes) return objectBytes;
-  const pageBytes = objectBytes + slackBytes();
-  if (pageBytes <= compactingBytes) return objectBytes;
-  return Math.max(objectBytes, pageBytes - USUAL_SLACK_BYTES - USUAL_SLACK_RATIO * heapCapacity());
+  const bytes = objectBytes + slackBytes();
+  return bytes + usualSlackBytes() > compactingBytes ? bytes : objectBytes;
 }

@@ -12,7 +12,7 @@ export interface Heap {
   exceeds?(bytes: number): boolean;
   /** Like `exceeds`, but it never relies on an earlier collection, so the caller has to limit how often it asks. */
   exceedsNow?(bytes: number): boolean;
-  /** The unused space in the pages of the heap. Measurements count it as free, but a long string may not fit in it. */
+  /** The unused space in the heap's pages, beyond the usual. Measurements count it as free, but long strings may not fit. */
   slackBytes?(): number;
 }
 
