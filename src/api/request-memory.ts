@@ -2,9 +2,11 @@
  * Flow control charges a request by its bytes, but one with very many parts takes up to 60 times as much once it is
  * decoded. Such a request is decoded only while the heap has room.
  */
+
 import { makeRoom, requireRoom } from '../document/heap-room.ts';
 import { JsonText } from '../document/json-text.ts';
 import { countOf } from '../document/parse-value.ts';
+import { stringBytes } from '../memory/sizes.ts';
 import { RaftlineError, rejectRequest } from '../wire/errors.ts';
 import { UnparsedRequestError } from '../wire/request-line.ts';
 
@@ -32,7 +34,7 @@ const MAX_DEPTH = 1_000;
 /** Throws BUSY unless the heap has room for a request that is about to be decoded. */
 export function ensureRoomToDecode(bytes: number): void {
   if (bytes < MIN_CHECKED_BYTES || requireRoom(bytes)) return;
-  rejectRequest('BUSY', 'the node has no memory for a request with so many parts; split it, or retry later');
+  rejectRequest('BUSY', 'the node has no memory for such a large request; split it, or retry later');
 }
 
 /** Like `JSON.parse`. If the worst case does not fit, it parses piece by piece, and throws BUSY once the heap is short. */
@@ -40,9 +42,13 @@ export function parseRequestJson(text: string): unknown {
   if (text.length <= MAX_PIECE_CHARACTERS) return JSON.parse(text);
   makeRoom(TEMPORARY_BYTES_PER_CHARACTER * text.length);
   const maxBytes = MAX_CONTAINER_BYTES * countOf('[{', text) + MAX_MEMBER_BYTES * countOf(',', text);
-  if (maxBytes < MIN_CHECKED_BYTES || makeRoom(maxBytes)) return JSON.parse(text);
+  // One escape can make a whole string take two bytes per character.
+  const textBytes = text.includes('\\u') ? 2 * text.length : stringBytes(text);
+  if (Math.max(maxBytes, textBytes) < MIN_CHECKED_BYTES || makeRoom(maxBytes + textBytes))
+    return JSON.parse(text);
   const json = new JsonText(text);
   try {
+    ensureRoomToDecode(textBytes);
     return parseInPieces(json);
   } catch (error) {
     throw error instanceof RaftlineError ? new UnparsedRequestError(error.failure, idOf(json)) : error;

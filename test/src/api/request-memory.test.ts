@@ -52,6 +52,19 @@ describe('a request with very many parts on a heap that lacks room for the worst
 describe('a request with a long value', () => {
   afterEach(() => setRoomMaker(() => true));
 
+  it('gets BUSY, with its id, if it has several megabytes and its parsed copy does not fit', () => {
+    for (const character of ['€', '\\u20ac']) {
+      const line = `{"op":"set","large":true,"key":"k","value":"${character}${'x'.repeat(2_050_000)}","id":7}`;
+      setRoomMaker(bytes => bytes <= 4_000_000);
+      expect(parseRequestLine(line, 8, parseRequestJson)).to.nested.include({
+        'failure.code': 'BUSY',
+        id: 7,
+      });
+      setRoomMaker(bytes => bytes <= 5_000_000);
+      expect(parseRequestLine(line, 8, parseRequestJson)).to.have.property('request');
+    }
+  });
+
   it('lets a full heap collect garbage first, and is parsed even if that frees nothing', () => {
     const requestedBytes: number[] = [];
     setRoomMaker(bytes => requestedBytes.push(bytes) === 0);
