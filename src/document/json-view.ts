@@ -4,6 +4,7 @@
  */
 
 import { JsonText } from './json-text.ts';
+import { ensureRoomForMembers } from './load-guard.ts';
 
 /** A value of up to this many characters is parsed as a whole. That is cheap enough to repeat at every read. */
 const MAX_PIECE_CHARACTERS = 256;
@@ -62,6 +63,9 @@ class JsonView {
   #indexOf(start: number): number[] | Record<string, number> {
     const members = this.#json.membersOf(start);
     if (this.#json.isList(start)) return Array.from(members, ([, at]) => at);
+    let count = 0;
+    for (const _ of this.#json.membersOf(start)) count += 1;
+    ensureRoomForMembers(count);
     // `Object.fromEntries` would allocate an array of thousands of elements for names such as "1000" and "2500".
     return JSON.parse(`{${Array.from(members, ([name, at]) => `${JSON.stringify(name)}:${at}`)}}`);
   }

@@ -12,8 +12,10 @@
  * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
  * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
  */
+
 import { isObject } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { LoadGuard } from './load-guard.ts';
 import { entriesOf, parseValue } from './parse-value.ts';
 
 export const OUTLINE_NAME = '.raftline-outline';
@@ -64,7 +66,9 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
   if (!isObject(entries)) return undefined;
   const outline = new Map<string, Member>();
   const names = new Set<string>();
+  const guard = new LoadGuard('value');
   for (const [path, entry] of entriesOf(entries)) {
+    guard.addPart();
     const fields = isObject(entry) ? entry : { name: path, type: entry };
     const { name, type, position, strict } = fields as Record<string, unknown>;
     const knownType = MEMBER_TYPES.find(known => known === type);

@@ -1,10 +1,10 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
 
 import { type EncryptionPolicy, encryptsKey, isCiphertext } from '../document/encrypted.ts';
+import { NoRoomError } from '../document/load-guard.ts';
 import { compiledPartsVersion } from './compiled-parts.ts';
 import type { BrokenRule, CiphertextTest } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
-import { NoRoomError } from './load-guard.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';
 import { TooExpensiveError, type Validation } from './work.ts';
 

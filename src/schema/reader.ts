@@ -1,11 +1,12 @@
 /* Turns a JSON Schema of any draft into a graph of subschemas, and finds everything that is wrong with it. */
+
+import { LoadGuard } from '../document/load-guard.ts';
 import { type JsonType, jsonTypeOf, trimName } from '../document/shape.ts';
 import { isObject } from '../wire/json.ts';
 import { MAX_NAME_SEGMENTS, MAX_PATTERN_LENGTH } from '../wire/limits.ts';
 import { excerpt } from '../wire/text.ts';
 import { ASSERTION_KEYWORDS, constantsOf, isKnownFormat } from './assertions.ts';
 import { DESCRIPTIVE_KEYWORDS, intendedKeyword, KEYWORDS, type SchemaObject } from './keywords.ts';
-import { LoadGuard } from './load-guard.ts';
 import { Pattern } from './pattern.ts';
 import { childOf, type Located, type Location, References } from './references.ts';
 import {

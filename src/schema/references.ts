@@ -1,5 +1,5 @@
+import type { LoadGuard } from '../document/load-guard.ts';
 import { NAMING_KEYWORDS, type SchemaObject } from './keywords.ts';
-import type { LoadGuard } from './load-guard.ts';
 import type { Validation } from './work.ts';
 
 /** Where a value is in the schema: its name or index, and that of each value around it. */

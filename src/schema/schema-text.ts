@@ -1,13 +1,13 @@
 /* Checks the text of a schema before it is stored, and says on which line each remark applies. */
 import type { Node } from 'jsonc-parser';
 import { partitionPoint } from '../collections/partition-point.ts';
+import { LoadGuard } from '../document/load-guard.ts';
 import { describeJsonFault } from '../text/json-fault.ts';
 import { isObject, parseJson } from '../wire/json.ts';
 import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
 import { escapeInvisible, excerpt, isLongerThan, truncateText } from '../wire/text.ts';
 import { KEYWORDS, NAMING_KEYWORDS } from './keywords.ts';
 import { library } from './libraries.ts';
-import { LoadGuard } from './load-guard.ts';
 import { type Remark, readSchema } from './reader.ts';
 import { type Location, namesOf } from './references.ts';
 import type { Validation } from './work.ts';

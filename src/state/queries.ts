@@ -1,3 +1,4 @@
+import { unlessNoRoom } from '../document/load-guard.ts';
 import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
@@ -76,7 +77,10 @@ export function* readRangeInSteps(
       ? yield* authorizeRange(store, query, login, meter)
       : store.access.checkPermission(login, query, store);
   if (denial !== undefined) return failed(denial);
-  if (query.op === 'validate') return yield* validate(store, query, login);
+  if (query.op === 'validate')
+    return yield* unlessNoRoom<unknown, Outcome>(validate(store, query, login), message =>
+      failed(failure('BUSY', message)),
+    );
   const maxBytes = maxReplyBytes ?? MAX_PAGE_BYTES;
   // A limit above `MAX_PAGE_BYTES` comes from a protocol other than JSON lines, so the page is not measured as JSON.
   return yield* range(store, query, { maxBytes, isJson: maxBytes <= MAX_PAGE_BYTES }, meter);

@@ -1,4 +1,5 @@
 import { type EncryptionPolicy, encryptsKey, findPlainPart, isCiphertext } from '../../document/encrypted.ts';
+import { unlessNoRoom } from '../../document/load-guard.ts';
 import { rangeOf, rangesOverlap } from '../../kv/key-range.ts';
 import { storesValue } from '../../schema/write-validation.ts';
 import { outcomeWithoutApplying } from '../../state/commands.ts';
@@ -49,10 +50,7 @@ export class EncryptionGate implements Gate {
     const { policies } = store;
     if (policies.encrypting.length === 0) return PASS;
     const known = this.#searches.get(request);
-    const search =
-      known?.policies === policies
-        ? known
-        : { policies, steps: findPlainText(policies.encrypting, request), isClean: false };
+    const search = known?.policies === policies ? known : startSearch(policies, request);
     if (search.isClean) return PASS;
     this.#slice ??= scheduler.startSlice('validation');
     const step = this.#slice.advance(search.steps);
@@ -70,6 +68,13 @@ export class EncryptionGate implements Gate {
     const outcome = outcomeWithoutApplying(store, commandOf(write, store, clusterTime));
     return outcome === undefined ? { type: 'reject', failure: step.value } : { type: 'reply', outcome };
   }
+}
+
+function startSearch(policies: Policies, request: WriteRequest): Search {
+  const steps = unlessNoRoom(findPlainText(policies.encrypting, request), message =>
+    failure('NO_SPACE', message),
+  );
+  return { policies, steps, isClean: false };
 }
 
 function* findPlainText(

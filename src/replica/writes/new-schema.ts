@@ -1,4 +1,3 @@
-import { NoRoomError } from '../../schema/load-guard.ts';
 import { checkSchema, checkSchemaLevel } from '../../schema/schema-admission.ts';
 import type { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
@@ -16,16 +15,11 @@ export function* checkNewSchema(
   const denial = access.checkPermission(login, request);
   if (denial !== undefined) return { type: 'reject', failure: denial };
   const schema = request.schema ?? '{}';
-  try {
-    const problem = yield* checkSchema(schema);
-    if (problem !== undefined) return { type: 'reject', failure: unenforceable(problem) };
-    const levelProblem = yield* checkSchemaLevel(schema, level);
-    if (levelProblem === undefined) return PASS;
-    return { type: 'reject at this level', failure: unenforceable(levelProblem) };
-  } catch (error) {
-    if (!(error instanceof NoRoomError)) throw error;
-    return { type: 'reject', failure: failure('NO_SPACE', error.message) };
-  }
+  const problem = yield* checkSchema(schema);
+  if (problem !== undefined) return { type: 'reject', failure: unenforceable(problem) };
+  const levelProblem = yield* checkSchemaLevel(schema, level);
+  if (levelProblem === undefined) return PASS;
+  return { type: 'reject at this level', failure: unenforceable(levelProblem) };
 }
 
 function unenforceable(problem: string): Failure {

@@ -1,6 +1,8 @@
+import { unlessNoRoom } from '../../document/load-guard.ts';
 import type { Command } from '../../state/command-levels.ts';
 import type { Policies, Policy } from '../../state/policies.ts';
 import type { Work } from '../../state/work.ts';
+import { failure } from '../../wire/errors.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Slice } from '../scheduler.ts';
@@ -126,8 +128,11 @@ export class SchemaGate implements Gate {
 
   #start(write: PendingWrite, schemas: readonly Policy[]): Work<Verdict> {
     const { request, responder } = write;
-    if (request.op === 'set-policy') return checkNewSchema(this.#context.store, request, responder.login);
-    return this.#validator.validate(write, schemas);
+    const steps =
+      request.op === 'set-policy'
+        ? checkNewSchema(this.#context.store, request, responder.login)
+        : this.#validator.validate(write, schemas);
+    return unlessNoRoom(steps, message => ({ type: 'reject', failure: failure('NO_SPACE', message) }));
   }
 
   onProposed({ request }: PendingWrite, _command: Command, index: number): void {

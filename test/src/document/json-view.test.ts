@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { viewOfJson } from '../../../src/document/json-view.ts';
+import { NoRoomError } from '../../../src/document/load-guard.ts';
 import { parseValue } from '../../../src/document/parse-value.ts';
 import { canonicalJson, jsonLengthOf } from '../../../src/schema/canonical-json.ts';
 import { parseJson } from '../../../src/wire/json.ts';
@@ -71,6 +72,16 @@ describe('a value with very many lists', () => {
       setRoomMaker(() => hasRoom);
       expect(types.isProxy(parseValue(value))).to.equal(!hasRoom);
     }
+  });
+
+  it('is rejected if the heap has no room for the members of a very wide object either', () => {
+    const objectOf = (member: unknown) =>
+      JSON.stringify(Object.fromEntries(Array.from({ length: 20_000 }, (_, index) => [`k${index}`, member])));
+    setRoomMaker(bytes => bytes <= 1_000_000);
+    for (const member of [0, {}]) expect(() => parseValue(objectOf(member))).to.throw(NoRoomError);
+    expect(parseValue(JSON.stringify([objectOf(0)])), 'names in a string').to.have.length(1);
+    setRoomMaker(bytes => bytes <= 2_000_000);
+    for (const member of [0, {}]) expect(parseValue(objectOf(member))).to.have.deep.property('k7', member);
   });
 
   it('may be nested as deeply in a view as in a parsed value', () => {

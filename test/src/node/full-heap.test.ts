@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { expect } from 'chai';
+import { generateKeyPair } from '../../../client/encryption/age.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
@@ -84,6 +85,16 @@ async function fill(heapMebibytes: number, writeOf: (index: number) => object): 
   expect(await write(Number.POSITIVE_INFINITY, writeOf)).to.include({ code: 'NO_SPACE', definite: true });
   const { keys, versions, leases, removals, snapshots } = (await accept({ op: 'status' })).memory;
   return (keys + versions + leases + removals + snapshots) / (heapMebibytes * MEBIBYTE);
+}
+
+/** Fills a heap of 128 MiB with keys, and then with roles. */
+async function fillToCeiling(): Promise<void> {
+  await fill(128, index => set(`/k/${index}`, 'x'.repeat(500_000)));
+  const roleOf = (index: number) => {
+    const read = Array.from({ length: 100 }, (_, item) => `/${index}/${item}/`.padEnd(1_000, 'p'));
+    return { op: 'set-role', role: `role${index}`, read };
+  };
+  expect(await write(Number.POSITIVE_INFINITY, roleOf)).to.include({ code: 'NO_SPACE' });
 }
 
 /** Grants up to this many thousands of leases, and resolves with the ids of each thousand. */
@@ -282,17 +293,40 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n3');
   });
 
+  it('a node at its ceiling rejects the values and requests that it has no room to parse', async () => {
+    const objectOf = (length: number, member: unknown) =>
+      JSON.stringify(
+        Object.fromEntries(Array.from({ length }, (_, index) => [`k${index.toString(36)}`, member])),
+      );
+    const [outlineKey, outline] = ['/e/.raftline-outline', objectOf(110_000, 'null')];
+    const compare = (key: string, ...values: string[]) =>
+      send({
+        large: true,
+        ...txn([{ op: 'remove', key: '/none' }]),
+        if: values.map(value => ({ key, value })),
+      });
+    await start(128, 1);
+    const { recipient } = await generateKeyPair();
+    await accept({ op: 'set-policy', prefix: '/e/', encrypt: ['password'], recipients: [recipient] });
+    await accept({ large: true, ...set(outlineKey, outline) });
+    await fillToCeiling();
+    const wideText = '€'.padEnd(2_090_000, 'x');
+    const replies = [
+      await send({ op: 'validate', prefix: '/e/' }),
+      await compare(outlineKey, outline),
+      await compare('/e/x', objectOf(150_000, {})),
+      await compare('/k', wideText, wideText),
+    ];
+    expect(replies.map(({ error }) => error?.code)).to.eql(['BUSY', 'NO_SPACE', 'NO_SPACE', 'BUSY']);
+    await accept({ op: 'remove', prefix: '/k/' });
+  });
+
   it('nodes at their ceiling send and receive a long backlog of tiny entries', async () => {
     // The leader resends entries that a follower has dropped after an election timeout.
     await start(128, 2, ['--election-timeout', '2000']);
     const { id, address } = cluster.node('n2');
     await accept({ op: 'add-learner', node: { id, address } });
-    await fill(128, index => set(`/k/${index}`, 'x'.repeat(500_000)));
-    const roleOf = (index: number) => {
-      const read = Array.from({ length: 100 }, (_, item) => `/${index}/${item}/`.padEnd(1_000, 'p'));
-      return { op: 'set-role', role: `role${index}`, read };
-    };
-    expect(await write(Number.POSITIVE_INFINITY, roleOf)).to.include({ code: 'NO_SPACE' });
+    await fillToCeiling();
     await expectCatchUp('n2');
     for (const node of ['n1', 'n2']) expect((await send({ op: 'snapshot' }, node)).ok).to.equal(true);
     await cluster.node('n2').kill();
