@@ -91,7 +91,8 @@ export interface PeersOptions {
 interface OutboundLink {
   readonly address: string;
   readonly link: PeerLink;
-  hasBeenUp: boolean;
+  /** Whether the link has been up since the peer may last have moved to another address. */
+  hasReachedPeer: boolean;
 }
 
 interface InboundConnection {
@@ -229,7 +230,7 @@ export class Peers<Message> implements Transport<Message> {
     let directoryId = this.#directoryIdOf(peer.id);
     const events: LinkEvents = {
       onUp: () => {
-        outbound.hasBeenUp = true;
+        outbound.hasReachedPeer = true;
         this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
         this.#listener.onLinkUp(peer.id);
@@ -251,7 +252,7 @@ export class Peers<Message> implements Transport<Message> {
     session = this.#createSession(peer.id, resettable, {
       isReplaced: () => this.#isReplaced(peer.id, directoryId),
     });
-    const outbound: OutboundLink = { address: peer.address, link, hasBeenUp: false };
+    const outbound: OutboundLink = { address: peer.address, link, hasReachedPeer: false };
     this.#links.set(peer.id, outbound);
   }
 
@@ -260,13 +261,15 @@ export class Peers<Message> implements Transport<Message> {
     this.onSend?.(to, message);
     const frame = this.#codec.encode(message);
     const outbound = this.#links.get(to);
-    if (outbound?.hasBeenUp !== true && this.#replyOnInbound(to, frame)) return true;
+    const usesOwnLink = outbound !== undefined && (outbound.link.isUp || outbound.hasReachedPeer);
+    if (!usesOwnLink && this.#replyOnInbound(to, frame)) return true;
     return outbound?.link.send(frame) === true;
   }
 
   /**
-   * Over gRPC, a node that has never been able to connect to a peer, for example through a firewall, replies on the
-   * peer's connection. Other replies must not go there: they would hide a link that has stalled or broken.
+   * Over gRPC, a node that has not yet been able to connect to a peer, for example behind a firewall or at a new
+   * address, replies on the peer's connection. Other replies must not go there: they would hide a link that has stalled
+   * or broken.
    */
   #replyOnInbound(to: string, frame: Frame): boolean {
     const inbound = this.#inbound.get(to);
@@ -325,6 +328,7 @@ export class Peers<Message> implements Transport<Message> {
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);
+    this.#allowForMove(from);
     disconnect(this.#inbound.get(from));
     const main: InboundConnection = {
       connection,
@@ -355,6 +359,16 @@ export class Peers<Message> implements Transport<Message> {
       outcome: welcome,
       session: this.#createSession(from, connection, { isReplaced, accepts, onClosed }),
     };
+  }
+
+  /**
+   * A peer that connects while the link to it is down may have restarted at another address. So may one that has not
+   * closed its previous connection: if its machine has vanished, the link still seems to be up.
+   */
+  #allowForMove(from: string): void {
+    const outbound = this.#links.get(from);
+    if (outbound !== undefined && (!outbound.link.isUp || this.#inbound.has(from)))
+      outbound.hasReachedPeer = false;
   }
 
   /** Whether a control message has overtaken frames that are stuck. Versions before 0.7.0 do not send `sent`. */

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { Account } from '../../../src/memory/ledger.ts';
 import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts';
-import { type Dial, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
+import { type Dial, type LinkEvents, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 
 /** Creates n1's `Peers` with an incoming connection from n2. `heard` records the messages that n1 receives. */
@@ -131,5 +131,61 @@ describe('the connections from a peer', () => {
     expect(['{"lines":2}', '€', 'a', '{"lines":2}', 'ab'].map(chargeAfter)).to.deep.equal([0, 3, 0, 0, 2]);
     session?.onClosed();
     expect(account.bytes).to.equal(0);
+  });
+});
+
+describe('replies to a peer whose connection can carry them', () => {
+  /** Creates n1's `Peers` with a link to n2 that is up, and a connection from n2. */
+  function connectedPeers() {
+    let route = '';
+    const sendOver = (name: string) => () => {
+      route = name;
+      return true;
+    };
+    const link = { isUp: true, send: sendOver('link'), redial: () => {}, reset: () => {}, close: () => {} };
+    let events: LinkEvents | undefined;
+    const dial: Dial = (_peer, _handshake, linkEvents) => {
+      events = linkEvents;
+      return link;
+    };
+    const { peers, hello, session } = peersWithLog({ dial });
+    events?.onUp();
+    const setUp = (isUp: boolean) => {
+      link.isUp = isUp;
+      if (isUp) events?.onUp();
+    };
+    const connect = () => peers.accept(hello, { destroy: () => {}, sendReply: sendOver('inbound') }).session;
+    session?.onClosed();
+    const first = connect();
+    const routeOfReply = () => {
+      peers.send('n2', 'reply');
+      return route;
+    };
+    return { setUp, connect, closeFirst: () => first?.onClosed(), routeOfReply };
+  }
+
+  it('do not hide a link that has broken', () => {
+    const { setUp, routeOfReply } = connectedPeers();
+    setUp(false);
+    expect(routeOfReply()).to.equal('link');
+  });
+
+  it('reach a peer that has restarted at another address, until the link is up again', () => {
+    const { setUp, connect, closeFirst, routeOfReply } = connectedPeers();
+    closeFirst();
+    setUp(false);
+    connect();
+    expect(routeOfReply()).to.equal('inbound');
+    setUp(true);
+    setUp(false);
+    expect(routeOfReply()).to.equal('link');
+  });
+
+  it('reach a peer that has restarted before its old connections time out', () => {
+    const { setUp, connect, routeOfReply } = connectedPeers();
+    connect();
+    expect(routeOfReply()).to.equal('link');
+    setUp(false);
+    expect(routeOfReply()).to.equal('inbound');
   });
 });

@@ -125,3 +125,24 @@ for (const transport of ['lines', 'grpc'] as const)
       expect(cutCount).to.be.above(1);
     });
   });
+
+describe('members that move, over grpc', () => {
+  const cluster = TestCluster.forEachTest();
+
+  long.it('a cluster elects a leader after two of its three members restart at new addresses', async () => {
+    const options = { transport: 'grpc', timing: DEFAULT_TIMING } as const;
+    const moved = ['n2', 'n3'];
+    for (const id of ['n1', ...moved]) await cluster.start(id, options);
+    await cluster.initialise(...cluster.ids);
+    for (const id of moved) await cluster.stop(id);
+    await eventually('n1 has no leader', async () => (await cluster.status('n1')).leader === null);
+    for (const id of moved) {
+      cluster.node(id).address = '';
+      await cluster.start(id, options);
+    }
+    for (const id of moved)
+      await eventually(`${id} has its new address`, async () => (await cluster.addLearner(id)).ok);
+    await eventually('a write commits', async () => (await cluster.set('n1', '/a', '1')).ok);
+    await cluster.waitForEqualState(...cluster.ids);
+  });
+});
