@@ -1,20 +1,19 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Store } from '../state/store.ts';
 import { decodeLegacyToken } from './legacy-token.ts';
+import { TokenExtensions } from './token-extensions.ts';
 
 /** As in etcd. */
 const DEFAULT_TOKEN_TTL_MS = 300_000;
 const KEY_BYTES = 32;
-/** The number of tokens that a node extends on use. Further tokens are valid only until their signed expiry. */
-const MAX_ACTIVE_TOKENS = 100_000;
 const TOKEN_PATTERN = /^([1-9]\d{0,15})\.(\d{1,16})\.([\w-]{43})$/;
 
 type TokenState = Pick<Store, 'access' | 'tokenKey'>;
 
-interface ActiveToken {
+interface Claims {
   readonly login: number;
   /** In Unix milliseconds. */
-  expiresAt: number;
+  readonly expiresAt: number;
 }
 
 /** A key of the form `CREATED.RANDOM`. Its date tells all nodes, across restarts, when legacy tokens expire. */
@@ -33,8 +32,7 @@ export function generateTokenKey(now: number): string {
 export class SignedTokens {
   readonly #ttlMs: number;
   readonly #enforcesExpiry: boolean;
-  readonly #activeTokens = new Map<string, ActiveToken>();
-  #prunedAt = 0;
+  readonly #extensions: TokenExtensions;
 
   /**
    * With a TTL of 0, this node ignores expiry. Its tokens still carry an expiry, so that a TTL can be enabled later.
@@ -42,6 +40,7 @@ export class SignedTokens {
   constructor(ttlMs = DEFAULT_TOKEN_TTL_MS) {
     this.#ttlMs = ttlMs || DEFAULT_TOKEN_TTL_MS;
     this.#enforcesExpiry = ttlMs > 0;
+    this.#extensions = new TokenExtensions(this.#ttlMs);
   }
 
   /** Undefined if the login is no longer valid, or the cluster has no key yet. `now` is in Unix milliseconds. */
@@ -53,36 +52,31 @@ export class SignedTokens {
 
   /** Returns the login of a valid token, and extends the token. */
   use(state: TokenState, token: string, now: number): number | undefined {
-    const known = this.#activeTokens.get(token);
-    const active = known ?? verify(state, token) ?? this.#adoptLegacyToken(state, token);
-    if (active === undefined || (this.#enforcesExpiry && active.expiresAt <= now)) return undefined;
-    if (state.access.nameOf(active.login) === undefined) return undefined;
-    active.expiresAt = Math.max(active.expiresAt, now + this.#ttlMs);
-    if (known === undefined) this.#track(token, active, now);
-    return active.login;
+    const claims = this.#extended(token, now) ?? verify(state, token) ?? this.#adoptLegacyToken(state, token);
+    if (claims === undefined || (this.#enforcesExpiry && claims.expiresAt <= now)) return undefined;
+    if (state.access.nameOf(claims.login) === undefined) return undefined;
+    this.#extensions.extend(token, now);
+    return claims.login;
+  }
+
+  /** Only verified tokens are extended, so this needs no check of the signature. */
+  #extended(token: string, now: number): Claims | undefined {
+    const expiresAt = this.#extensions.expiryOf(token) ?? now;
+    return expiresAt > now ? { login: Number.parseInt(token, 10), expiresAt } : undefined;
   }
 
   /**
    * A legacy token has no expiry of its own, so it counts as issued when the signing key was created. A key from 0.5.0
    * has no creation date, so under it such a token has already expired.
    */
-  #adoptLegacyToken({ access, tokenKey = '' }: TokenState, token: string): ActiveToken | undefined {
+  #adoptLegacyToken({ access, tokenKey = '' }: TokenState, token: string): Claims | undefined {
     if (decodeLegacyToken(access, token) === undefined) return undefined;
     const [, createdAt = 0] = /^(\d+)\./.exec(tokenKey) ?? [];
     return { login: Number.parseInt(token, 10), expiresAt: Number(createdAt) + this.#ttlMs };
   }
-
-  #track(token: string, active: ActiveToken, now: number): void {
-    if (Math.abs(now - this.#prunedAt) >= this.#ttlMs) {
-      this.#prunedAt = now;
-      for (const [other, { expiresAt }] of this.#activeTokens)
-        if (expiresAt <= now) this.#activeTokens.delete(other);
-    }
-    if (this.#activeTokens.size < MAX_ACTIVE_TOKENS) this.#activeTokens.set(token, active);
-  }
 }
 
-function verify(state: TokenState, token: string): ActiveToken | undefined {
+function verify(state: TokenState, token: string): Claims | undefined {
   const [, login, expiresAt, signature] = TOKEN_PATTERN.exec(token) ?? [];
   if (signature === undefined) return undefined;
   const claims = { login: Number(login), expiresAt: Number(expiresAt) };

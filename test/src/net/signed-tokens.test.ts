@@ -52,6 +52,14 @@ describe('signed tokens', () => {
     for (const now of [3_700, 3_701]) expect(node.use(store, token, now)).to.equal(undefined);
   });
 
+  it('a token that is used after a long idle time of the node is extended like any other', () => {
+    const node = newNode();
+    expect(node.use(store, token, 0)).to.equal(login);
+    const later = node.issue(store, login, 10_000) ?? '';
+    for (const now of [10_999, 11_998, 12_997]) expect(node.use(store, later, now)).to.equal(login);
+    expect(node.use(store, token, 12_997)).to.equal(undefined);
+  });
+
   it('a password change or the removal of the user invalidates a token that is in use', () => {
     for (const change of [setUser('ann'), { op: 'remove-user', user: 'ann' }]) {
       const node = newNode();
