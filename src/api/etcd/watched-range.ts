@@ -8,15 +8,13 @@ import { EtcdError } from './errors.ts';
 export interface WatchedRange {
   readonly watched: { readonly key: string } | { readonly prefix: string };
   readonly includes?: (key: string) => boolean;
-  /** The memory of that filter. */
+  /** The memory of that filter's bounds. */
   readonly filterBytes?: number;
 }
 
 const ZERO_BYTE = Buffer.of(0);
 /** A cut may split the last character, so it lies a whole character beyond the longest key. */
 const MAX_BOUND_BYTES = LIMITS.key + 4;
-/** The memory of the functions that filter a range of keys. */
-const FILTER_FUNCTION_BYTES = 400;
 
 /**
  * Converts etcd's `key` and `range_end`. An empty `end` means a single key, and a single zero byte means no upper
@@ -50,6 +48,6 @@ function filterOf(key: Buffer, end?: Buffer): Omit<WatchedRange, 'watched'> {
   const to = end && decodeKey(end.subarray(0, MAX_BOUND_BYTES));
   return {
     includes: name => byCodePoint(from, name) <= 0 && (to === undefined || byCodePoint(name, to) < 0),
-    filterBytes: FILTER_FUNCTION_BYTES + stringBytes(from) + stringBytes(to ?? ''),
+    filterBytes: stringBytes(from) + stringBytes(to ?? ''),
   };
 }

@@ -24,6 +24,8 @@ import { toWatchedRange, type WatchedRange } from './watched-range.ts';
 const NO_WATCH_ID = -1;
 /** The memory of a `Watch` with its slots in the maps. */
 const WATCH_BYTES = 160;
+/** The memory of the functions that filter a watch's events, by their keys or their types. */
+const FILTER_FUNCTION_BYTES = 400;
 /** One change of a role can close all watches of a stream. The client is told in batches, at the pace at which it reads. */
 const CANCELLATIONS_PER_BATCH = 512;
 const CANCELLATION_RETRY_MS = 50;
@@ -125,14 +127,19 @@ class WatchStream extends Receiver {
       const startRev = from === 0 ? this.#defaultStartRev : from;
       const { rev, watch: number } = await this.#startWatch(watched, prevKv, startRev);
       if (this.isClosed) return;
+      const filter = createEventFilter(
+        filters,
+        includes,
+        this.#isCompactionRev(from, rev) ? from : undefined,
+      );
       const watch = {
         id,
         number: Number(number),
         from,
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
-        filter: createEventFilter(filters, includes, this.#isCompactionRev(from, rev) ? from : undefined),
-        bytes: WATCH_BYTES + filterBytes,
+        filter,
+        bytes: WATCH_BYTES + (filter === undefined ? 0 : FILTER_FUNCTION_BYTES + filterBytes),
       };
       this.#watches.set(id, watch);
       this.#watchesByNumber.set(watch.number, watch);
