@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
-import { IndexedQueue } from '../collections/indexed-queue.ts';
 import type { ConnectionFlow } from '../memory/connection-flow.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
+import { MessageQueue } from './message-queue.ts';
 
 /** The estimated memory of the request and response objects of `node:http`. */
 const EXCHANGE_BYTES = 16_384;
@@ -10,10 +10,14 @@ const EXCHANGE_BYTES = 16_384;
  * progress of a slow client.
  */
 const MAX_WRITE_BYTES = 262_144;
+/** Each chunk that Node.js holds takes about 450 bytes of heap, however short it is. */
+const MAX_PENDING_WRITES = 32;
 
 export class Http1Exchange extends Exchange implements RequestHead {
   readonly response: ServerResponse;
-  readonly #chunks = new IndexedQueue<Buffer>();
+  /** They are never merged, since some clients of etcd parse each chunk as one message. */
+  readonly #chunks = new MessageQueue();
+  #writingCount = 0;
   #writingBytes = 0;
   #isEnding = false;
 
@@ -57,16 +61,19 @@ export class Http1Exchange extends Exchange implements RequestHead {
 
   #writeChunks(): void {
     if (this.isClosed || this.response.writableEnded) return;
-    while (this.#writingBytes < MAX_WRITE_BYTES && this.#chunks.size > 0) {
-      const chunk = this.#chunks.shift() as Buffer;
+    while (this.#writingBytes < MAX_WRITE_BYTES && this.#writingCount < MAX_PENDING_WRITES) {
+      const chunk = this.#chunks.shift();
+      if (chunk === undefined) break;
+      this.#writingCount += 1;
       this.#writingBytes += chunk.length;
       this.response.write(chunk, () => this.#onWritten(chunk.length));
     }
-    if (this.#isEnding && this.#chunks.size === 0) this.response.end();
+    if (this.#isEnding && this.#chunks.isEmpty) this.response.end();
   }
 
   #onWritten(bytes: number): void {
     const wasFull = this.isFull;
+    this.#writingCount -= 1;
     this.#writingBytes -= bytes;
     this.addUnread(-bytes);
     this.#writeChunks();

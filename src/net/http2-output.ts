@@ -16,6 +16,7 @@ import {
   MAX_FRAME_BYTES,
   MAX_WINDOW_BYTES,
 } from './http2-frames.ts';
+import { ShortWrites } from './short-writes.ts';
 
 export const WRITE_BUFFER_BYTES = 16_384;
 /** Data of this size goes to the socket without being copied. */
@@ -41,6 +42,7 @@ export class Http2Output {
   /** The highest stream id that this side has reset. Late frames up to this id are ignored (RFC 9113 §5.1). */
   maxResetId = 0;
   readonly #socket: Socket;
+  readonly #shortWrites: ShortWrites;
   readonly #onWritten: () => void;
   /** The connection's send window, and the initial send window of each stream. */
   #sendWindow = DEFAULT_WINDOW_BYTES;
@@ -59,6 +61,7 @@ export class Http2Output {
   /** `onWritten` is called whenever the socket may have less to write. */
   constructor(socket: Socket, clock: Clock, flow: ConnectionFlow, onWritten: () => void) {
     this.#socket = socket;
+    this.#shortWrites = new ShortWrites(socket, this.flush);
     this.clock = clock;
     this.flow = flow;
     this.#onWritten = onWritten;
@@ -219,9 +222,15 @@ export class Http2Output {
 
   readonly flush = (): void => {
     this.#isFlushScheduled = false;
-    this.#write();
+    if (this.#shortWrites.admit(this.#offset)) this.#write();
     this.#onDrain();
   };
+
+  /** Ends the socket behind the frames that are still in the buffer. */
+  end(): void {
+    this.#write();
+    this.#socket.end();
+  }
 
   /** Writes the buffer, and then the payload of its last frame if that is not in it. */
   #write(payload?: Buffer): void {

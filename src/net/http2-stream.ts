@@ -1,8 +1,8 @@
-import { IndexedQueue } from '../collections/indexed-queue.ts';
 import type { TransientMap } from '../collections/transient-map.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
 import { type ErrorName, FLAG, FRAME, MAX_FRAME_BYTES, NO_PAYLOAD } from './http2-frames.ts';
 import type { Http2Output } from './http2-output.ts';
+import { MessageQueue } from './message-queue.ts';
 
 export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /** The estimated memory of a stream and its call. An idle watch stream uses about 1,500 bytes. */
@@ -22,7 +22,7 @@ export class Stream extends Exchange {
   #hasSentHeaders = false;
   #bytesSinceWindowUpdate = 0;
   /** Data blocked by flow control, which can be a hundred thousand small messages. Undefined if there is none. */
-  #blockedChunks: IndexedQueue<Buffer> | undefined;
+  #blockedChunks: MessageQueue | undefined;
   /** Ends the response once the blocked data is sent. */
   #pendingEnd: (() => void) | undefined;
   /** The request bytes that `content-length` has announced and that have not arrived. */
@@ -118,7 +118,7 @@ export class Stream extends Exchange {
     if (!this.#hasSentHeaders) this.#sendHeaders(this.#output.encoder.encodeHeaders());
     const sent = this.isBlocked ? 0 : this.#output.sendData(this, bytes);
     if (sent === bytes.length) return;
-    this.#blockedChunks ??= new IndexedQueue();
+    this.#blockedChunks ??= new MessageQueue();
     this.#blockedChunks.push(bytes.subarray(sent));
     this.#output.addBlocked(this);
     this.addUnread(bytes.length - sent);
@@ -126,20 +126,19 @@ export class Stream extends Exchange {
 
   /** Called on a blocked stream when its send windows are open. */
   sendBlockedFrame(): void {
-    const chunks = this.#blockedChunks as IndexedQueue<Buffer>;
+    const chunks = this.#blockedChunks as MessageQueue;
     let frameBytes = 0;
-    for (let chunk = chunks.first; chunk !== undefined; chunk = chunks.first) {
+    for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) {
       const maxBytes = MAX_FRAME_BYTES - frameBytes;
       const sent = this.#output.sendData(this, chunk.length > maxBytes ? chunk.subarray(0, maxBytes) : chunk);
       frameBytes += sent;
       if (sent < chunk.length) {
-        chunks.set(chunks.firstIndex, chunk.subarray(sent));
+        chunks.putBack(chunk.subarray(sent));
         break;
       }
-      chunks.shift();
     }
     this.addUnread(-frameBytes);
-    if (chunks.size > 0) return;
+    if (!chunks.isEmpty) return;
     this.#blockedChunks = undefined;
     this.#pendingEnd?.();
   }

@@ -76,7 +76,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#announceSettings();
     this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, RECEIVE_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
     socket.on('data', chunk => this.#onSocketData(chunk));
-    socket.once('end', () => socket.end());
+    socket.once('end', () => this.#output.end());
     socket.once('close', () => this.#cancelStreams());
   }
 
@@ -107,7 +107,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   /** Times out streams, and closes the connection if it is dead, or idle during a shutdown. */
   sweep(now: number): void {
     const silentMs = now - this.#lastReceivedAt;
-    if (this.#isGoingAway && this.#streams.size === 0) this.#socket.end();
+    if (this.#isGoingAway && this.#streams.size === 0) this.#output.end();
     else if (silentMs > KEEP_ALIVE_INTERVAL_MS + KEEP_ALIVE_TIMEOUT_MS) this.#socket.destroy();
     this.#reportBuffers();
     this.#resumeParsing();

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { ConnectionFlow } from '../memory/connection-flow.ts';
 import { MAX_UNREAD_BYTES } from '../wire/limits.ts';
+import { ShortWrites } from './short-writes.ts';
 
 /** For fairness, reading from a connection pauses once it has this much output in one event-loop iteration. */
 const MAX_CHARS_PER_TICK = 65_536;
@@ -39,6 +40,7 @@ export class ReplyWriter {
   readonly #socket: Socket;
   readonly #flow: ConnectionFlow;
   readonly #flushThreshold: FlushThreshold;
+  readonly #shortWrites: ShortWrites;
   /** Replies that have not been written. */
   #buffered = '';
   #charsThisTick = 0;
@@ -46,7 +48,9 @@ export class ReplyWriter {
   #longLineParts: Iterator<string> | undefined;
   #repliesAfterLongLine = '';
 
-  constructor(socket: Socket, flow: ConnectionFlow, flushThreshold: FlushThreshold) {
+  /** `flushLater` is called when replies that were held back for a slow client can be written. */
+  constructor(socket: Socket, flow: ConnectionFlow, flushThreshold: FlushThreshold, flushLater: () => void) {
+    this.#shortWrites = new ShortWrites(socket, flushLater);
     this.#socket = socket;
     this.#flow = flow;
     this.#flushThreshold = flushThreshold;
@@ -120,7 +124,7 @@ export class ReplyWriter {
   flush(): boolean {
     this.#charsThisTick = 0;
     this.#flushThreshold.reset();
-    this.#write();
+    if (this.isInLongLine || this.#shortWrites.admit(this.#buffered.length)) this.#write();
     return this.isInLongLine && this.#writeLongLine();
   }
 

@@ -11,6 +11,7 @@ import { partsOfLeases } from '../../memory/decoded-parts.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
+import { MessageQueue } from '../../net/message-queue.ts';
 import { closeReasonOf, Receiver } from '../../net/receiver.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
@@ -203,6 +204,10 @@ export class ServerStreamingCall extends Receiver {
   /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   #replayEndRev = 0;
   #hasOutcome = false;
+  /** The messages behind the one that grpc-js is sending. Undefined while it sends none. */
+  #waiting: MessageQueue | undefined;
+  /** Ends the call once those are sent. */
+  #pendingEnd: (() => void) | undefined;
 
   constructor(method: Method, admitted: AdmittedCall, call: ServerWritableStream<IncomingRequest, Buffer>) {
     super(admitted.connection);
@@ -238,8 +243,7 @@ export class ServerStreamingCall extends Receiver {
     onSent?.();
     // A watch continues after its reply; any other call ends with it.
     if (this.#method.op === 'watch') return;
-    this.close();
-    this.#call.end();
+    this.#endAfterMessages(() => this.#call.end());
   };
 
   push(notifications: readonly Notification[]): Work<void> | undefined {
@@ -313,19 +317,37 @@ export class ServerStreamingCall extends Receiver {
   }
 
   #write(bytes: Buffer): void {
+    const isSending = this.#waiting !== undefined;
+    this.#waiting ??= new MessageQueue();
+    this.#waiting.push(bytes);
+    this.#flow.addUnread(bytes.length);
+    if (!isSending) this.#sendNext();
+  }
+
+  #sendNext(): void {
     const flow = this.#flow;
-    flow.addUnread(bytes.length);
+    const bytes = this.#waiting?.shift();
+    if (bytes === undefined || this.#call.destroyed) {
+      this.#waiting = undefined;
+      this.#pendingEnd?.();
+      return;
+    }
     this.#call.write(bytes, () => {
       const wasFull = flow.isFull;
       flow.addUnread(-bytes.length);
+      this.#sendNext();
       if (wasFull && !flow.isFull) this.drain();
     });
   }
 
-  /** Ends the call with an error, which follows all messages that were pushed before. */
   #endWithError(reason: Failure): void {
+    this.#endAfterMessages(() => this.#call.emit('error', serviceErrorOf(reason)));
+  }
+
+  #endAfterMessages(end: () => void): void {
     this.close();
-    this.#call.emit('error', serviceErrorOf(reason));
+    if (this.#waiting === undefined) end();
+    else this.#pendingEnd ??= end;
   }
 }
 

@@ -119,7 +119,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.identity = connection.identity;
     this.#input = new LineInput(socket, this, LIMITS.line, flow.requests);
     this.#input.allowLongLines(maxBytesOfLine);
-    this.#output = new ReplyWriter(socket, flow, server.flushThreshold);
+    this.#output = new ReplyWriter(socket, flow, server.flushThreshold, () => server.flushLater(this));
     this.pipeline = new Pipeline(this);
     socket.on('data', this.#onData);
     socket.on('end', () => this.#input.end());
@@ -429,11 +429,9 @@ export class Connection extends Receiver implements ConnectionHandler {
       else if (now - phase.since > LINGER_MS) socket.destroy();
     }
     // Disconnect a client that has stopped reading here: the memory ledger counts neither the source of a long
-    // line nor the connection slot of a lingering client.
-    if (
-      (phase.is === 'lingering' || this.#output.isInLongLine) &&
-      this.#flow.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS
-    )
+    // line nor the connection slot of a closing client.
+    const isClosing = phase.is === 'lingering' || (phase.is === 'draining' && !this.#output.isFlushed);
+    if ((isClosing || this.#output.isInLongLine) && this.#flow.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS)
       this.#flow.disconnect('stalled');
     if (this.#input.hasTimedOut(now, this.#server.partialLineTimeoutMs)) {
       this.#server.log('closing %s: timed out in the middle of a line', socket.remoteAddress);

@@ -8,7 +8,9 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { framed, openCall, stringFields } from '../../shared/small-heap-node.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
 import { isRefusal } from './workloads/senders.ts';
@@ -194,6 +196,31 @@ long.describe('a large prefix on a small heap', function () {
     expect((await node.send({ op: 'txn', large: true, ...names })).error).to.include({ code: 'BUSY' });
     // The first line of a connection may be the handshake of a peer.
     expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
+  });
+
+  it('a full node keeps hundreds of thousands of tiny events for etcd watchers that do not read', async () => {
+    const [connections, watchesEach] = [12, 500];
+    await node.accept({ op: 'set', key: 'k', value: '' });
+    await node.fillWithData('/unrelated/');
+    await node.accept({ op: 'remove', prefix: '/unrelated/filler/1' });
+    const create = framed(stringFields(stringFields('k').toString()));
+    for (let count = 0; count < connections; count += 1)
+      openCall(node.connectEtcd(0), '/etcdserverpb.Watch/Watch').write(
+        Buffer.concat(Array(watchesEach).fill(create)),
+      );
+    const status = () => node.accept({ op: 'status' });
+    await eventually(
+      'the watches have started',
+      async () => (await status()).watches > connections * watchesEach,
+    );
+    await eventually(
+      'most connections are full',
+      async () => {
+        await node.send({ op: 'set', key: 'k', value: '' });
+        return (await status()).memory.replies > connections * 1_000_000;
+      },
+      TIMEOUT_MS,
+    );
   });
 
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {

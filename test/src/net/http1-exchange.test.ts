@@ -33,6 +33,15 @@ describe('an HTTP/1.1 response', () => {
     expect([events, host.bytesOf('replies')]).to.deep.equal([[262_144, 37_856, 'end'], 37_856]);
   });
 
+  it('Node.js gets few short messages at a time, each as a chunk of its own', () => {
+    const sizes = Array.from({ length: 100 }, (_, index) => index + 1);
+    for (const size of sizes) exchange.write(Buffer.alloc(size));
+    exchange.endBody();
+    expect(events).to.deep.equal(sizes.slice(0, 32));
+    for (let count = 32; count < sizes.length; count += 1) completeWrite();
+    expect(events).to.deep.equal([...sizes, 'end']);
+  });
+
   it('it is full from 1 MiB of unread output, and drains once below that', () => {
     exchange.write(Buffer.alloc(MIB + 262_144));
     const isFullAfterWrite = (): boolean => {

@@ -16,7 +16,7 @@ function outputOf(threshold: FlushThreshold) {
   });
   const { flow } = new TestHost().connect(socket as Socket);
   return {
-    output: new ReplyWriter(socket as Socket, flow, threshold),
+    output: new ReplyWriter(socket as Socket, flow, threshold, () => {}),
     writes,
   };
 }

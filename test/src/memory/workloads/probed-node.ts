@@ -17,6 +17,7 @@ const TINY_KEY_BATCHES = 40;
 const FILLER_VALUE = 'f'.repeat(LIMITS.value);
 const FILLER_PREFIXES = Array.from({ length: LIMITS.conditions }, (_, n) => `/${n}/`.padEnd(1_000, 'f'));
 const FILLER_COUNT = HEAP_MIB * 0.375;
+const WINDOW_BYTES = 16_777_216;
 const BALLAST_VALUE = 'b'.repeat(2_000);
 
 /** Makes a node report the heap that it really uses, whatever its ledger says. */
@@ -110,11 +111,12 @@ export class ProbedNode {
     return client;
   }
 
-  connectEtcd(): ClientHttp2Session {
-    const settings = { initialWindowSize: 16_777_216 };
+  /** With a stream window of 0, the client reads no messages. */
+  connectEtcd(streamWindowBytes = WINDOW_BYTES): ClientHttp2Session {
+    const settings = { initialWindowSize: streamWindowBytes };
     const url = `http://${this.#cluster.node('n1').etcdAddress}`;
     const session = connectHttp2(url, { settings, maxSessionMemory: 1_000 });
-    session.once('connect', () => session.setLocalWindowSize(settings.initialWindowSize));
+    session.once('connect', () => session.setLocalWindowSize(WINDOW_BYTES));
     this.#connections.push(session.on('error', () => {}));
     return session;
   }
