@@ -213,14 +213,9 @@ long.describe('a large prefix on a small heap', function () {
       'the watches have started',
       async () => (await status()).watches > connections * watchesEach,
     );
-    await eventually(
-      'most connections are full',
-      async () => {
-        await node.send({ op: 'set', key: 'k', value: '' });
-        return (await status()).memory.replies > connections * 1_000_000;
-      },
-      TIMEOUT_MS,
-    );
+    // Each connection takes up to 1 MiB of unread output.
+    while ((await status()).memory.replies < connections * 1_000_000)
+      await node.accept({ op: 'set', key: 'k', value: '' });
   });
 
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
