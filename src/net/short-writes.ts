@@ -11,7 +11,8 @@ const MAX_QUEUED_SHORT_WRITES = 8;
 export class ShortWrites {
   readonly #socket: Socket;
   readonly #onReady: () => void;
-  #queuedCount = 0;
+  /** The short writes that have been requested since the socket was last idle. */
+  #requestCount = 0;
   #isWaiting = false;
 
   constructor(socket: Socket, onReady: () => void) {
@@ -22,8 +23,8 @@ export class ShortWrites {
   /** Returns false if the caller should collect more output first. It then gets `onReady` once the socket catches up. */
   admit(size: number): boolean {
     if (size === 0 || size >= MIN_LONG_WRITE_BYTES || !this.#socket.writable) return true;
-    this.#queuedCount = this.#socket.writableLength === 0 ? 0 : this.#queuedCount + 1;
-    if (this.#queuedCount <= MAX_QUEUED_SHORT_WRITES) return true;
+    this.#requestCount = this.#socket.writableLength === 0 ? 0 : this.#requestCount + 1;
+    if (this.#requestCount <= MAX_QUEUED_SHORT_WRITES) return true;
     if (!this.#isWaiting) this.#waitForSocket();
     return false;
   }
@@ -32,7 +33,7 @@ export class ShortWrites {
     this.#isWaiting = true;
     this.#socket.write('', () => {
       this.#isWaiting = false;
-      this.#queuedCount = 0;
+      this.#requestCount = 0;
       this.#onReady();
     });
   }

@@ -441,7 +441,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const fixedMembership = { founderOf: (peer: string) => this.#metadata.directoryIds.get(peer) };
     const membership = supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership;
     const account = replica.ledger.accounts.peers;
-    const peers = new Peers({ id, cluster, dial, clock, account, level, ...membership }, codec, replica);
+    const { tick, electionTicks } = this.#options.timing ?? DEFAULT_TIMING;
+    const links = { dial, clock, account, electionTimeoutMs: tick * electionTicks };
+    const peers = new Peers({ id, cluster, level, ...links, ...membership }, codec, replica);
     peers.onSend = this.#onSend;
     const syncPeers = () => {
       const { isRemoved, peerAddresses } = replica.core.membership;

@@ -76,6 +76,8 @@ export interface PeersOptions {
   readonly account?: Account;
   /** From stage 4: times the stalls of main connections. */
   readonly clock?: Clock;
+  /** From stage 4: the minimum election timeout. */
+  readonly electionTimeoutMs?: number;
   /** From stage 4: the cluster's feature level. Peers that do not support it are rejected. */
   readonly level?: () => number;
   /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
@@ -88,11 +90,14 @@ export interface PeersOptions {
   readonly onRemoved?: () => void;
 }
 
+/** Enough to replace a leader to which its followers can no longer connect, even after a split vote or two. */
+const ELECTION_TIMEOUTS_BEFORE_BYPASS = 8;
+
 interface OutboundLink {
   readonly address: string;
   readonly link: PeerLink;
-  /** Whether the link has been up since the peer may last have moved to another address. */
-  hasReachedPeer: boolean;
+  /** From when replies take the peer's connection instead, if they can. Undefined while the link is up. */
+  bypassedFrom: number | undefined;
 }
 
 interface InboundConnection {
@@ -230,12 +235,16 @@ export class Peers<Message> implements Transport<Message> {
     let directoryId = this.#directoryIdOf(peer.id);
     const events: LinkEvents = {
       onUp: () => {
-        outbound.hasReachedPeer = true;
+        outbound.bypassedFrom = undefined;
         this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
         this.#listener.onLinkUp(peer.id);
       },
-      onDown: wasUp => this.#listener.onLinkDown(peer.id, wasUp),
+      onDown: wasUp => {
+        const { electionTimeoutMs = 0 } = this.#options;
+        if (wasUp) outbound.bypassedFrom = this.#now() + ELECTION_TIMEOUTS_BEFORE_BYPASS * electionTimeoutMs;
+        this.#listener.onLinkDown(peer.id, wasUp);
+      },
       onRefused: () => {
         // While the peer's own connection is open, the refusal comes from something in front of it, such as a proxy.
         if (!this.#inbound.has(peer.id)) this.#listener.onPeerSuspected?.(peer.id);
@@ -252,7 +261,7 @@ export class Peers<Message> implements Transport<Message> {
     session = this.#createSession(peer.id, resettable, {
       isReplaced: () => this.#isReplaced(peer.id, directoryId),
     });
-    const outbound: OutboundLink = { address: peer.address, link, hasReachedPeer: false };
+    const outbound: OutboundLink = { address: peer.address, link, bypassedFrom: Number.NEGATIVE_INFINITY };
     this.#links.set(peer.id, outbound);
   }
 
@@ -261,15 +270,22 @@ export class Peers<Message> implements Transport<Message> {
     this.onSend?.(to, message);
     const frame = this.#codec.encode(message);
     const outbound = this.#links.get(to);
-    const usesOwnLink = outbound !== undefined && (outbound.link.isUp || outbound.hasReachedPeer);
-    if (!usesOwnLink && this.#replyOnInbound(to, frame)) return true;
+    if (this.#isBypassed(outbound) && this.#replyOnInbound(to, frame)) return true;
     return outbound?.link.send(frame) === true;
   }
 
+  #isBypassed(outbound: OutboundLink | undefined): boolean {
+    if (outbound === undefined) return true;
+    return outbound.bypassedFrom !== undefined && outbound.bypassedFrom <= this.#now();
+  }
+
+  #now(): number {
+    return this.#options.clock?.now() ?? 0;
+  }
+
   /**
-   * Over gRPC, a node that has not yet been able to connect to a peer, for example behind a firewall or at a new
-   * address, replies on the peer's connection. Other replies must not go there: they would hide a link that has stalled
-   * or broken.
+   * Over gRPC, a node that cannot connect to a peer, for example behind a firewall or at a new address, replies on the
+   * peer's connection. Other replies must not go there: they would hide a link that has stalled or has just broken.
    */
   #replyOnInbound(to: string, frame: Frame): boolean {
     const inbound = this.#inbound.get(to);
@@ -328,7 +344,6 @@ export class Peers<Message> implements Transport<Message> {
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);
-    this.#allowForMove(from);
     disconnect(this.#inbound.get(from));
     const main: InboundConnection = {
       connection,
@@ -359,16 +374,6 @@ export class Peers<Message> implements Transport<Message> {
       outcome: welcome,
       session: this.#createSession(from, connection, { isReplaced, accepts, onClosed }),
     };
-  }
-
-  /**
-   * A peer that connects while the link to it is down may have restarted at another address. So may one that has not
-   * closed its previous connection: if its machine has vanished, the link still seems to be up.
-   */
-  #allowForMove(from: string): void {
-    const outbound = this.#links.get(from);
-    if (outbound !== undefined && (!outbound.link.isUp || this.#inbound.has(from)))
-      outbound.hasReachedPeer = false;
   }
 
   /** Whether a control message has overtaken frames that are stuck. Versions before 0.7.0 do not send `sent`. */

@@ -327,6 +327,7 @@ export class ServerStreamingCall extends Receiver {
   #sendNext(): void {
     const flow = this.#flow;
     const bytes = this.#waiting?.shift();
+    // The flow of a cancelled call is closed, which releases the bytes of the dropped messages.
     if (bytes === undefined || this.#call.destroyed) {
       this.#waiting = undefined;
       this.#pendingEnd?.();

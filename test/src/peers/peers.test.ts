@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { Account } from '../../../src/memory/ledger.ts';
 import type { Handshake, MembershipView } from '../../../src/peers/handshake.ts';
 import { type Dial, type LinkEvents, Peers, type PeersOptions } from '../../../src/peers/peers.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 
 /** Creates n1's `Peers` with an incoming connection from n2. `heard` records the messages that n1 receives. */
@@ -135,57 +136,46 @@ describe('the connections from a peer', () => {
 });
 
 describe('replies to a peer whose connection can carry them', () => {
-  /** Creates n1's `Peers` with a link to n2 that is up, and a connection from n2. */
-  function connectedPeers() {
-    let route = '';
+  /** Creates n1's `Peers` with a link to n2 that has not been up yet. */
+  function peersWithRoutes() {
+    let [route, now] = ['', 0];
     const sendOver = (name: string) => () => {
       route = name;
       return true;
     };
-    const link = { isUp: true, send: sendOver('link'), redial: () => {}, reset: () => {}, close: () => {} };
-    let events: LinkEvents | undefined;
+    let events!: LinkEvents;
     const dial: Dial = (_peer, _handshake, linkEvents) => {
       events = linkEvents;
-      return link;
+      return { isUp: false, send: sendOver('link'), redial: () => {}, reset: () => {}, close: () => {} };
     };
-    const { peers, hello, session } = peersWithLog({ dial });
-    events?.onUp();
-    const setUp = (isUp: boolean) => {
-      link.isUp = isUp;
-      if (isUp) events?.onUp();
-    };
-    const connect = () => peers.accept(hello, { destroy: () => {}, sendReply: sendOver('inbound') }).session;
-    session?.onClosed();
-    const first = connect();
-    const routeOfReply = () => {
+    const clock = { now: () => now } as Clock;
+    const { peers, hello } = peersWithLog({ dial, clock, electionTimeoutMs: 500 });
+    const connect = () => peers.accept(hello, { destroy: () => {}, sendReply: sendOver('inbound') });
+    connect();
+    const routeAt = (time: number) => {
+      now = time;
       peers.send('n2', 'reply');
       return route;
     };
-    return { setUp, connect, closeFirst: () => first?.onClosed(), routeOfReply };
+    return { events, connect, routeAt };
   }
 
-  it('do not hide a link that has broken', () => {
-    const { setUp, routeOfReply } = connectedPeers();
-    setUp(false);
-    expect(routeOfReply()).to.equal('link');
+  it('take that connection until the link has been up', () => {
+    const { events, routeAt } = peersWithRoutes();
+    expect(routeAt(0)).to.equal('inbound');
+    events.onUp();
+    expect(routeAt(60_000)).to.equal('link');
   });
 
-  it('reach a peer that has restarted at another address, until the link is up again', () => {
-    const { setUp, connect, closeFirst, routeOfReply } = connectedPeers();
-    closeFirst();
-    setUp(false);
+  it('take it again only once a broken link has had time to cause an election', () => {
+    const { events, connect, routeAt } = peersWithRoutes();
+    events.onUp();
+    events.onDown(true);
     connect();
-    expect(routeOfReply()).to.equal('inbound');
-    setUp(true);
-    setUp(false);
-    expect(routeOfReply()).to.equal('link');
-  });
-
-  it('reach a peer that has restarted before its old connections time out', () => {
-    const { setUp, connect, routeOfReply } = connectedPeers();
-    connect();
-    expect(routeOfReply()).to.equal('link');
-    setUp(false);
-    expect(routeOfReply()).to.equal('inbound');
+    expect(routeAt(3_999)).to.equal('link');
+    events.onDown(false);
+    expect(routeAt(4_000)).to.equal('inbound');
+    events.onUp();
+    expect(routeAt(4_000)).to.equal('link');
   });
 });
