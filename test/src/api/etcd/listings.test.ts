@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { Listings } from '../../../../src/api/etcd/listings.ts';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import { RecordingCall } from './scripted-node.ts';
 
 describe('concurrent listings of the etcd API', () => {
@@ -19,6 +20,19 @@ describe('concurrent listings of the etcd API', () => {
     expect(lengths).to.eql([...'abc'].map(name => (name === failing ? name : 3 * pageSize)));
     return order;
   }
+
+  afterEach(() => setRoomMaker(() => true));
+
+  it('a listing ends with an error once the heap has no room for its next page', async () => {
+    let pageCount = 0;
+    setRoomMaker(() => pageCount < 5);
+    const endless = new Listings().read(new RecordingCall(), async () => {
+      pageCount += 1;
+      return { rev: 1, items: Array(1_000).fill(0), next: pageCount < 10 ? 1 : null };
+    });
+    expect(await endless.catch(error => error.message)).to.include('no memory left');
+    expect(pageCount).to.equal(5);
+  });
 
   it('short listings do not wait for each other', async () => {
     expect(await orderOfPages(500)).to.equal('abcabcabc');
