@@ -8,6 +8,7 @@ import type {
 } from '@grpc/grpc-js';
 import { ReflectionService } from '@grpc/reflection';
 import { HealthImplementation } from 'grpc-health-check';
+import { MIN_FREE_BYTES, requireRoom } from '../../document/heap-room.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import { failure, RaftlineError } from '../../wire/errors.ts';
 import { CLIENT_SERVICES } from '../../wire/grpc.ts';
@@ -70,25 +71,29 @@ type ReflectionCall = ServerDuplexStream<object, object>;
 /** What the reflection library uses of a call. */
 type ReflectionStream = Pick<ReflectionCall, 'on' | 'end'> & { write(reply: object): void };
 
-export function addReflection(grpc: Server, services: string[]): void {
+export function addReflection(grpc: Server, services: string[], onHeapShort: () => void): void {
   new ReflectionService(reflectionSchema(), { services }).addToServer({
     addService(definition, handlers) {
       const answer = handlers.ServerReflectionInfo as unknown as (stream: ReflectionStream) => void;
       grpc.addService(withRequestLimit(definition), {
-        ServerReflectionInfo: (call: ReflectionCall) => answer(withBackpressure(call)),
+        ServerReflectionInfo: (call: ReflectionCall) => answer(withBackpressure(call, onHeapShort)),
       });
     },
   });
 }
 
-/** The next request is taken only once the last reply has been sent. */
-function withBackpressure(call: ReflectionCall): ReflectionStream {
+/**
+ * The next request is taken only once the last reply has been sent. But grpc-js decodes a whole frame at once, whose
+ * requests can take 2 MB, and does not show how many are waiting.
+ */
+function withBackpressure(call: ReflectionCall, onHeapShort: () => void): ReflectionStream {
   return {
     on: call.on.bind(call),
     end: call.end.bind(call),
     write(reply) {
       call.pause();
-      call.write(reply, () => call.resume());
+      if (requireRoom(MIN_FREE_BYTES / 2)) call.write(reply, () => call.resume());
+      else onHeapShort();
     },
   };
 }

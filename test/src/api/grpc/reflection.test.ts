@@ -12,6 +12,7 @@ import descriptor, {
   type IDescriptorProto,
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
@@ -139,6 +140,17 @@ describe('gRPC server reflection', () => {
     for (const host of hosts) stream.write({ host, list_services: '*' });
     const replies = await stream.end().toArray();
     expect(replies.map(reply => reply.valid_host)).to.deep.equal(hosts);
+  });
+
+  it('a request that finds the heap exhausted disconnects its client, which can connect again later', async () => {
+    await services();
+    setRoomMaker(() => false);
+    const error = await services()
+      .catch(String)
+      .finally(() => setRoomMaker(() => true));
+    expect(error).to.include('UNAVAILABLE');
+    client = connectTo(Client);
+    expect(await services()).to.include('raftline.v1.Kv');
   });
 
   it('a request above 1 KiB gets an error that names the limit', async () => {
