@@ -1,6 +1,5 @@
 import { requireRoom } from '../../document/heap-room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
-import { PENDING_REQUEST_BYTES } from '../../net/client-limits.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/work.ts';
@@ -31,6 +30,9 @@ import { countTxnParts } from './transactions.ts';
  */
 const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
 
+/** The memory of a stream message that is being handled: its decoded form, and the promises that wait for it. */
+const PENDING_MESSAGE_BYTES = 2_048;
+
 const ROOM_FOR_STEP_BYTES = 2_500_000;
 const NO_ROOM_MESSAGE =
   'the request was executed, but this node has no memory left for its reply; read fewer keys at a time';
@@ -60,6 +62,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #turn: 'not requested' | 'awaited' | 'granted' = 'not requested';
   /** The number of stream messages that the method has not finished handling. */
   #pendingMessages = 0;
+  #isReadScheduled = false;
   /** Set while a large message is being written as fast as the client reads it. */
   #paced: PacedOutput | undefined;
   #onMessage: ((message: object) => Promise<void> | void) | undefined;
@@ -207,13 +210,27 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       return;
     }
     this.#pendingMessages += 1;
-    exchange.addState(PENDING_REQUEST_BYTES);
+    exchange.addState(PENDING_MESSAGE_BYTES);
     void Promise.resolve(this.#onMessage?.(message)).then(() => {
       this.#pendingMessages -= 1;
-      exchange.addState(-PENDING_REQUEST_BYTES);
+      exchange.addState(-PENDING_MESSAGE_BYTES);
       if (this.isFinished) return;
       exchange.releaseRequest(bytes);
-      this.#readBuffered();
+      if (this.incoming.size === 0) this.#readBuffered();
+      else this.#readBufferedSoon();
+    });
+  }
+
+  /**
+   * A message may be handled without any I/O. A long backlog would then block the event loop, and with it the updates
+   * of the memory limits, from which each new watch takes a part.
+   */
+  #readBufferedSoon(): void {
+    if (this.#isReadScheduled) return;
+    this.#isReadScheduled = true;
+    this.connection.clock.soon(() => {
+      this.#isReadScheduled = false;
+      if (!this.isFinished) this.#readBuffered();
     });
   }
 
@@ -344,6 +361,8 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   #cancelMethod(): void {
     this.#isCancelled = true;
+    if (this.#pendingMessages > 0)
+      this.connection.flow.control.abandoned.add(PENDING_MESSAGE_BYTES * this.#pendingMessages);
     for (const listener of this.#cancelListeners) listener();
   }
 

@@ -13,7 +13,7 @@ import { long } from '../../shared/long.ts';
 import { framed, openCall, stringFields } from '../../shared/small-heap-node.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
-import { isRefusal } from './workloads/senders.ts';
+import { isRefusal, sendCalls } from './workloads/senders.ts';
 import {
   allSituations,
   DATA_KINDS,
@@ -24,6 +24,7 @@ import {
   type Situation,
   writesOf,
 } from './workloads/situations.ts';
+import { FIXTURE } from './workloads/workload.ts';
 
 const { SEED = 1, SITUATIONS = 0, LOADS = 3 } = process.env;
 
@@ -217,6 +218,20 @@ long.describe('a large prefix on a small heap', function () {
     while ((await status()).memory.replies < connections * 1_000_000)
       await node.accept({ op: 'set', key: 'k', value: '' });
   });
+
+  for (const [name, request] of [
+    ['etcdserverpb.Lease/LeaseKeepAlive', { ID: FIXTURE.lease }],
+    ['etcdserverpb.Watch/Watch', { createRequest: { key: Buffer.from('k') } }],
+  ] as const)
+    it(`a full node answers a burst of messages on a hundred streams of ${name}`, async () => {
+      await node.fillWithData('/unrelated/');
+      const results = await Promise.all(
+        Array.from({ length: 100 }, () => sendCalls(node, name, Array(1_024).fill(request))),
+      );
+      const errors = new Set(results.flat().filter(result => result !== 'ok' && !isRefusal(result)));
+      expect([...errors]).to.eql([]);
+      await node.accept({ op: 'status' });
+    });
 
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
