@@ -21,7 +21,8 @@ class Generation {
 
   set(token: string, expiresAt: number): void {
     const slot = this.#slots.get(token) ?? this.size;
-    if (slot === this.size) this.#slots.set(token, slot);
+    // Copied, since a slice would retain its whole header.
+    if (slot === this.size) this.#slots.set(Buffer.from(token).toString(), slot);
     this.#expiries[slot] = expiresAt;
   }
 }
