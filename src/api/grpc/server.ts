@@ -73,7 +73,7 @@ export class GrpcServer implements ProtocolListener {
     }
     this.#health = new HealthService(server, this.#grpc);
     const services = [...CLIENT_SERVICES, ...(hasPeers ? [RAFT_SERVICE] : []), HEALTH_SERVICE];
-    addReflection(this.#grpc, services, () => this.#disconnectClients());
+    addReflection(this.#grpc, services, server.clock, () => this.#disconnectClients());
     this.#injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
   }
 

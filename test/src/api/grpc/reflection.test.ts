@@ -1,3 +1,4 @@
+import { connect as connectHttp2 } from 'node:http2';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { Client, credentials, makeGenericClientConstructor, type ServiceError } from '@grpc/grpc-js';
@@ -16,6 +17,7 @@ import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { framed, openCall } from '../../../shared/small-heap-node.ts';
 
 const { FileDescriptorProto, FileDescriptorSet } = descriptor;
 
@@ -142,15 +144,20 @@ describe('gRPC server reflection', () => {
     expect(replies.map(reply => reply.valid_host)).to.deep.equal(hosts);
   });
 
-  it('a request that finds the heap exhausted disconnects its client, which can connect again later', async () => {
-    await services();
+  it('while the heap is exhausted, a burst of requests disconnects its client, and a single one is served', async () => {
+    const { path, requestSerialize } = reflection as NonNullable<typeof reflection>;
+    const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
+    const closed = new Promise(resolve => session.once('close', resolve));
     setRoomMaker(() => false);
-    const error = await services()
-      .catch(String)
-      .finally(() => setRoomMaker(() => true));
-    expect(error).to.include('UNAVAILABLE');
-    client = connectTo(Client);
-    expect(await services()).to.include('raftline.v1.Kv');
+    try {
+      expect(await services()).to.include('raftline.v1.Kv');
+      const request = framed(requestSerialize({ list_services: '*' }));
+      openCall(session, path).write(Buffer.concat(Array(100).fill(request)));
+      await closed;
+    } finally {
+      setRoomMaker(() => true);
+      session.destroy();
+    }
   });
 
   it('a request above 1 KiB gets an error that names the limit', async () => {
