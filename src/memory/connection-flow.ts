@@ -12,6 +12,8 @@ const ANNOUNCED_CALLS_RATIO = 0.75;
 /** A connection whose calls use more memory than this is throttled before the `calls` account is completely full. */
 export const LIGHT_CONNECTION_BYTES = 262_144;
 const HEAVY_CONNECTION_RATIO = 0.875;
+/** A burst on other connections does not hold up one whose calls take at most this much. It may be renewing leases. */
+const FEW_STREAMS_BYTES = 32_768;
 /** An unlimited dummy account for closed connections, so that a late release of memory needs no special case. */
 const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
 
@@ -162,9 +164,18 @@ export class ConnectionFlow extends Backlog {
 
   /** Backpressure: whether the next call has to wait for memory. A connection with no open call never waits. */
   get lacksCallMemory(): boolean {
-    const { bytes, maxBytes } = this.control.accounts.calls;
-    if (bytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
-    return this.calls.bytes > (bytes < maxBytes ? LIGHT_CONNECTION_BYTES : 0);
+    return this.#mustWaitAt(this.control.accounts.calls.bytes, LIGHT_CONNECTION_BYTES);
+  }
+
+  /** Whether a new stream has to wait, also for a burst of others to settle. */
+  get lacksStreamMemory(): boolean {
+    return this.lacksCallMemory || this.#mustWaitAt(this.control.maxExpectedCallBytes, FEW_STREAMS_BYTES);
+  }
+
+  #mustWaitAt(allCallBytes: number, lightBytes: number): boolean {
+    const { maxBytes } = this.control.accounts.calls;
+    if (allCallBytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
+    return this.calls.bytes > (allCallBytes < maxBytes ? lightBytes : 0);
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */

@@ -13,6 +13,10 @@ import { DecodedParts } from './decoded-parts.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
 
+/** The most memory of a running call, relative to the charge of its stream. A waiting lock takes the most. */
+const MAX_CALL_TO_CHARGE_RATIO = 4;
+/** About how long it takes until garbage collections have shown what the open calls really take. */
+const CALL_SETTLING_MS = 3_000;
 /** Eviction continues down to this fraction of the account, so that the connections are rarely sorted. */
 const LOW_WATER_MARK_RATIO = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
@@ -47,6 +51,9 @@ export class FlowControl {
   /** The connections that are charged to the `anonymous` account, oldest first. */
   readonly anonymous = new Set<Holder>();
 
+  /** Follows the account `calls` upwards with a delay. The rest of the account is for calls that have just started. */
+  #settledCallBytes = 0;
+
   constructor({ accounts, abandoned }: Ledger, clock: Clock) {
     this.accounts = accounts;
     this.clock = clock;
@@ -56,8 +63,20 @@ export class FlowControl {
     this.abandoned = abandoned;
   }
 
+  /**
+   * The most that the open calls may turn out to take. What a call takes beyond its charge is measured later as part of
+   * the runtime, which then lowers the limit of `calls`. Until then, it is assumed to be the most that any call takes.
+   */
+  get maxExpectedCallBytes(): number {
+    const { bytes } = this.accounts.calls;
+    return bytes + (MAX_CALL_TO_CHARGE_RATIO - 1) * Math.max(0, bytes - this.#settledCallBytes);
+  }
+
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
+    const { bytes } = this.accounts.calls;
+    const growthBytes = ((bytes - this.#settledCallBytes) * intervalMs) / CALL_SETTLING_MS;
+    this.#settledCallBytes = Math.min(bytes, this.#settledCallBytes + Math.max(0, growthBytes));
     this.abandoned.sweep(intervalMs);
     const { reservations, parts } = this;
     if (!reservations.isContended && !parts.isContended) return;

@@ -168,7 +168,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   }
 
   get acceptsNewStreams(): boolean {
-    return this.#streamsSinceYield < STREAMS_PER_YIELD && !this.flow.lacksCallMemory;
+    return this.#streamsSinceYield < STREAMS_PER_YIELD && !this.flow.lacksStreamMemory;
   }
 
   /** Pauses the socket, so that further input stays unparsed, most of it in the kernel's buffer. */
@@ -180,7 +180,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   }
 
   #resumeParsing(): void {
-    if (!this.#isSuspended || this.flow.lacksCallMemory) return;
+    if (!this.#isSuspended || this.flow.lacksStreamMemory) return;
     this.#isSuspended = false;
     this.#resumeReading();
   }
