@@ -152,9 +152,14 @@ export class Connection extends Receiver implements ConnectionHandler {
   };
 
   #reportMemory(): void {
+    this.#flow.setBufferedBytes(this.#input.unreservedBytes);
+    this.#chargePending();
+  }
+
+  /** Called for each line, since the chunks of many connections can hold far more requests than fit. */
+  #chargePending(): void {
     const { calls } = this.#flow;
     calls.add(this.pending * PENDING_REQUEST_BYTES - calls.bytes);
-    this.#flow.setBufferedBytes(this.#input.unreservedBytes);
     this.#maxPending = this.#flow.lacksCallMemory ? 1 : MAX_PENDING_REQUESTS;
   }
 
@@ -167,6 +172,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     // A line whose bytes do not fit is parsed only to be rejected.
     if (queue !== undefined && this.#flow.requests.reserve(bytes)) this.#parseLater(line, bytes, queue);
     else this.#parse(line, bytes);
+    this.#chargePending();
     this.#updateFlowControl();
   }
 

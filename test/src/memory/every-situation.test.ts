@@ -233,6 +233,18 @@ long.describe('a large prefix on a small heap', function () {
       await node.accept({ op: 'status' });
     });
 
+  it('a full node answers a burst of pipelined reads on hundreds of connections', async () => {
+    await node.fillWithData('/unrelated/');
+    const clients = await Promise.all(Array.from({ length: 250 }, () => node.connectLines()));
+    await node.accept({ op: 'status' });
+    const reads = Array(1_024).fill({ op: 'get', key: 'k', timeout: TIMEOUT_MS });
+    for (const client of clients) client.send(...reads);
+    for (const client of clients) {
+      const replies = await client.readReplies(reads.length, TIMEOUT_MS);
+      expect(replies.find(({ error }) => error !== undefined && error.code !== 'BUSY')).to.equal(undefined);
+    }
+  });
+
   it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
