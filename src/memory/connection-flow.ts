@@ -164,16 +164,20 @@ export class ConnectionFlow extends Backlog {
 
   /** Backpressure: whether the next call has to wait for memory. A connection with no open call never waits. */
   get lacksCallMemory(): boolean {
-    return this.#mustWaitAt(this.control.accounts.calls.bytes, LIGHT_CONNECTION_BYTES);
+    const { bytes, maxBytes } = this.control.accounts.calls;
+    return this.#mustWaitAt(bytes, maxBytes, LIGHT_CONNECTION_BYTES);
   }
 
-  /** Whether a new stream has to wait, also for a burst of others to settle. */
+  /** Whether a new stream has to wait. If little memory is left, it also waits for a burst of others to settle. */
   get lacksStreamMemory(): boolean {
-    return this.lacksCallMemory || this.#mustWaitAt(this.control.maxExpectedCallBytes, FEW_STREAMS_BYTES);
+    const { accounts, maxExpectedCallBytes } = this.control;
+    return (
+      this.lacksCallMemory ||
+      this.#mustWaitAt(maxExpectedCallBytes, accounts.calls.roomBytes, FEW_STREAMS_BYTES)
+    );
   }
 
-  #mustWaitAt(allCallBytes: number, lightBytes: number): boolean {
-    const { maxBytes } = this.control.accounts.calls;
+  #mustWaitAt(allCallBytes: number, maxBytes: number, lightBytes: number): boolean {
     if (allCallBytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
     return this.calls.bytes > (allCallBytes < maxBytes ? lightBytes : 0);
   }

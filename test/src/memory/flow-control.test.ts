@@ -232,6 +232,7 @@ describe(
 
     it('new streams count fourfold until they have been open for a while, and a busy connection waits first', () => {
       const host = new TestHost({ calls: 8 * MIB });
+      host.flowControl.accounts.calls.fitTo(8 * MIB);
       const [busy, quiet] = [host.connect().flow, host.connect().flow];
       quiet.calls.add(4_096);
       const waitingAfter = (bytes: number, seconds = 0): boolean[] => {
@@ -245,6 +246,8 @@ describe(
       expect(waitingAfter(4 * MIB, 15)).to.eql([false, false]);
       expect(waitingAfter(-6 * MIB, 1)).to.eql([false, false]);
       expect(waitingAfter(2 * MIB)).to.eql([true, true]);
+      host.flowControl.accounts.calls.fitTo(32 * MIB);
+      expect(waitingAfter(4 * MIB), 'with room beyond the account').to.eql([false, false]);
     });
 
     it('anonymous clients are evicted by memory and age, and never take the memory of users', async () => {
