@@ -4,6 +4,7 @@ import { layerOf, READERS, type ReadOptions, read } from '../../../src/config/re
 import type { Layer } from '../../../src/config/read-layer.ts';
 import { allMembers, secretsOf, treeOfMembers } from '../../../src/config/read-member.ts';
 import { overlappingKeysOf } from '../../../src/config/read-overlaps.ts';
+import { propertiesOf } from '../../../src/config/read-properties.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { formatOutline, OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { type ConfigMap, type ConfigNode, Literal, treeOf } from '../../../src/document/tree.ts';
@@ -118,6 +119,12 @@ describe('reading layers', () => {
       export: { db: 'off', 'db/': { host: 'pg' } },
       env: ['/0/db', '/0/db/host'],
     });
+  });
+
+  it('properties are flat, so a very deep key below a value does not make them fail', () => {
+    const texts = { a: '1', [`${'a/'.repeat(500)}b`]: '2' };
+    const properties = propertiesOf(read(layersOf(texts), READERS.properties).document());
+    expect(properties.map(({ value }) => value)).to.deep.equal(['1', '2']);
   });
 
   it('the search for hidden keys reads only those above or below a value or a null', () => {
