@@ -12,8 +12,6 @@ const ANNOUNCED_CALLS_RATIO = 0.75;
 /** A connection whose calls use more memory than this is throttled before the `calls` account is completely full. */
 export const LIGHT_CONNECTION_BYTES = 262_144;
 const HEAVY_CONNECTION_RATIO = 0.875;
-/** A burst on other connections does not hold up one whose calls take at most this much. It may be renewing leases. */
-const FEW_STREAMS_BYTES = 32_768;
 /** An unlimited dummy account for closed connections, so that a late release of memory needs no special case. */
 const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
 
@@ -165,21 +163,8 @@ export class ConnectionFlow extends Backlog {
   /** Backpressure: whether the next call has to wait for memory. A connection with no open call never waits. */
   get lacksCallMemory(): boolean {
     const { bytes, maxBytes } = this.control.accounts.calls;
-    return this.#mustWaitAt(bytes, maxBytes, LIGHT_CONNECTION_BYTES);
-  }
-
-  /** Whether a new stream has to wait. If little memory is left, it also waits for a burst of others to settle. */
-  get lacksStreamMemory(): boolean {
-    const { accounts, maxExpectedCallBytes } = this.control;
-    return (
-      this.lacksCallMemory ||
-      this.#mustWaitAt(maxExpectedCallBytes, accounts.calls.roomBytes, FEW_STREAMS_BYTES)
-    );
-  }
-
-  #mustWaitAt(allCallBytes: number, maxBytes: number, lightBytes: number): boolean {
-    if (allCallBytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
-    return this.calls.bytes > (allCallBytes < maxBytes ? lightBytes : 0);
+    if (bytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
+    return this.calls.bytes > (bytes < maxBytes ? LIGHT_CONNECTION_BYTES : 0);
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */

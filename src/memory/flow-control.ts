@@ -4,19 +4,19 @@
  * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
  * - `DecodedParts` makes further transactions wait before they are decoded.
  * - `AbandonedRequests` rejects new requests while those that have left their accounts may fill the heap.
+ * - `HeapGuard` rejects new work if the open calls fill the heap, whatever the accounts say.
  * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
 import type { AbandonedRequests } from './abandoned-requests.ts';
 import { DecodedParts } from './decoded-parts.ts';
+import { HeapGuard } from './heap-guard.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
 
-/** The most memory of a running call, relative to the charge of its stream. A waiting lock takes the most. */
-const MAX_CALL_TO_CHARGE_RATIO = 4;
-/** About how long it takes until garbage collections have shown what the open calls really take. */
-const CALL_SETTLING_MS = 3_000;
+/** Calls that are charged at most this much fit into the margins of any heap. */
+const ALWAYS_FITTING_CALL_BYTES = 524_288;
 /** Eviction continues down to this fraction of the account, so that the connections are rarely sorted. */
 const LOW_WATER_MARK_RATIO = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
@@ -44,15 +44,13 @@ export class FlowControl {
   /** Renewals have a limit of their own, since they must not wait for transactions. */
   readonly renewalParts: DecodedParts;
   readonly abandoned: AbandonedRequests;
+  readonly heapGuard: HeapGuard;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
   readonly readers = new Set<Holder>();
   /** The connections that are charged to the `anonymous` account, oldest first. */
   readonly anonymous = new Set<Holder>();
-
-  /** Follows the account `calls` upwards with a delay. The rest of the account is for calls that have just started. */
-  #settledCallBytes = 0;
 
   constructor({ accounts, abandoned }: Ledger, clock: Clock) {
     this.accounts = accounts;
@@ -61,22 +59,11 @@ export class FlowControl {
     this.parts = new DecodedParts(accounts, clock);
     this.renewalParts = new DecodedParts(accounts, clock);
     this.abandoned = abandoned;
-  }
-
-  /**
-   * The most that the open calls may turn out to take. What a call takes beyond its charge is measured later as part of
-   * the runtime, which then lowers the limit of `calls`. Until then, it is assumed to be the most that any call takes.
-   */
-  get maxExpectedCallBytes(): number {
-    const { bytes } = this.accounts.calls;
-    return bytes + (MAX_CALL_TO_CHARGE_RATIO - 1) * Math.max(0, bytes - this.#settledCallBytes);
+    this.heapGuard = new HeapGuard(clock, () => accounts.calls.bytes > ALWAYS_FITTING_CALL_BYTES);
   }
 
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
-    const { bytes } = this.accounts.calls;
-    const growthBytes = ((bytes - this.#settledCallBytes) * intervalMs) / CALL_SETTLING_MS;
-    this.#settledCallBytes = Math.min(bytes, this.#settledCallBytes + Math.max(0, growthBytes));
     this.abandoned.sweep(intervalMs);
     const { reservations, parts } = this;
     if (!reservations.isContended && !parts.isContended) return;

@@ -60,7 +60,6 @@ export type AccountName = keyof typeof LIMITS;
 /** The bytes that one consumer holds. */
 export class Account {
   readonly #configuredMaxBytes: number;
-  #roomBytes = Number.POSITIVE_INFINITY;
   #maxBytes: number;
   /** Frees the caches that are charged to this account. Called at the limit, before any client is disconnected. */
   dropCache: (() => void) | undefined;
@@ -75,14 +74,8 @@ export class Account {
     return this.#maxBytes;
   }
 
-  /** The memory that is left for this account, which may exceed its limit. */
-  get roomBytes(): number {
-    return this.#roomBytes;
-  }
-
   /** Lowers the limit to the memory that is left, until the next call. */
   fitTo(bytes: number): void {
-    this.#roomBytes = bytes;
     this.#maxBytes = Math.min(this.#configuredMaxBytes, bytes);
   }
 

@@ -1,6 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { type Failure, failure } from '../wire/errors.ts';
-import type { OpName } from '../wire/ops.ts';
 import type { ClientConnection } from './client-connection.ts';
 
 /** The estimated memory overhead of a pending request, excluding its content. */
@@ -21,15 +20,6 @@ const OVERFLOW_GRACE_MS = 1_000;
 const OVERFLOW_TIMEOUT_MS = 3_000;
 
 export const TOO_MANY_REQUESTS = failure('BUSY', 'too many requests in flight; try again later');
-
-/** Served even over the connection limit, so that an operator can diagnose the problem. */
-export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
-  'status',
-  'hello',
-  'help',
-  'ping',
-  'quit',
-]);
 
 export function connectionLimitFailure(maxClients: number): Failure {
   return overflowFailure(`(limit ${maxClients})`, 'raise the open file limit (ulimit -n)', maxClients);

@@ -1,8 +1,9 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
-import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
+import { MIN_FREE_BYTES, requireRoom } from '../document/heap-room.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
+import { HEAP_FULL_OF_REQUESTS } from '../memory/heap-guard.ts';
 import { Ledger } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
@@ -17,6 +18,7 @@ import {
 } from '../wire/limits.ts';
 import type { Notice } from '../wire/notice.ts';
 import type { Request } from '../wire/ops.ts';
+import { failed } from '../wire/reply.ts';
 import { AcceptBatch } from './accept-batch.ts';
 import { ClientConnection, type ConnectionHandler } from './client-connection.ts';
 import {
@@ -33,6 +35,7 @@ import type { RaftService } from './raft-service.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
 import type { Alpn } from './tls.ts';
+import { workKindOf } from './urgency.ts';
 
 /** Starts to speak a protocol on a connection that has been admitted. */
 export type Acceptor = (connection: ClientConnection) => ConnectionHandler;
@@ -73,6 +76,9 @@ const RESERVED_DESCRIPTORS = 64;
 const ALWAYS_FITTING_CONNECTIONS = 256;
 /** A connection of the line protocol is small, and an operator needs one. */
 const MIN_FREE_FOR_LINES_BYTES = 5_000_000;
+/** Without room on the heap to allocate this much, a node closes some connections in each sweep. */
+const LAST_ROOM_BYTES = 2_000_000;
+const CLOSINGS_PER_SWEEP = 128;
 /** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
 const SOCKET_OPTIONS = {
@@ -171,7 +177,8 @@ export abstract class Frontend {
   serve(request: Request, responder: Responder): void {
     const { service, security } = this;
     if (isUnprotectedRemote(service, security, request, responder)) rejectRemote(service, request, responder);
-    else service.execute(request, responder);
+    else if (this.flowControl.heapGuard.admit(workKindOf(request))) service.execute(request, responder);
+    else responder.reply(failed(HEAP_FULL_OF_REQUESTS));
   }
 
   now(): number {
@@ -262,7 +269,10 @@ export abstract class Frontend {
     const acceptsHttp2 = http2 !== undefined && http2 !== main;
     const options = { tls, alpn, acceptsHttp2, timeoutMs: this.partialLineTimeoutMs };
     if (tls === undefined && !acceptsHttp2) start(socket, 'lines');
-    else connection.handler = new ProtocolSniffer(socket, options, start);
+    else {
+      connection.handler = new ProtocolSniffer(socket, options, start);
+      this.limitByHeap(connection);
+    }
   }
 
   /**
@@ -270,13 +280,17 @@ export abstract class Frontend {
    * short, a connection that is about to take more memory counts as over the connection limit.
    */
   limitByHeap(connection: ClientConnection): void {
-    const freeBytes = connection.protocol === 'lines' ? MIN_FREE_FOR_LINES_BYTES : MIN_FREE_BYTES;
-    if (connection.overflow === undefined && !this.#makeRoomForConnection(freeBytes))
+    const speaksLines = connection.role === 'client' && connection.protocol === 'lines';
+    const freeBytes = speaksLines ? MIN_FREE_FOR_LINES_BYTES : MIN_FREE_BYTES;
+    if (connection.overflow === undefined && !this.makeRoomForConnection(freeBytes))
       this.#overflowConnections.add(connection, shortHeapFailure(this.#connections.size - 1));
   }
 
-  #makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
-    return this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || hasFreeHeap(freeBytes);
+  /** Returns whether the heap has room for a connection to open or to grow, and may collect garbage to find out. */
+  makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
+    return (
+      this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || this.flowControl.heapGuard.hasFree(freeBytes)
+    );
   }
 
   #sweep(): void {
@@ -288,13 +302,22 @@ export abstract class Frontend {
       connection.sweep(now);
     }
     if (!this.#overflowConnections.isEmpty) {
-      const isBelowLimit = this.#connections.size <= this.#maxClients && this.#makeRoomForConnection();
+      const isBelowLimit = this.#connections.size <= this.#maxClients && this.makeRoomForConnection();
       this.#overflowConnections.sweep(now, isBelowLimit);
     }
+    if (this.#connections.size > ALWAYS_FITTING_CONNECTIONS && !requireRoom(LAST_ROOM_BYTES))
+      this.#closeNewestClients();
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
     for (const request of this.timedRequests.values()) request.timeOut(now);
     for (const listener of this.listeners) listener.sweep?.(now);
+  }
+
+  /** The last resort before an abort, since open connections can grow by more than any account shows. */
+  #closeNewestClients(): void {
+    const open = this.clients.filter(({ socket }) => !socket.destroyed);
+    for (const { socket } of open.slice(ALWAYS_FITTING_CONNECTIONS).slice(-CLOSINGS_PER_SWEEP))
+      socket.destroy();
   }
 
   /**

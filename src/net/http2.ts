@@ -44,6 +44,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   readonly #socket: Socket;
   readonly #clock: Clock;
   readonly #onStream: (stream: Stream, headers: Headers) => void;
+  readonly #hasRoomToStart: () => boolean;
   readonly #input = new Http2Input(this);
   readonly #output: Http2Output;
   readonly #streams = new TransientMap<Stream>();
@@ -62,16 +63,21 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   #lastReceivedAt: number;
   #streamsSweptAt = Number.NEGATIVE_INFINITY;
 
-  /** `onStream` sets the handler of a new stream, or responds at once. */
+  /**
+   * `onStream` sets the handler of a new stream, or responds at once. The first stream also waits for `hasRoomToStart`,
+   * since it fills the header tables even if its call is rejected.
+   */
   constructor(
     { socket, clock, flow }: Pick<ClientConnection, 'socket' | 'clock' | 'flow'>,
     onStream: (stream: Stream, headers: Headers) => void,
+    hasRoomToStart: () => boolean = () => true,
   ) {
     this.#socket = socket;
     this.#clock = clock;
     this.flow = flow;
     this.#lastReceivedAt = clock.now();
     this.#onStream = onStream;
+    this.#hasRoomToStart = hasRoomToStart;
     this.#output = new Http2Output(socket, clock, flow, () => this.#resumeReading());
     this.#announceSettings();
     this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, RECEIVE_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
@@ -168,7 +174,11 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   }
 
   get acceptsNewStreams(): boolean {
-    return this.#streamsSinceYield < STREAMS_PER_YIELD && !this.flow.lacksStreamMemory;
+    return this.#streamsSinceYield < STREAMS_PER_YIELD && !this.#lacksStreamMemory;
+  }
+
+  get #lacksStreamMemory(): boolean {
+    return this.flow.lacksCallMemory || (this.#lastStreamId === 0 && !this.#hasRoomToStart());
   }
 
   /** Pauses the socket, so that further input stays unparsed, most of it in the kernel's buffer. */
@@ -180,7 +190,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   }
 
   #resumeParsing(): void {
-    if (!this.#isSuspended || this.flow.lacksStreamMemory) return;
+    if (!this.#isSuspended || this.#lacksStreamMemory) return;
     this.#isSuspended = false;
     this.#resumeReading();
   }

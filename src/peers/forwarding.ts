@@ -1,7 +1,9 @@
 import { TransientMap } from '../collections/transient-map.ts';
 import { ABANDONED_CALL_BYTES } from '../memory/abandoned-requests.ts';
+import { HEAP_FULL_OF_REQUESTS, HeapGuard } from '../memory/heap-guard.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
+import { workKindOf } from '../net/urgency.ts';
 import type { Clock } from '../ports/clock.ts';
 import { clientOriginOf, type Responder, timeoutOutcome, UNKNOWN_PIPELINE } from '../ports/requests.ts';
 import type { Transport } from '../ports/transport.ts';
@@ -38,6 +40,10 @@ function numberOfTicket(node: string, ticket: string): number | undefined {
 }
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
+/** The memory that the leader needs for a forwarded request, excluding its content. */
+const INBOUND_REQUEST_BYTES = 1_024;
+/** This many requests from other nodes fit into the margins of any heap. */
+const ALWAYS_FITTING_REQUESTS = 1_024;
 
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
 export type ForwardedService = Pick<RaftService, 'stage' | 'execute' | 'estimateReply'>;
@@ -58,7 +64,7 @@ interface ForwardedRequest {
   readonly terms: WriteTerms;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
-  /** The size of the request and its estimated reply, set when the request is sent. */
+  /** The leader's memory for the request and its estimated reply, set when the request is sent. */
   bytes: number;
 }
 
@@ -76,6 +82,7 @@ export class RequestForwarder {
   #inFlightBytes = 0;
   /** Requests from other nodes that this node has yet to reply to. */
   readonly #inboundRequests = new TransientMap<Responder>();
+  readonly #heapGuard: HeapGuard;
   readonly #deposedTimeoutMs: number;
   #lastRequestNumber: number;
 
@@ -95,6 +102,7 @@ export class RequestForwarder {
     this.#transport = transport;
     this.#service = service;
     this.#clock = clock;
+    this.#heapGuard = new HeapGuard(clock, () => this.#inboundRequests.size > ALWAYS_FITTING_REQUESTS);
     this.#lastRequestNumber = firstNumber;
   }
 
@@ -112,7 +120,7 @@ export class RequestForwarder {
   #send(number: number, forwarded: ForwardedRequest): boolean {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
-    forwarded.bytes = valueBytes(request) + this.#service.estimateReply(request);
+    forwarded.bytes = INBOUND_REQUEST_BYTES + valueBytes(request) + this.#service.estimateReply(request);
     this.#inFlightBytes += forwarded.bytes;
     const { id, ...requestWithoutId } = request;
     const { login, certificateName } = responder;
@@ -204,7 +212,8 @@ export class RequestForwarder {
     try {
       // The sender has validated the request too, but a single invalid entry in the log would stop every node.
       const checked = checkRequest(withoutForwarding(request), this.#service.stage);
-      this.#service.execute(checked, responder);
+      if (this.#heapGuard.admit(workKindOf(checked))) this.#service.execute(checked, responder);
+      else reply(failed(HEAP_FULL_OF_REQUESTS));
     } catch (error) {
       reply(outcomeOfError(error));
     }

@@ -1,4 +1,5 @@
 import { TransientMap } from '../../collections/transient-map.ts';
+import type { WorkKind } from '../../memory/heap-guard.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Failure } from '../../wire/errors.ts';
 import { ETCD_NO_LEADER_TIMEOUT_MS } from '../../wire/limits.ts';
@@ -38,7 +39,7 @@ export class CallDispatcher {
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
   dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
-    if (!call.admit(URGENT_PATHS.has(endpoint.path))) {
+    if (!call.admit(workKindOf(endpoint))) {
       call.end(etcdErrorOf('BUSY'));
       return;
     }
@@ -93,6 +94,11 @@ export class CallDispatcher {
   shutDown(): void {
     for (const { call } of this.#streams.values()) call.abort(etcdErrorOf('SHUTTING_DOWN'));
   }
+}
+
+function workKindOf({ path, isStreaming }: Endpoint): WorkKind {
+  if (URGENT_PATHS.has(path)) return 'urgent';
+  return isStreaming ? 'lasting' : 'brief';
 }
 
 /** Throws etcd's error if the token was rejected. */

@@ -1,4 +1,5 @@
 import { requireRoom } from '../../document/heap-room.ts';
+import type { WorkKind } from '../../memory/heap-guard.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
@@ -108,9 +109,10 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   /** Returns false if the node has no memory for this call. An urgent call, and its messages, are rejected last. */
-  admit(isUrgent: boolean): boolean {
-    this.#exchange.isUrgent = isUrgent;
-    return this.connection.flow.admitRequest(isUrgent);
+  admit(kind: WorkKind): boolean {
+    const { flow } = this.connection;
+    this.#exchange.isUrgent = kind === 'urgent';
+    return flow.admitRequest(this.#exchange.isUrgent) && flow.control.heapGuard.admit(kind);
   }
 
   /** Starts the method, and passes it the input that has arrived meanwhile. */

@@ -1,6 +1,8 @@
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import { Http2Session } from '../../net/http2.ts';
+import type { Headers } from '../../net/http2-fields.ts';
+import type { Stream } from '../../net/http2-stream.ts';
 import type { Address } from '../../wire/address.ts';
 import { acceptHttp1 } from '../http1-server.ts';
 import { createAuthService } from './auth.ts';
@@ -82,19 +84,24 @@ export function openEtcdPort(
   const main = acceptHttp1(server, protocolName, (exchange, connection) =>
     json.serve(exchange, exchange, connection),
   );
+  const hasRoomToStart = (): boolean => server.makeRoomForConnection();
   const http2 = (connection: ClientConnection): Http2Session => {
     connection.protocol = 'grpc';
-    return new Http2Session(connection, (stream, headers) => {
+    const onStream = (stream: Stream, headers: Headers): void => {
       const path = headers.get(':path') ?? '';
       const endpoint = endpoints.get(path);
       const isGrpc = headers.get('content-type')?.startsWith('application/grpc') ?? endpoint?.path === path;
-      if (!isGrpc) return json.serve(stream, headers, connection);
+      if (!isGrpc) {
+        json.serve(stream, headers, connection);
+        return;
+      }
       const call = new GrpcCall(stream, headers, connection);
       stream.handler = call;
       if (headers.has('origin')) call.end(crossOriginError());
       else if (endpoint === undefined) call.end(new EtcdError('UNIMPLEMENTED', `unknown method ${path}`));
       else dispatcher.dispatch(call, endpoint, headers.get('token') ?? headers.get('authorization'));
-    });
+    };
+    return new Http2Session(connection, onStream, hasRoomToStart);
   };
   return server.openPort(address, { alpn: 'both', main, http2 });
 }

@@ -3,7 +3,6 @@ import {
   ServerInterceptingCall,
   type ServerInterceptingCallInterface as TransportCall,
 } from '@grpc/grpc-js';
-import { hasFreeHeap } from '../../document/heap-room.ts';
 import { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -20,9 +19,6 @@ const CALL_BYTES = 16_384;
 const ANONYMOUS_MESSAGE_COST_BYTES = 32_768;
 /** A request that takes this long to arrive counts as slow, and may be rejected when memory is short. */
 const SLOW_REQUEST_MS = 1_000;
-/** The free heap that new calls need once they exceed the account `calls`. */
-const MIN_FREE_TO_ADMIT_BYTES = 6_000_000;
-const MIN_FREE_TO_REJECT_BYTES = 4_000_000;
 
 const BUSY_FAILURE = failure('BUSY', 'too many partially received requests; try again later');
 const TIMEOUT_FAILURE = failure(
@@ -58,8 +54,9 @@ export class GrpcAdmission implements ConnectionHandler {
 
   /** What to do with a new call. grpc-js cannot make it wait, so a node that is short of heap has to reject it. */
   decideOnCall(): 'admit' | 'reject' | 'disconnect' {
-    if (!this.connection.flow.lacksCallMemory || hasFreeHeap(MIN_FREE_TO_ADMIT_BYTES)) return 'admit';
-    return hasFreeHeap(MIN_FREE_TO_REJECT_BYTES) ? 'reject' : 'disconnect';
+    const { heapGuard } = this.connection.flow.control;
+    if (heapGuard.admit('brief')) return 'admit';
+    return heapGuard.admit('urgent') ? 'reject' : 'disconnect';
   }
 
   admit(call: TransportCall): ServerInterceptingCall {

@@ -13,8 +13,9 @@ import {
 } from '@grpc/grpc-js';
 import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
-import { ALWAYS_SERVED_OPS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
+import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
+import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES, METHODS, type Method, RAFT_SERVICE, serviceOf } from '../../wire/grpc.ts';

@@ -5,16 +5,12 @@ import type { DisconnectCause } from '../../memory/flow-control.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
-import {
-  ALWAYS_SERVED_OPS,
-  LINGER_MS,
-  PENDING_REQUEST_BYTES,
-  TOO_MANY_REQUESTS,
-} from '../../net/client-limits.ts';
+import { LINGER_MS, PENDING_REQUEST_BYTES, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
 import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
 import { Receiver } from '../../net/receiver.ts';
+import { ALWAYS_SERVED_OPS, isUrgent } from '../../net/urgency.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -483,10 +479,6 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.#waitingLine?.stopWaiting();
     this.#waitingLine = undefined;
   }
-}
-
-function isUrgent({ op }: Request): boolean {
-  return op === 'renew' || ALWAYS_SERVED_OPS.has(op);
 }
 
 function* enclose(head: string, parts: Iterable<string>, tail: string): Generator<string> {

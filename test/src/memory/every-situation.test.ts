@@ -5,6 +5,7 @@
  * A situation takes many seconds, so by default only those run that have failed before. `SITUATIONS` says how many
  * others `SEED` chooses, and `LOADS` how many loads of the operation table run in each. Either may be `all`.
  */
+import type { ClientHttp2Session } from 'node:http2';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';
@@ -232,6 +233,25 @@ long.describe('a large prefix on a small heap', function () {
       expect([...errors]).to.eql([]);
       await node.accept({ op: 'status' });
     });
+
+  it('a full node survives if all the connections that fit make their first call at once', async () => {
+    await node.fillWithData('/unrelated/');
+    await node.fillWithMetadata();
+    const sessions: ClientHttp2Session[] = [];
+    while (!sessions.some(({ destroyed }) => destroyed)) {
+      const batch = Array.from({ length: 100 }, () => node.connectEtcd());
+      sessions.push(...batch);
+      await Promise.all(
+        batch.map(session => new Promise(done => session.once('remoteSettings', done).once('close', done))),
+      );
+    }
+    for (const session of sessions.filter(({ destroyed }) => !destroyed))
+      openCall(session, '/v3electionpb.Election/Observe').end(framed(stringFields('election')));
+    // Each measurement takes the node another turn of its event loop, in which it reads some of the calls.
+    for (let count = 0; count < 10; count += 1) await node.liveBytes();
+    node.closeConnections();
+    await node.accept({ op: 'status' });
+  });
 
   it('a full node answers a burst of pipelined reads on hundreds of connections', async () => {
     await node.fillWithData('/unrelated/');

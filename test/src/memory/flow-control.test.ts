@@ -230,26 +230,6 @@ describe(
       expect(waitingAfter(MIB)).to.deep.equal([true, true, false]);
     });
 
-    it('new streams count fourfold until they have been open for a while, and a busy connection waits first', () => {
-      const host = new TestHost({ calls: 8 * MIB });
-      host.flowControl.accounts.calls.fitTo(8 * MIB);
-      const [busy, quiet] = [host.connect().flow, host.connect().flow];
-      quiet.calls.add(4_096);
-      const waitingAfter = (bytes: number, seconds = 0): boolean[] => {
-        busy.calls.add(bytes);
-        for (let sweep = 0; sweep < 10 * seconds; sweep += 1) host.flowControl.sweep(100);
-        return [busy.lacksStreamMemory, quiet.lacksStreamMemory];
-      };
-      expect(waitingAfter(1.5 * MIB)).to.eql([false, false]);
-      expect(waitingAfter(0.25 * MIB)).to.eql([true, false]);
-      expect(waitingAfter(0.25 * MIB)).to.eql([true, true]);
-      expect(waitingAfter(4 * MIB, 15)).to.eql([false, false]);
-      expect(waitingAfter(-6 * MIB, 1)).to.eql([false, false]);
-      expect(waitingAfter(2 * MIB)).to.eql([true, true]);
-      host.flowControl.accounts.calls.fitTo(32 * MIB);
-      expect(waitingAfter(4 * MIB), 'with room beyond the account').to.eql([false, false]);
-    });
-
     it('anonymous clients are evicted by memory and age, and never take the memory of users', async () => {
       const host = new TestHost({ anonymous: MIB, requests: 100 });
       host.service.isAccessControlOn = true;

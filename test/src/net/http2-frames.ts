@@ -129,7 +129,7 @@ export class FrameClient {
   readonly socket: Duplex;
   #output = Buffer.alloc(0);
 
-  constructor(onEnd: (call: Call) => void = () => {}, host = new TestHost()) {
+  constructor(onEnd: (call: Call) => void = () => {}, host = new TestHost(), hasRoomToStart?: () => boolean) {
     this.socket = new Duplex({
       read: () => {},
       write: (chunk: Buffer, _encoding, done) => {
@@ -151,7 +151,7 @@ export class FrameClient {
         sweep: () => {},
       };
     };
-    this.session = new Http2Session(host.connect(this.socket as Socket), accept);
+    this.session = new Http2Session(host.connect(this.socket as Socket), accept, hasRoomToStart);
     this.socket.push(
       Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), frame(TYPE.SETTINGS, 0, 0)]),
     );

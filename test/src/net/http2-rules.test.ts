@@ -197,6 +197,19 @@ describe(
       expect(client.calls).to.have.length(301);
     });
 
+    it('only the first stream of a connection waits for room on the heap', async () => {
+      let hasRoom = false;
+      const client = new FrameClient(undefined, undefined, () => hasRoom);
+      await client.send(headers(1));
+      expect(client.calls).to.have.length(0);
+      hasRoom = true;
+      client.session.sweep(now());
+      await advance(10);
+      hasRoom = false;
+      await client.send(headers(3));
+      expect(client.calls).to.have.length(2);
+    });
+
     describe('with memory for 512 streams', () => {
       const open = (count: number): Buffer =>
         Buffer.concat(Array.from({ length: count }, (_, index) => headers(2 * index + 1)));

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import type { ForwardMessage } from '../../../src/peers/forward-messages.ts';
 import { RequestForwarder } from '../../../src/peers/forwarding.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
@@ -51,6 +52,19 @@ describe('requests that were forwarded to this node', () => {
     forwarding.sweep('n1');
     responders[0]?.reply({ ok: true, rev: 1 });
     expect(sent).to.have.length(2);
+  });
+
+  it('beyond a thousand pending requests, a short heap rejects further ones', () => {
+    setRoomMaker(bytes => 2 * bytes <= 5_000_000);
+    try {
+      for (let number = 1; number <= 1_025; number += 1) forward(number, 10_000);
+      expect(responders).to.have.length(1_024);
+      expect(sent.at(-1))
+        .to.have.nested.property('outcome.error')
+        .that.includes({ code: 'BUSY', definite: true });
+    } finally {
+      setRoomMaker(() => true);
+    }
   });
 });
 
@@ -117,6 +131,11 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent).to.have.length(5);
     deliverReply(2);
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
+  });
+
+  it('the window holds only a few thousand requests, however small they are', () => {
+    for (let n = 0; n < 10_000; n += 1) forward({ op: 'set', key: '/a', value: '' });
+    expect(sent.length).to.be.within(3_000, 4_096);
   });
 
   it('a follower forwards at most one window of queued requests whose clients have disconnected', () => {

@@ -37,7 +37,7 @@ describe(
 
     async function dispatch(endpoint: object, header?: string, needsLeader = false): Promise<Any> {
       const call: Any = { connection, needsLeader, encoding: 'protobuf', states: [] };
-      call.admit = (isUrgent: boolean) => hasRoom || isUrgent;
+      call.admit = (kind: string) => hasRoom || kind === 'urgent';
       call.run = () => call.states.push('running');
       call.end = call.abort = (error: Any) => call.states.push(textOf(error));
       dispatcher.dispatch(call, endpoint as Any, header);

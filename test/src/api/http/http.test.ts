@@ -12,7 +12,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
-import { now, simulated } from '../../../shared/simulated.ts';
+import { advance, now, simulated } from '../../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 import { dial, sendHttp } from './http-client.ts';
 
@@ -47,6 +47,7 @@ describe(
       while (idle.length <= 256) idle.push(await LineClient.connect(node.address));
       async function answersWithRoom(freeBytes: number) {
         setRoomMaker(bytes => 2 * bytes <= freeBytes);
+        await advance(500); // for which a node remembers a shortage
         const { error } = await LineClient.request(node.address, { op: 'get', key: '/app/db' });
         return {
           keys: (await get('/keys/app/db')).status,

@@ -1,0 +1,21 @@
+/* Which requests a node that is short of connections or memory rejects last. */
+import type { WorkKind } from '../memory/heap-guard.ts';
+import type { OpName, Request } from '../wire/ops.ts';
+
+/** Served even over the connection limit, so that an operator can diagnose the problem. */
+export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
+  'status',
+  'hello',
+  'help',
+  'ping',
+  'quit',
+]);
+
+export function isUrgent({ op }: Request): boolean {
+  return op === 'renew' || ALWAYS_SERVED_OPS.has(op);
+}
+
+export function workKindOf(request: Request): WorkKind {
+  if (isUrgent(request)) return 'urgent';
+  return request.op === 'watch' ? 'lasting' : 'brief';
+}

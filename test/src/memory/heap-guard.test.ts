@@ -1,0 +1,127 @@
+import { expect } from 'chai';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
+import { HeapGuard } from '../../../src/memory/heap-guard.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { advance, simulated, simulation } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { EtcdClient } from '../api/etcd/etcd-client.ts';
+import { ONE_NODE } from '../api/etcd/etcd-cluster.ts';
+
+const MB = 1_000_000;
+const KINDS = ['lasting', 'brief', 'urgent'] as const;
+
+let checkCount = 0;
+
+function leaveFree(freeBytes: number): void {
+  checkCount = 0;
+  setRoomMaker(bytes => {
+    checkCount += 1;
+    return 2 * bytes <= freeBytes;
+  });
+}
+
+describe(
+  'the guard of the heap',
+  simulated(() => {
+    const createGuard = (isCrowded = true) => new HeapGuard(simulation().main.clock, () => isCrowded);
+
+    afterEach(() => setRoomMaker(() => true));
+
+    it('lasting work is rejected first, and urgent work last', () => {
+      const admitted = [9, 7, 5, 3].map(megabytes => {
+        leaveFree(megabytes * MB);
+        return KINDS.filter(kind => createGuard().admit(kind));
+      });
+      expect(admitted).to.eql([KINDS, ['brief', 'urgent'], ['urgent'], []]);
+    });
+
+    it('without a crowd, nothing is rejected and the heap is not measured', () => {
+      leaveFree(0);
+      const guard = createGuard(false);
+      expect([guard.admit('lasting'), typeof guard.reserve(MB), checkCount]).to.eql([true, 'function', 0]);
+    });
+
+    it('a shortage is noticed within 32 requests, and remembered for half a second', async () => {
+      const guard = createGuard();
+      leaveFree(9 * MB);
+      guard.admit('lasting');
+      leaveFree(0);
+      const admitted = Array.from({ length: 100 }, () => guard.admit('lasting')).filter(Boolean);
+      expect([admitted.length, checkCount]).to.eql([31, 1]);
+      leaveFree(9 * MB);
+      await advance(500);
+      expect(guard.admit('lasting')).to.equal(true);
+    });
+
+    it('reservations add up, hold up no other work, and are released only once', () => {
+      leaveFree(10 * MB);
+      const guard = createGuard();
+      const reserve = () => guard.reserve(MB);
+      const [first, second, third] = [reserve(), reserve(), reserve()];
+      expect([typeof second, third, guard.admit('lasting')]).to.eql(['function', undefined, true]);
+      first?.();
+      first?.();
+      expect([typeof reserve(), reserve()]).to.eql(['function', undefined]);
+    });
+  }),
+);
+
+describe(
+  'a crowded node with a short heap',
+  simulated(() => {
+    const cluster = TestCluster.forSuite(ONE_NODE);
+    const crowd: { close(): unknown }[] = [];
+    const connectEtcd = () => {
+      const client = new EtcdClient(cluster.etcdAddress('n1'));
+      crowd.push(client);
+      return client;
+    };
+    const connections = async () => (await cluster.request('n1', { op: 'status' })).connections as number;
+
+    afterEach(async () => {
+      setRoomMaker(() => true);
+      await Promise.all(crowd.splice(0).map(client => client.close()));
+      await advance(1_000);
+    });
+
+    it('with hundreds of open streams, it rejects locks and watches before reads, and still renews leases', async () => {
+      const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
+      const client = connectEtcd();
+      for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
+      await advance(100);
+      async function answersWith(freeBytes: number) {
+        leaveFree(freeBytes);
+        const codeOf = async (request: object) => (await cluster.request('n1', request)).error?.code ?? 'ok';
+        for (let count = 0; count < 32; count += 1) await codeOf({ op: 'ping' });
+        const lock = connectEtcd().call('Lock', { name: 'jobs', lease });
+        return {
+          lock: await lock.then(
+            () => 'ok',
+            error => error.details,
+          ),
+          watch: await codeOf({ op: 'watch', key: 'k' }),
+          get: await codeOf({ op: 'get', key: 'k' }),
+          renew: await codeOf({ op: 'renew', lease }),
+        };
+      }
+      const short = { lock: 'etcdserver: too many requests', watch: 'BUSY', get: 'ok', renew: 'ok' };
+      expect(await answersWith(9 * MB)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
+      expect(await answersWith(7 * MB)).to.eql(short);
+      expect(await answersWith(5 * MB)).to.eql({ ...short, get: 'BUSY' });
+    });
+
+    it('as a last resort, it closes the newest of hundreds of connections', async () => {
+      const { address } = cluster.node('n1');
+      const clients: LineClient[] = [];
+      while (clients.length < 300) clients.push(await LineClient.connect(address));
+      crowd.push(...clients);
+      leaveFree(5 * MB);
+      await advance(200);
+      expect(await connections()).to.be.at.least(300);
+      leaveFree(3 * MB);
+      await advance(200);
+      expect(await clients.at(-1)?.nextLine()).to.equal(undefined);
+      expect(await clients[0]?.request({ op: 'status' })).to.include({ connections: 256 });
+    });
+  }),
+);
