@@ -11,7 +11,7 @@ import { emitEvent, hasListeners } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import type { Codec } from '../ports/transport.ts';
 import { DEFAULT_TIMING } from '../raft/core.ts';
-import { leaderTimeoutOf } from '../replica/cluster/leadership.ts';
+import { electionTimeoutOf, leaderTimeoutOf } from '../replica/cluster/leadership.ts';
 import type { StatusQuery } from '../replica/cluster/membership.ts';
 import { type RaftStage, Replica, type ReplicaOptions } from '../replica/replica.ts';
 import { MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
@@ -441,8 +441,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const fixedMembership = { founderOf: (peer: string) => this.#metadata.directoryIds.get(peer) };
     const membership = supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership;
     const account = replica.ledger.accounts.peers;
-    const { tick, electionTicks } = this.#options.timing ?? DEFAULT_TIMING;
-    const links = { dial, clock, account, electionTimeoutMs: tick * electionTicks };
+    const links = { dial, clock, account, electionTimeoutMs: electionTimeoutOf(this.#options.timing) };
     const peers = new Peers({ id, cluster, level, ...links, ...membership }, codec, replica);
     peers.onSend = this.#onSend;
     const syncPeers = () => {

@@ -9,8 +9,9 @@ import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
 import { queryStatus } from '../peers/query-node.ts';
 import { type Clock, PacedClock, sleep } from '../ports/clock.ts';
-import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
+import type { Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
+import { electionTimeoutOf } from '../replica/cluster/leadership.ts';
 import type { StatusQuery } from '../replica/cluster/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
 import { limitsForHeap, maxDecodedBytes, NO_COMPACTION } from '../replica/snapshots/compaction.ts';
@@ -134,16 +135,12 @@ async function runNode(
 }
 
 /** A leader transfers leadership before it stops, so that the other nodes need not wait for an election timeout. */
-async function resign(
-  node: RaftNode,
-  clock: Clock,
-  { tick, electionTicks }: Timing = DEFAULT_TIMING,
-): Promise<void> {
+async function resign(node: RaftNode, clock: Clock, timing?: Timing): Promise<void> {
   const replica = node.replica;
   if (replica?.resign() !== true) return;
   const { state } = replica.core;
   const deadline =
-    clock.now() + Math.max(MIN_TRANSFER_WAIT_MS, TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
+    clock.now() + Math.max(MIN_TRANSFER_WAIT_MS, TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTimeoutOf(timing));
   while (clock.now() < deadline) {
     if (state.role !== 'leader' && state.leader !== null) return;
     // If the successor has not taken over within an election timeout, another node may be faster.

@@ -1,7 +1,7 @@
 import { getOwn } from '../../collections/get-own.ts';
 import { removedNodeMessage } from '../../peers/handshake.ts';
 import type { Responder } from '../../ports/requests.ts';
-import type { Core, Timing } from '../../raft/core.ts';
+import { type Core, DEFAULT_TIMING, type Timing } from '../../raft/core.ts';
 import type { Position } from '../../raft/log.ts';
 import type { State } from '../../raft/state.ts';
 import type { NodeAddress } from '../../wire/address.ts';
@@ -23,8 +23,13 @@ export interface PendingRequest<Payload> {
 }
 
 /** Milliseconds that a request waits for a leader. Elections take longer when nodes are far apart. */
-export function leaderTimeoutOf({ tick, electionTicks }: Timing): number {
-  return Math.max(MIN_LEADER_WAIT_MS, LEADER_WAIT_ELECTION_TIMEOUTS * electionTicks * tick);
+export function leaderTimeoutOf(timing: Timing): number {
+  return Math.max(MIN_LEADER_WAIT_MS, LEADER_WAIT_ELECTION_TIMEOUTS * electionTimeoutOf(timing));
+}
+
+/** The minimum election timeout, in milliseconds. */
+export function electionTimeoutOf({ tick, electionTicks }: Timing = DEFAULT_TIMING): number {
+  return tick * electionTicks;
 }
 
 export function leaderWaitDeadline(deadline: number, now: number, leaderTimeout: number): number {

@@ -1,8 +1,9 @@
 import type { ExtendedVote } from '../../peers/heartbeat-extensions.ts';
-import { DEFAULT_TIMING, type Timing } from '../../raft/core.ts';
+import type { Timing } from '../../raft/core.ts';
 import type { RequestVoteResponse } from '../../raft/messages.ts';
 import { TIMESTAMP_RESOLUTION_MS } from '../../state/store.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import { electionTimeoutOf } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
 /** How often the leader logs the time while a lease is about to expire. A cluster restart loses up to one interval. */
@@ -86,9 +87,9 @@ export class ClusterTime {
   /** This node or a peer may have restarted, which sets its cluster time back to the last time entry. */
   #mayHaveLostTime = true;
 
-  constructor(context: Context, { tick, electionTicks }: Timing = DEFAULT_TIMING) {
+  constructor(context: Context, timing?: Timing) {
     this.#context = context;
-    this.#electionTimeoutMs = tick * electionTicks;
+    this.#electionTimeoutMs = electionTimeoutOf(timing);
     this.reset();
   }
 
