@@ -1,6 +1,8 @@
 import { ABANDONED_CALL_BYTES } from '../memory/abandoned-requests.ts';
+import type { WorkKind } from '../memory/heap-guard.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { Frontend } from '../net/frontend.ts';
+import { workKindOf } from '../net/urgency.ts';
 import {
   type Client,
   type ClientOrigin,
@@ -66,9 +68,13 @@ export class PendingRequest implements Responder, ClientOrigin {
     return this.request.op;
   }
 
+  protected get workKind(): WorkKind {
+    return workKindOf(this.request);
+  }
+
   execute(): void {
     try {
-      if (this.isPending) this.server.serve(this.request, this);
+      if (this.isPending) this.server.serve(this.request, this, this.workKind);
     } catch (error) {
       this.server.log('%s failed: %O', this.request.op, error);
       this.reply(outcomeOfError(error));

@@ -28,7 +28,6 @@ export class HeapGuard {
   readonly #isCrowded: () => boolean;
   /** How many more requests are admitted without a look at the heap. */
   #uncheckedCount = 0;
-  #reservedBytes = 0;
   /** The last check that failed. */
   #shortage: { readonly bytes: number; readonly until: number } | undefined;
 
@@ -37,28 +36,14 @@ export class HeapGuard {
     this.#isCrowded = isCrowded;
   }
 
-  /** Returns whether more work may start. */
-  admit(kind: WorkKind): boolean {
+  /** Returns whether more work may start. `growthBytes`: what the work that has started may yet allocate. */
+  admit(kind: WorkKind, growthBytes = 0): boolean {
     if (!this.#isCrowded()) return true;
     if (this.#uncheckedCount > 0) this.#uncheckedCount -= 1;
-    else if (this.hasFree(FREE_BYTES_FOR.lasting)) this.#uncheckedCount = ADMISSIONS_PER_CHECK - 1;
-    else return this.hasFree(FREE_BYTES_FOR[kind]);
+    else if (this.hasFree(FREE_BYTES_FOR.lasting + growthBytes))
+      this.#uncheckedCount = ADMISSIONS_PER_CHECK - 1;
+    else return this.hasFree(FREE_BYTES_FOR[kind] + (kind === 'urgent' ? 0 : growthBytes));
     return true;
-  }
-
-  /**
-   * For a call that takes this much more memory some time after its start. Returns undefined if the heap lacks room for
-   * it and for all others like it. Otherwise the call invokes the result, at least once, when it has grown or ended.
-   */
-  reserve(bytes: number): (() => void) | undefined {
-    if (this.#isCrowded() && !this.hasFree(FREE_BYTES_FOR.lasting + this.#reservedBytes + bytes))
-      return undefined;
-    let heldBytes = bytes;
-    this.#reservedBytes += bytes;
-    return () => {
-      this.#reservedBytes -= heldBytes;
-      heldBytes = 0;
-    };
   }
 
   /** Returns whether this much of the heap is free, and may collect garbage to find out. */

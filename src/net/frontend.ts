@@ -3,7 +3,7 @@ import { TransientMap } from '../collections/transient-map.ts';
 import { MIN_FREE_BYTES, requireRoom } from '../document/heap-room.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
-import { HEAP_FULL_OF_REQUESTS } from '../memory/heap-guard.ts';
+import { HEAP_FULL_OF_REQUESTS, type WorkKind } from '../memory/heap-guard.ts';
 import { Ledger } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
@@ -121,6 +121,8 @@ export abstract class Frontend {
   #sweepTimer: Timer | undefined;
   #port: number | undefined;
   #ratePeriodStartedAt = 0;
+  /** How many more connections `admitFirstStream` may close before the next sweep. */
+  #closingsLeft = CLOSINGS_PER_SWEEP;
 
   constructor(service: RaftService, options: ServerOptions) {
     this.platform = options.platform;
@@ -174,10 +176,10 @@ export abstract class Frontend {
     return pending;
   }
 
-  serve(request: Request, responder: Responder): void {
+  serve(request: Request, responder: Responder, kind: WorkKind = workKindOf(request)): void {
     const { service, security } = this;
     if (isUnprotectedRemote(service, security, request, responder)) rejectRemote(service, request, responder);
-    else if (this.flowControl.heapGuard.admit(workKindOf(request))) service.execute(request, responder);
+    else if (this.flowControl.heapGuard.admit(kind)) service.execute(request, responder);
     else responder.reply(failed(HEAP_FULL_OF_REQUESTS));
   }
 
@@ -282,12 +284,24 @@ export abstract class Frontend {
   limitByHeap(connection: ClientConnection): void {
     const speaksLines = connection.role === 'client' && connection.protocol === 'lines';
     const freeBytes = speaksLines ? MIN_FREE_FOR_LINES_BYTES : MIN_FREE_BYTES;
-    if (connection.overflow === undefined && !this.makeRoomForConnection(freeBytes))
+    if (connection.overflow === undefined && !this.#makeRoomForConnection(freeBytes))
       this.#overflowConnections.add(connection, shortHeapFailure(this.#connections.size - 1));
   }
 
-  /** Returns whether the heap has room for a connection to open or to grow, and may collect garbage to find out. */
-  makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
+  /**
+   * Returns whether the heap has room for the first stream of an HTTP/2 connection. Idle connections may be what fills
+   * it, so some of those that have to wait are closed. Closing all at once would take memory too.
+   */
+  admitFirstStream({ socket }: ClientConnection): boolean {
+    if (this.#makeRoomForConnection()) return true;
+    if (this.#closingsLeft > 0 && !socket.destroyed) {
+      this.#closingsLeft -= 1;
+      socket.destroy();
+    }
+    return false;
+  }
+
+  #makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
     return (
       this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || this.flowControl.heapGuard.hasFree(freeBytes)
     );
@@ -302,10 +316,11 @@ export abstract class Frontend {
       connection.sweep(now);
     }
     if (!this.#overflowConnections.isEmpty) {
-      const isBelowLimit = this.#connections.size <= this.#maxClients && this.makeRoomForConnection();
+      const isBelowLimit = this.#connections.size <= this.#maxClients && this.#makeRoomForConnection();
       this.#overflowConnections.sweep(now, isBelowLimit);
     }
-    if (this.#connections.size > ALWAYS_FITTING_CONNECTIONS && !requireRoom(LAST_ROOM_BYTES))
+    this.#closingsLeft = CLOSINGS_PER_SWEEP;
+    if (this.connections > ALWAYS_FITTING_CONNECTIONS && !requireRoom(LAST_ROOM_BYTES))
       this.#closeNewestClients();
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
@@ -315,7 +330,7 @@ export abstract class Frontend {
 
   /** The last resort before an abort, since open connections can grow by more than any account shows. */
   #closeNewestClients(): void {
-    const open = this.clients.filter(({ socket }) => !socket.destroyed);
+    const open = [...this.#connections].filter(({ role, socket }) => role !== 'peer' && !socket.destroyed);
     for (const { socket } of open.slice(ALWAYS_FITTING_CONNECTIONS).slice(-CLOSINGS_PER_SWEEP))
       socket.destroy();
   }

@@ -40,8 +40,14 @@ function numberOfTicket(node: string, ticket: string): number | undefined {
 }
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
-/** The memory that the leader needs for a forwarded request, excluding its content. */
-const INBOUND_REQUEST_BYTES = 1_024;
+/**
+ * The leader needs about 1 KiB for even the smallest request, and its heap is probably as large as this node's. So the
+ * window holds at most one request for this much heap, but always a few thousand.
+ */
+const HEAP_BYTES_PER_WINDOW_REQUEST = 16_384;
+const MIN_WINDOW_REQUESTS = 4_096;
+/** What a small write takes beyond its queued request, once it is logged and until its reply is sent. */
+const GROWTH_BYTES_PER_REQUEST = 256;
 /** This many requests from other nodes fit into the margins of any heap. */
 const ALWAYS_FITTING_REQUESTS = 1_024;
 
@@ -64,7 +70,7 @@ interface ForwardedRequest {
   readonly terms: WriteTerms;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
-  /** The leader's memory for the request and its estimated reply, set when the request is sent. */
+  /** The size of the request and its estimated reply, set when the request is sent. */
   bytes: number;
 }
 
@@ -84,6 +90,8 @@ export class RequestForwarder {
   readonly #inboundRequests = new TransientMap<Responder>();
   readonly #heapGuard: HeapGuard;
   readonly #deposedTimeoutMs: number;
+  /** The least that a request counts towards the window. */
+  readonly #minRequestBytes: number;
   #lastRequestNumber: number;
 
   /**
@@ -97,7 +105,12 @@ export class RequestForwarder {
     clock: Clock,
     firstNumber: number,
     deposedTimeoutMs = DEPOSED_LEADER_TIMEOUT_MS,
+    heapBytes = Number.POSITIVE_INFINITY,
   ) {
+    this.#minRequestBytes = Math.floor(
+      THRESHOLDS.forwardWindowBytes /
+        Math.max(MIN_WINDOW_REQUESTS, heapBytes / HEAP_BYTES_PER_WINDOW_REQUEST),
+    );
     this.#deposedTimeoutMs = deposedTimeoutMs;
     this.#transport = transport;
     this.#service = service;
@@ -110,17 +123,24 @@ export class RequestForwarder {
     this.#lastRequestNumber += 1;
     const forwarded = { to, request, responder, terms, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);
-    if (!terms.overtakes && (this.#unsent.size > 0 || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes))
+    if (!terms.overtakes && (this.#unsent.size > 0 || this.#isWindowFull))
       this.#unsent.add(this.#lastRequestNumber);
     else if (!this.#send(this.#lastRequestNumber, forwarded))
       this.#removePending(this.#lastRequestNumber)?.responder.reply(leaderUnreachable(to));
+  }
+
+  get #isWindowFull(): boolean {
+    return this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes;
   }
 
   /** Returns false if the transport dropped the request. */
   #send(number: number, forwarded: ForwardedRequest): boolean {
     const { to, request, responder } = forwarded;
     const timeoutMs = responder.deadline - this.#clock.now();
-    forwarded.bytes = INBOUND_REQUEST_BYTES + valueBytes(request) + this.#service.estimateReply(request);
+    forwarded.bytes = Math.max(
+      this.#minRequestBytes,
+      valueBytes(request) + this.#service.estimateReply(request),
+    );
     this.#inFlightBytes += forwarded.bytes;
     const { id, ...requestWithoutId } = request;
     const { login, certificateName } = responder;
@@ -144,7 +164,7 @@ export class RequestForwarder {
     if (this.#unsent.size === 0) return;
     for (const number of this.#unsent) {
       const forwarded = this.#pending.get(number);
-      if (forwarded === undefined || this.#inFlightBytes >= THRESHOLDS.forwardWindowBytes) return;
+      if (forwarded === undefined || this.#isWindowFull) return;
       if (!this.#send(number, forwarded)) break;
       this.#unsent.delete(number);
     }
@@ -212,7 +232,8 @@ export class RequestForwarder {
     try {
       // The sender has validated the request too, but a single invalid entry in the log would stop every node.
       const checked = checkRequest(withoutForwarding(request), this.#service.stage);
-      if (this.#heapGuard.admit(workKindOf(checked))) this.#service.execute(checked, responder);
+      const growthBytes = GROWTH_BYTES_PER_REQUEST * this.#inboundRequests.size;
+      if (this.#heapGuard.admit(workKindOf(checked), growthBytes)) this.#service.execute(checked, responder);
       else reply(failed(HEAP_FULL_OF_REQUESTS));
     } catch (error) {
       reply(outcomeOfError(error));

@@ -76,7 +76,14 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     estimateReply: request => estimateReplyBytes(store, request),
     execute: (request, responder) => router.route(request, responder),
   };
-  const forwarding = new RequestForwarder(transport, service, clock, firstRequestId, leaderTimeout / 2);
+  const forwarding = new RequestForwarder(
+    transport,
+    service,
+    clock,
+    firstRequestId,
+    leaderTimeout / 2,
+    context.ledger.heap.capacityBytes,
+  );
   const writes = new Writes(context, { forwarding, time, featureLevel, renewals, reads });
   const failedLogins = new FailedLoginReports(context);
   const leaderEntries = new LeaderEntries(context, time, featureLevel, failedLogins, renewals, newTokenKey);

@@ -18,6 +18,11 @@ const URGENT_PATHS: ReadonlySet<string> = new Set([
   '/v3lockpb.Lock/Unlock',
   '/etcdserverpb.Maintenance/Status',
 ]);
+/** Unary calls that may wait for as long as a stream stays open. */
+const WAITING_PATHS: ReadonlySet<string> = new Set([
+  '/v3lockpb.Lock/Lock',
+  '/v3electionpb.Election/Campaign',
+]);
 const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 /** A login id that no user has. Requests with it fail like those of a removed user. */
 const INVALID_LOGIN = -1;
@@ -98,7 +103,7 @@ export class CallDispatcher {
 
 function workKindOf({ path, isStreaming }: Endpoint): WorkKind {
   if (URGENT_PATHS.has(path)) return 'urgent';
-  return isStreaming ? 'lasting' : 'brief';
+  return isStreaming || WAITING_PATHS.has(path) ? 'lasting' : 'brief';
 }
 
 /** Throws etcd's error if the token was rejected. */

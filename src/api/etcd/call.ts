@@ -22,6 +22,8 @@ export interface Call {
   readonly requestBytes?: number;
   /** Exempts the requests of this call from the user's rate limit (see `asFollowUp`). */
   readonly isFollowUp?: boolean;
+  /** A node that is short of memory rejects the requests of this call last. */
+  readonly isUrgent?: boolean;
   /** Replaces the size limit for the replies to the requests of this call (see `withReplyLimit`). */
   readonly maxReplyBytes?: number;
   /**

@@ -4,7 +4,7 @@ import type { Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import { asFollowUp, type Call, type EtcdNode, withNodeIdentity, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
-import { EtcdError, etcdErrorOf, failureCodeOf } from './errors.ts';
+import { EtcdError, failureCodeOf } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import type { Int64 } from './schema.ts';
 
@@ -13,8 +13,6 @@ const DEFAULT_TTL_SECONDS = 60;
 /** If every attempt to leave the queue fails, the entry is removed when its lease expires. */
 const MAX_LEAVE_ATTEMPTS = 50;
 const RETRY_DELAY_MS = 200;
-/** What the reads and watches of a waiter add to the memory that its call takes at the start. */
-const WAITER_BYTES = 6_144;
 
 /** The errors with which a read fails while the cluster is electing a leader. */
 const LEADERLESS_CODES: ReadonlySet<string | undefined> = new Set([
@@ -61,8 +59,6 @@ export class WaitQueue {
    * fails or is cancelled, the client leaves the queue. A `lease` of 0 grants a new lease.
    */
   async enter(lease: Int64, value: string, call: Call): Promise<QueueEntry> {
-    const release = this.#node.server.flowControl.heapGuard.reserve(WAITER_BYTES);
-    if (release === undefined) throw etcdErrorOf('BUSY');
     const events = new KeyEvents(this.#node, call);
     // Only the first request counts against the rate limit. A client that could join the queue but not leave it would
     // become the holder without knowing.
@@ -86,7 +82,7 @@ export class WaitQueue {
       // A client that was already at the front stays there, even if this call fails.
       if (!isFirst || earlierCreate === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
       const queueEntry = { key, lease: leaseId, create: earlierCreate || rev };
-      const acquiredRev = isFirst ? rev : await this.#waitUntilFirst(queueEntry, events, send, release);
+      const acquiredRev = isFirst ? rev : await this.#waitUntilFirst(queueEntry, events, send);
       events.throwIfFailed();
       return { ...queueEntry, rev: acquiredRev };
     } catch (error) {
@@ -95,7 +91,6 @@ export class WaitQueue {
       if (failureCodeOf(error) !== 'LEASE_NOT_FOUND') throw error;
       throw new EtcdError('UNKNOWN', (error as Error).message);
     } finally {
-      release();
       events.close();
     }
   }
@@ -126,12 +121,13 @@ export class WaitQueue {
    * again and renew its lease, so its key would otherwise stay in the queue.
    */
   #leave(request: Request, call: Call): Promise<void> {
-    // The retries keep only this copy alive, and not the stream of the call.
-    const caller = asFollowUp(call);
+    // The retries keep only these copies alive, and not the stream of the call.
+    const asClient: Call = { ...asFollowUp(call), isUrgent: true };
+    const asNode: Call = { ...withNodeIdentity(call), isUrgent: true };
     return leaveWithRetries(this.#node.clock, () =>
-      this.#node.send(request, caller).catch(error => {
+      this.#node.send(request, asClient).catch(error => {
         if (failureCodeOf(error) !== 'UNAUTHENTICATED') throw error;
-        return this.#node.send(request, withNodeIdentity(caller));
+        return this.#node.send(request, asNode);
       }),
     );
   }
@@ -141,7 +137,6 @@ export class WaitQueue {
     { key, create }: Pick<QueueEntry, 'key' | 'create'>,
     events: KeyEvents,
     send: Send,
-    onWaiting: () => void,
   ): Promise<number> {
     for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
       const newestKeyOptions = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
@@ -157,7 +152,6 @@ export class WaitQueue {
       await retryWhileLeaderless(this.#node.clock, events, () =>
         events.watch({ key: predecessor.key }, rev + 1),
       );
-      onWaiting();
       while ((await events.next()).type !== 'remove');
     }
   }

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import type { WorkKind } from '../../memory/heap-guard.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Client, Responder } from '../../ports/requests.ts';
@@ -169,6 +170,10 @@ class EtcdRequest extends PendingRequest {
     const hasOnlyGets = operationsOf(request).every(({ op }) => op === 'get');
     if (hasOnlyGets && conditions.every(({ to }) => to === undefined)) return 'get';
     return conditions.length === 0 ? 'range' : 'txn';
+  }
+
+  protected override get workKind(): WorkKind {
+    return this.#call.isUrgent === true ? 'urgent' : super.workKind;
   }
 
   /** Extends the timeout of a long read to the client's own deadline, since etcd reads and sorts any number of keys. */

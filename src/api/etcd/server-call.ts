@@ -104,6 +104,10 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return this.#state === 'finished';
   }
 
+  get isUrgent(): boolean {
+    return this.#exchange.isUrgent;
+  }
+
   get requestBytes(): number {
     return (this.#unaryRequest && this.endpoint?.sizeOf(this.#unaryRequest)) ?? 0;
   }
@@ -112,7 +116,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   admit(kind: WorkKind): boolean {
     const { flow } = this.connection;
     this.#exchange.isUrgent = kind === 'urgent';
-    return flow.admitRequest(this.#exchange.isUrgent) && flow.control.heapGuard.admit(kind);
+    return flow.admitRequest(this.isUrgent) && flow.control.heapGuard.admit(kind);
   }
 
   /** Starts the method, and passes it the input that has arrived meanwhile. */

@@ -84,7 +84,6 @@ export function openEtcdPort(
   const main = acceptHttp1(server, protocolName, (exchange, connection) =>
     json.serve(exchange, exchange, connection),
   );
-  const hasRoomToStart = (): boolean => server.makeRoomForConnection();
   const http2 = (connection: ClientConnection): Http2Session => {
     connection.protocol = 'grpc';
     const onStream = (stream: Stream, headers: Headers): void => {
@@ -101,7 +100,7 @@ export function openEtcdPort(
       else if (endpoint === undefined) call.end(new EtcdError('UNIMPLEMENTED', `unknown method ${path}`));
       else dispatcher.dispatch(call, endpoint, headers.get('token') ?? headers.get('authorization'));
     };
-    return new Http2Session(connection, onStream, hasRoomToStart);
+    return new Http2Session(connection, onStream, () => server.admitFirstStream(connection));
   };
   return server.openPort(address, { alpn: 'both', main, http2 });
 }

@@ -38,7 +38,7 @@ describe(
     it('without a crowd, nothing is rejected and the heap is not measured', () => {
       leaveFree(0);
       const guard = createGuard(false);
-      expect([guard.admit('lasting'), typeof guard.reserve(MB), checkCount]).to.eql([true, 'function', 0]);
+      expect([guard.admit('lasting'), checkCount]).to.eql([true, 0]);
     });
 
     it('a shortage is noticed within 32 requests, and remembered for half a second', async () => {
@@ -53,15 +53,9 @@ describe(
       expect(guard.admit('lasting')).to.equal(true);
     });
 
-    it('reservations add up, hold up no other work, and are released only once', () => {
-      leaveFree(10 * MB);
-      const guard = createGuard();
-      const reserve = () => guard.reserve(MB);
-      const [first, second, third] = [reserve(), reserve(), reserve()];
-      expect([typeof second, third, guard.admit('lasting')]).to.eql(['function', undefined, true]);
-      first?.();
-      first?.();
-      expect([typeof reserve(), reserve()]).to.eql(['function', undefined]);
+    it('all but urgent work also needs room for the growth of the work that has started', () => {
+      leaveFree(9 * MB);
+      expect(KINDS.filter(kind => createGuard().admit(kind, 4 * MB))).to.eql(['urgent']);
     });
   }),
 );
@@ -108,6 +102,23 @@ describe(
       expect(await answersWith(9 * MB)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
       expect(await answersWith(7 * MB)).to.eql(short);
       expect(await answersWith(5 * MB)).to.eql({ ...short, get: 'BUSY' });
+    });
+
+    it('a waiter can still leave its queue, and a holder release its lock', async () => {
+      const client = connectEtcd();
+      for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
+      const { key } = await client.call('Lock', { name: 'queue' });
+      const waiter = client.call('Lock', { name: 'queue' });
+      await advance(100);
+      leaveFree(5 * MB);
+      for (let count = 0; count < 32; count += 1) await cluster.request('n1', { op: 'ping' });
+      waiter.cancel();
+      await waiter.catch(() => {});
+      await client.call('Unlock', { key: String(key) });
+      await advance(15_000);
+      client.close();
+      await advance(100);
+      expect((await cluster.request('n1', { op: 'list', prefix: 'queue/' })).keys).to.eql([]);
     });
 
     it('as a last resort, it closes the newest of hundreds of connections', async () => {

@@ -88,7 +88,14 @@ describe('requests that this node forwarded to the leader', () => {
       execute: () => {},
       estimateReply: ({ op }: Request) => (op === 'remove' ? 1_048_576 : 0),
     };
-    forwarding = new RequestForwarder(transport, service, { ...systemClock, now: () => now }, 0);
+    forwarding = new RequestForwarder(
+      transport,
+      service,
+      { ...systemClock, now: () => now },
+      0,
+      undefined,
+      128 * 1_024 * 1_024,
+    );
   });
 
   function forward(request: Request): Outcome[] {
@@ -133,9 +140,9 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
-  it('the window holds only a few thousand requests, however small they are', () => {
+  it('with a heap of 128 MiB, the window holds 8,192 requests, however small they are', () => {
     for (let n = 0; n < 10_000; n += 1) forward({ op: 'set', key: '/a', value: '' });
-    expect(sent.length).to.be.within(3_000, 4_096);
+    expect(sent).to.have.length(8_192);
   });
 
   it('a follower forwards at most one window of queued requests whose clients have disconnected', () => {

@@ -5,7 +5,6 @@
 import { type MessageType, methodsOf } from '../../../../src/api/etcd/codec.ts';
 import { type EtcdError, errorFromFailure } from '../../../../src/api/etcd/errors.ts';
 import { LeaseIds } from '../../../../src/api/etcd/lease-ids.ts';
-import { FlowControl } from '../../../../src/memory/flow-control.ts';
 import { Ledger } from '../../../../src/memory/ledger.ts';
 import { withoutRaft } from '../../../../src/net/raft-service.ts';
 import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
@@ -51,14 +50,8 @@ export class ScriptedNode {
   readonly calls: Any[] = [];
   readonly clients: Any[] = [];
   readonly service: Any = { ...withoutRaft({ stage: 8, execute: () => {} }) };
+  readonly server: Any = { service: this.service, now, ledger: new Ledger(UNLIMITED_HEAP) };
   readonly clock = simulation().main.clock;
-  readonly #ledger = new Ledger(UNLIMITED_HEAP);
-  readonly server: Any = {
-    service: this.service,
-    now,
-    ledger: this.#ledger,
-    flowControl: new FlowControl(this.#ledger, this.clock),
-  };
   readonly leaseIds = new LeaseIds({ random: () => 0 } as Any);
   status: Any = { leader: { id: 'n1' }, level: 8 };
   nextRevision: number | undefined = undefined;
