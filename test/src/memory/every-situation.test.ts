@@ -5,13 +5,13 @@
  * A situation takes many seconds, so by default only those run that have failed before. `SITUATIONS` says how many
  * others `SEED` chooses, and `LOADS` how many loads of the operation table run in each. Either may be `all`.
  */
-import type { ClientHttp2Session } from 'node:http2';
+import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { framed, openCall, stringFields } from '../../shared/small-heap-node.ts';
+import { framed, openCall, replySize, stringFields } from '../../shared/small-heap-node.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
 import { isRefusal, sendCalls } from './workloads/senders.ts';
@@ -245,12 +245,30 @@ long.describe('a large prefix on a small heap', function () {
         batch.map(session => new Promise(done => session.once('remoteSettings', done).once('close', done))),
       );
     }
-    for (const session of sessions.filter(({ destroyed }) => !destroyed))
-      openCall(session, '/v3electionpb.Election/Observe').end(framed(stringFields('election')));
-    // Each measurement takes the node another turn of its event loop, in which it reads some of the calls.
-    for (let count = 0; count < 10; count += 1) await node.liveBytes();
+    const calls = sessions
+      .filter(({ destroyed }) => !destroyed)
+      .map(session => openCall(session, '/etcdserverpb.KV/Range').end(framed(stringFields('k'))));
+    // Every call is answered, rejected or disconnected. None waits for the memory that the others hold.
+    await Promise.all(calls.map(replySize));
     node.closeConnections();
     await node.accept({ op: 'status' });
+  });
+
+  it('a full node removes all keys while streams hold the memory that is reserved for it', async () => {
+    await node.fillWithTinyKeys();
+    const sessions = Array.from({ length: 200 }, () => node.connectEtcd());
+    let isRejected = false;
+    const onResponse = (headers: IncomingHttpHeaders) => {
+      isRejected ||= headers['grpc-status'] !== undefined;
+    };
+    for (let round = 0; round < 50 && !isRejected; round += 1) {
+      for (const session of sessions)
+        openCall(session, '/v3electionpb.Election/Observe')
+          .on('response', onResponse)
+          .end(framed(stringFields('election')));
+      await node.accept({ op: 'status' });
+    }
+    await node.accept({ op: 'remove', prefix: '/k/' });
   });
 
   it('a full node answers a burst of pipelined reads on hundreds of connections', async () => {

@@ -172,6 +172,12 @@ export class ProbedNode {
     await this.#fill(n => ({ op: 'txn', then: Array.from({ length: 125 }, (_, i) => setOf(`${n}-${i}`)) }));
   }
 
+  /** Such keys need the largest reserve for their removal. */
+  async fillWithTinyKeys(): Promise<void> {
+    const setOf = (name: string) => ({ op: 'set', key: `/k/${name}`, value: '' });
+    await this.#fill(n => txn(Array.from({ length: 125 }, (_, i) => setOf(`${n}-${i}`))));
+  }
+
   /** Small metadata is accepted for longer, so small roles follow the large ones. */
   async fillWithMetadata(): Promise<void> {
     for (const read of [FILLER_PREFIXES, FILLER_PREFIXES.slice(0, 2)])
