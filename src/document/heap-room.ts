@@ -1,6 +1,6 @@
 /* Lets code that also runs in clients and web pages ask a node for room on its heap. A process has one heap. */
 
-type RoomMaker = (bytes: number, isRequired: boolean) => boolean;
+type RoomMaker = (bytes: number, isRequired: boolean, isSmall?: boolean) => boolean;
 
 /** A node with less free heap than this takes on no more work that its accounts cannot bound. */
 export const MIN_FREE_BYTES = 8_000_000;
@@ -23,6 +23,11 @@ export function makeRoom(bytes: number): boolean {
 /** Like `makeRoom`, for a lower bound on the free heap instead of an allocation. */
 export function hasFreeHeap(bytes: number): boolean {
   return makeRoom(bytes / 2);
+}
+
+/** Like `hasFreeHeap`, for small objects, which also fit into the unused space of pages. See also `requireRoom`. */
+export function hasFreeHeapForObjects(bytes: number, isRequired = false): boolean {
+  return roomMaker(bytes / 2, isRequired, true);
 }
 
 /** For work that is refused if there is no room. It returns false only right after a collection. */

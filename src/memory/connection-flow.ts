@@ -6,7 +6,7 @@ import { Account } from './ledger.ts';
 import { type Release, ReplyQueue } from './reply-reservations.ts';
 
 /** The memory that an idle connection uses, whatever its protocol. */
-const CONNECTION_BYTES = 4_096;
+export const CONNECTION_BYTES = 4_096;
 /** The stream limit announced to clients uses this fraction of the `calls` account. The rest is for calls in flight. */
 const ANNOUNCED_CALLS_RATIO = 0.75;
 /** A connection whose calls use more memory than this is throttled before the `calls` account is completely full. */

@@ -22,8 +22,8 @@ const LOW_WATER_MARK_RATIO = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
 const LOGIN_GRACE_MS = 1_000;
 
-/** Why the node takes memory back from a client: it does not read, or it has not logged in. */
-export type DisconnectCause = 'stalled' | 'anonymous';
+/** Why the node takes memory back from a client: it does not read, it has not logged in, or the heap is full of clients. */
+export type DisconnectCause = 'stalled' | 'anonymous' | 'crowded';
 
 /** A `ConnectionFlow`, as a candidate for disconnection. */
 interface Holder {

@@ -3,7 +3,6 @@
  * reasons for the limits.
  */
 
-import { hasFreeHeap } from '../document/heap-room.ts';
 import { MAX_BYTES_PER_PARSED_CHARACTER } from '../document/parse-value.ts';
 import { FULL_MEMORY_RATIO, LARGE_LIMITS, LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
@@ -49,8 +48,6 @@ export const MIN_RUNTIME_BYTES = 8_000_000;
 const MIN_CLIENT_BYTES = LARGE_LIMITS.line + 65_536;
 /** While memory is full, measurements are 1 ms apart per this many bytes of heap, to use a few percent of a core. */
 const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
-/** Work or clients that take no more than this fit into the margins of any heap. */
-const NEGLIGIBLE_BYTES = 2_000_000;
 /** A dry run that has made no step for this long has ended, or its write was dropped. */
 const SCRATCH_TIMEOUT_MS = 1_000;
 
@@ -240,16 +237,6 @@ export class Headroom {
   get bytesForApplying(): number {
     const marginBytes = (1 - LIMIT_RATIO) * this.#capacityBytes;
     return this.scratchBytes - Math.max(0, this.#ledger.accounts.log.bytes - marginBytes);
-  }
-
-  /**
-   * Whether this much of `scratchBytes` is really free. Clients may use that room, so if they hold much, the heap is
-   * checked, after a collection if necessary.
-   */
-  hasRoomBesideClients(bytes: number): boolean {
-    const { calls, connections, watchers } = this.#ledger.accounts;
-    const clientBytes = totalBytesOf([calls, connections, watchers]);
-    return Math.min(bytes, clientBytes) <= NEGLIGIBLE_BYTES || hasFreeHeap(bytes + NEGLIGIBLE_BYTES);
   }
 
   /** How many validations may be in progress, since each may hold a parsed value while it is paused. At least one. */

@@ -2,7 +2,7 @@
  * The accounts hold estimates, and some work can always start: a connection's first call, the next step of a lock, a
  * request that a follower forwards. Thousands of those can fill a small heap, so the heap itself has the last word.
  */
-import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
+import { hasFreeHeapForObjects, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import type { Clock } from '../ports/clock.ts';
 import { failure } from '../wire/errors.ts';
 
@@ -13,6 +13,9 @@ export const HEAP_FULL_OF_REQUESTS = failure(
 
 /** The free heap that work needs. What may last is rejected first, so that the requests that end it still find room. */
 const FREE_BYTES_FOR = { lasting: MIN_FREE_BYTES, brief: 6_000_000, urgent: 4_000_000 } as const;
+
+/** With less, open connections are closed. It is below what brief work needs, so that a burst is only rejected. */
+export const MIN_FREE_BESIDE_CLIENTS_BYTES = 5_000_000;
 
 export type WorkKind = keyof typeof FREE_BYTES_FOR;
 
@@ -50,7 +53,7 @@ export class HeapGuard {
   hasFree(bytes: number): boolean {
     const shortage = this.#shortage;
     if (shortage !== undefined && bytes >= shortage.bytes && this.#clock.now() < shortage.until) return false;
-    if (hasFreeHeap(bytes)) return true;
+    if (hasFreeHeapForObjects(bytes)) return true;
     this.#shortage = { bytes, until: this.#clock.now() + SHORTAGE_MS };
     return false;
   }

@@ -15,10 +15,13 @@ const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
 const MIN_COLLECTION_INTERVAL_RATIO = 0.015;
 /** Above this fraction of the heap, V8 compacts pages as far as it can. What then stays free in them may be lost. */
 const COMPACTING_RATIO = 7 / 8;
+/** About this much of the unused space in pages is in gaps that even small objects do not fill. */
+const UNUSABLE_SLACK_BYTES = 1_000_000;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
 let bytesAfterCollection = 0;
+let objectBytesAfterCollection = 0;
 let isFullHeapAllowed = false;
 
 /**
@@ -116,11 +119,25 @@ export const PROCESS_HEAP: Heap = {
  * is allocated meanwhile, and abort if that exceeds the limit. A few large values that are parsed in a row are enough.
  * Returns whether there is room now.
  */
-function makeRoomFor(bytes: number, isRequired: boolean): boolean {
+function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boolean {
   const maxUsedBytes = heapCapacity() - 2 * bytes;
+  if (isSmall) return makeRoomForObjects(maxUsedBytes - UNUSABLE_SLACK_BYTES, isRequired);
   if (isRequired) return !exceedsNow(maxUsedBytes);
   PROCESS_HEAP.exceeds?.(maxUsedBytes);
   return occupiedBytes() <= maxUsedBytes;
+}
+
+function makeRoomForObjects(maxBytes: number, isRequired: boolean): boolean {
+  const bytes = currentObjectBytes();
+  if (bytes <= maxBytes) return true;
+  if (!isRequired && bytes <= objectBytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity())
+    return false;
+  collectNow();
+  return objectBytesAfterCollection <= maxBytes;
+}
+
+function currentObjectBytes(): number {
+  return getHeapStatistics().used_heap_size;
 }
 
 function exceedsNow(bytes: number): boolean {
@@ -133,6 +150,7 @@ function collectNow(): void {
   collectGarbage ??= exposeGc();
   collectGarbage();
   bytesAfterCollection = occupiedBytes();
+  objectBytesAfterCollection = currentObjectBytes();
 }
 
 /** The flag affects only new contexts. */

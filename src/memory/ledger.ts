@@ -109,6 +109,8 @@ export class Ledger {
   readonly heap: Heap;
   readonly accounts: { readonly [Name in AccountName]: Account };
   readonly abandoned: AbandonedRequests = new AbandonedRequests(this);
+  /** Closes some connections, and returns true, if a crowd of clients leaves the heap no room for this many bytes. */
+  shedClients: ((bytes: number) => boolean) | undefined;
 
   /** `limits` replaces the limits that the accounts derive from the size of the heap. */
   constructor(heap: Heap, limits: { readonly [Name in AccountName]?: number } = {}) {

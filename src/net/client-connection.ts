@@ -16,6 +16,12 @@ import type { Security } from './security.ts';
 const MAX_AUTHORIZATION_LENGTH = 4_096;
 const OVERSIZED_CREDENTIALS = failure('UNAUTHENTICATED', 'the user name, password or token is too long');
 
+const DISCONNECT_REASONS: Readonly<Record<DisconnectCause, string>> = {
+  stalled: 'it is not reading its replies',
+  anonymous: 'it has not logged in',
+  crowded: 'the node needs the memory of its calls',
+};
+
 /** Speaks a protocol on a connection. */
 export interface ConnectionHandler {
   /** The number of requests of the line protocol that have no reply yet. */
@@ -178,8 +184,7 @@ export class ClientConnection {
   }
 
   disconnect(cause: DisconnectCause): void {
-    const reason = cause === 'stalled' ? 'it is not reading its replies' : 'it has not logged in';
-    this.#host.log('closing %s: %s', this.socket.remoteAddress, reason);
+    this.#host.log('closing %s: %s', this.socket.remoteAddress, DISCONNECT_REASONS[cause]);
     this.handler?.onDisconnect?.(cause);
     this.socket.destroy();
   }

@@ -1,6 +1,6 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
-import { MIN_FREE_BYTES, requireRoom } from '../document/heap-room.ts';
+import { MIN_FREE_BYTES } from '../document/heap-room.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
 import { HEAP_FULL_OF_REQUESTS, type WorkKind } from '../memory/heap-guard.ts';
@@ -34,6 +34,7 @@ import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
+import { shedClients } from './shedding.ts';
 import type { Alpn } from './tls.ts';
 import { workKindOf } from './urgency.ts';
 
@@ -76,8 +77,7 @@ const RESERVED_DESCRIPTORS = 64;
 const ALWAYS_FITTING_CONNECTIONS = 256;
 /** A connection of the line protocol is small, and an operator needs one. */
 const MIN_FREE_FOR_LINES_BYTES = 5_000_000;
-/** Without room on the heap to allocate this much, a node closes some connections in each sweep. */
-const LAST_ROOM_BYTES = 2_000_000;
+/** How many connections whose first stream has to wait are closed between two sweeps. */
 const CLOSINGS_PER_SWEEP = 128;
 /** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
@@ -129,6 +129,7 @@ export abstract class Frontend {
     this.clock = this.platform.clock;
     this.ledger = options.ledger ?? new Ledger(PROCESS_HEAP);
     this.flowControl = new FlowControl(this.ledger, this.clock);
+    this.ledger.shedClients = bytes => shedClients(this.#connections, this.ledger.accounts.calls, bytes);
     this.#newConnections = new AcceptBatch(this.clock);
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
@@ -320,19 +321,11 @@ export abstract class Frontend {
       this.#overflowConnections.sweep(now, isBelowLimit);
     }
     this.#closingsLeft = CLOSINGS_PER_SWEEP;
-    if (this.connections > ALWAYS_FITTING_CONNECTIONS && !requireRoom(LAST_ROOM_BYTES))
-      this.#closeNewestClients();
+    shedClients(this.#connections, this.ledger.accounts.calls);
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
     for (const request of this.timedRequests.values()) request.timeOut(now);
     for (const listener of this.listeners) listener.sweep?.(now);
-  }
-
-  /** The last resort before an abort, since open connections can grow by more than any account shows. */
-  #closeNewestClients(): void {
-    const open = [...this.#connections].filter(({ role, socket }) => role !== 'peer' && !socket.destroyed);
-    for (const { socket } of open.slice(ALWAYS_FITTING_CONNECTIONS).slice(-CLOSINGS_PER_SWEEP))
-      socket.destroy();
   }
 
   /**

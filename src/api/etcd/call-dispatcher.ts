@@ -16,6 +16,7 @@ const URGENT_PATHS: ReadonlySet<string> = new Set([
   '/etcdserverpb.Lease/LeaseKeepAlive',
   '/etcdserverpb.Lease/LeaseRevoke',
   '/v3lockpb.Lock/Unlock',
+  '/v3electionpb.Election/Resign',
   '/etcdserverpb.Maintenance/Status',
 ]);
 /** Unary calls that may wait for as long as a stream stays open. */

@@ -468,7 +468,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   onDisconnect(cause: DisconnectCause): void {
     // Do not wait for the `close` event, so that no more replies are encoded in this event-loop iteration.
     this.#markClosed();
-    if (cause === 'stalled') return;
+    if (cause !== 'anonymous') return;
     this.send(encodeReply(null, failed(EVICTED_FAILURE)));
     this.#output.flush();
   }

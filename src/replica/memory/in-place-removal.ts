@@ -1,7 +1,6 @@
 /*
  * A long command works on a copy, so the store frees no key before it ends. A follower with a smaller heap than its
- * leader, or a node with a crowd of clients, may lack the memory for that. It then removes the keys in place, which
- * blocks it, but frees them as it goes.
+ * leader may lack the memory for that. It then removes the keys in place, which blocks it, but frees them as it goes.
  */
 import { HeapTooSmallError, isAboutToAbort, marginBytesOf } from '../../memory/heap-too-small.ts';
 import type { Command } from '../../state/command-levels.ts';
@@ -17,8 +16,7 @@ type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 
 export function hasRoomForCopy(command: Command, { store, memory }: Context): boolean {
   const freeBytes = Math.max(memory.bytesForApplying, MAX_SMALL_REMOVAL_BYTES);
-  const bytes = Math.min(store.removalBytes(), removalBytesOf(command, store));
-  return bytes <= freeBytes && memory.hasRoomBesideClients(bytes);
+  return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
 }
 
 /**

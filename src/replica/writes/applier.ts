@@ -16,6 +16,8 @@ import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import { applyInPlace, hasRoomForCopy } from '../memory/in-place-removal.ts';
+import { makeRoomForNextEntry } from '../memory/large-writes.ts';
+import { removalBytesOf } from '../memory/write-costs.ts';
 import type { Watches } from '../watches/watches.ts';
 import { LargeResults, ticketOf, withoutResults } from './large-results.ts';
 import type { Writes } from './writes.ts';
@@ -77,7 +79,8 @@ export class Applier {
   }
 
   runSlice(): void {
-    const { state, scheduler, scheduleReadyCycle } = this.#context;
+    const { state, ledger, scheduler, scheduleReadyCycle } = this.#context;
+    ledger.shedClients?.(0);
     if (this.hasEntries) {
       const work = this.#work ?? this.#applyEntries();
       this.#work = scheduler.startSlice('apply').advance(work).done ? undefined : work;
@@ -100,6 +103,7 @@ export class Applier {
         const local = results?.command ?? withoutResults(command);
         const steps = startLongCommand(store, local);
         const isInPlace = steps !== undefined && mayBeLong(local) && !hasRoomForCopy(local, this.#context);
+        if (isInPlace && this.#shedClientsFor(local)) return;
         if (!this.#releaseCopies(local, isInPlace)) return; // the snapshot schedules the next cycle
         this.#observeTime(term, command);
         this.#isInLongCommand = steps !== undefined && !isInPlace;
@@ -111,6 +115,14 @@ export class Applier {
       if (!this.hasEntries) return;
       if (endsStep) yield;
     }
+  }
+
+  /** Returns true if clients are giving back the memory that a removal needs. It is tried again in the next cycle. */
+  #shedClientsFor(command: Command): boolean {
+    const { store, ledger, scheduleReadyCycle } = this.#context;
+    const isShedding = ledger.shedClients?.(removalBytesOf(command, store)) === true;
+    if (isShedding) scheduleReadyCycle();
+    return isShedding;
   }
 
   /**
@@ -168,6 +180,7 @@ export class Applier {
     if (ticket && outcome !== undefined) forwarding.onApplied(state.id, ticket, outcome);
     writes.onApplied(entry, outcome);
     this.#onApplied(entry);
+    if (state.role !== 'leader') makeRoomForNextEntry(entry.size, this.#context.ledger);
   }
 }
 

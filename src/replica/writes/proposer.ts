@@ -1,4 +1,5 @@
 import { diskFull } from '../../disk/disk-errors.ts';
+import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
 import { valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
@@ -10,6 +11,7 @@ import { noQuorum } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
+import { hasRoomToLog } from '../memory/large-writes.ts';
 import type { Reads } from '../reads/reads.ts';
 import { commandOf } from './command.ts';
 import { type Batch, checkAll, type Gate } from './gates.ts';
@@ -93,9 +95,10 @@ export class Proposer {
 
   /** Why this leader cannot even queue a write; undefined if it can. */
   #checkAdmission(lane: Lane, size: number): Failure | undefined {
-    const { storage, state } = this.#context;
+    const { storage, state, ledger } = this.#context;
     if (storage.isFull) return diskFull("the leader's disk");
     if (!state.hasQuorum) return noQuorum();
+    if (!hasRoomToLog(size, ledger)) return HEAP_FULL_OF_REQUESTS;
     const { bytes } = this.#queue;
     // One write always fits.
     if (bytes === 0 || bytes + size <= this.#maxUncommittedBytes * lane.maxQueueRatio) return undefined;

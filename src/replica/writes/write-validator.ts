@@ -1,4 +1,3 @@
-import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
 import { addedViolations } from '../../schema/document-validation.ts';
 import { exactViolations, involvesOutline, writesOutline } from '../../schema/exact-validation.ts';
@@ -55,7 +54,7 @@ export class WriteValidator {
 
   *validate(write: PendingWrite, schemas: readonly Policy[]): Work<Verdict> {
     const { request, responder } = write;
-    const { store, state, memory } = this.#context;
+    const { store, state } = this.#context;
     const { policies } = store;
     // The entry is still logged, since it may be the retry of a write whose result a session retains.
     if (this.#rules.willBeDenied(request, responder.login))
@@ -68,8 +67,6 @@ export class WriteValidator {
     const findings: Findings | undefined = violations.length === 0 ? undefined : { violations };
     const documents = schemas.filter(policy => maySpanKeys(policy) || checksKeysLater(policy));
     if (documents.length === 0) return findings === undefined ? PASS : { type: 'pass', fields: findings };
-    const scratchBytes = scratchBytesOf(request, store);
-    if (!memory.hasRoomBesideClients(scratchBytes)) return { type: 'reject', failure: HEAP_FULL_OF_REQUESTS };
     // Drop `dryRun`, so that such a transaction is validated against the changes that it would make.
     const { dryRun: _, ...fields } = commandOf(write, store, this.#time.now()) as Command & {
       readonly dryRun?: boolean;
@@ -81,7 +78,7 @@ export class WriteValidator {
       documents,
       isExact ? exactViolations : addedViolations,
     );
-    const documentViolation = yield* this.#withScratchMemory(scratchBytes, check);
+    const documentViolation = yield* this.#withScratchMemory(scratchBytesOf(request, store), check);
     return { type: 'pass', fields: documentViolation === undefined ? findings : { documentViolation } };
   }
 

@@ -70,7 +70,6 @@ describe(
       crowd.push(client);
       return client;
     };
-    const connections = async () => (await cluster.request('n1', { op: 'status' })).connections as number;
 
     afterEach(async () => {
       setRoomMaker(() => true);
@@ -121,18 +120,50 @@ describe(
       expect((await cluster.request('n1', { op: 'list', prefix: 'queue/' })).keys).to.eql([]);
     });
 
-    it('as a last resort, it closes the newest of hundreds of connections', async () => {
-      const { address } = cluster.node('n1');
-      const clients: LineClient[] = [];
-      while (clients.length < 300) clients.push(await LineClient.connect(address));
-      crowd.push(...clients);
+    /** Opens connections with these numbers of idle streams. Each element of the result says whether one is still open. */
+    async function openStreams(...counts: number[]): Promise<boolean[]> {
+      const areOpen = counts.map(() => true);
+      for (const [index, count] of counts.entries()) {
+        const client = connectEtcd();
+        for (let opened = 0; opened < count; opened += 1)
+          client.stream('Watch').on('error', () => {
+            areOpen[index] = false;
+          });
+      }
+      await advance(200);
+      return areOpen;
+    }
+
+    it('as a last resort, it closes the connections with the most calls, but not all', async () => {
+      const areOpen = await openStreams(100, 700, 600, 500);
       leaveFree(5 * MB);
       await advance(200);
-      expect(await connections()).to.be.at.least(300);
-      leaveFree(3 * MB);
+      expect(areOpen).to.eql([true, true, true, true]);
+      leaveFree(4 * MB);
+      await advance(200);
+      expect(areOpen).to.eql([true, false, false, true]);
+    });
+
+    it('of idle connections, it closes the newest', async () => {
+      const { address } = cluster.node('n1');
+      const clients: LineClient[] = [];
+      while (clients.length < 600) clients.push(await LineClient.connect(address));
+      crowd.push(...clients);
+      leaveFree(4 * MB);
       await advance(200);
       expect(await clients.at(-1)?.nextLine()).to.equal(undefined);
-      expect(await clients[0]?.request({ op: 'status' })).to.include({ connections: 256 });
+      expect((await clients[0]?.request({ op: 'status' }))?.connections).to.be.within(480, 490);
+    });
+
+    it('a large write needs room for its copies only beside a crowd', async () => {
+      const set = async (bytes: number) =>
+        (await cluster.request('n1', { op: 'set', key: 'k', value: 'x'.repeat(bytes) })).error?.code ?? 'ok';
+      leaveFree(7 * MB);
+      expect(await set(MB)).to.equal('ok');
+      leaveFree(9 * MB);
+      await openStreams(1_000);
+      leaveFree(7 * MB);
+      expect([await set(MB), await set(1_000)]).to.eql(['BUSY', 'ok']);
     });
   }),
 );
