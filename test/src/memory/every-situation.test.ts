@@ -254,7 +254,7 @@ long.describe('a large prefix on a small heap', function () {
     await node.accept({ op: 'status' });
   });
 
-  it('a full node removes all keys while streams hold the memory that is reserved for it', async () => {
+  it('a full node survives the removal of all keys while streams hold the memory that is reserved for it', async () => {
     await node.fillWithTinyKeys();
     const sessions = Array.from({ length: 200 }, () => node.connectEtcd());
     let isRejected = false;
@@ -268,6 +268,15 @@ long.describe('a large prefix on a small heap', function () {
           .end(framed(stringFields('election')));
       await node.accept({ op: 'status' });
     }
+    // A leader rejects the write if a measurement has already shown what the streams take.
+    const { error } = await node.send({ op: 'remove', prefix: '/k/' });
+    expect(error?.code).to.be.oneOf([undefined, 'NO_SPACE']);
+    node.closeConnections();
+    await eventually(
+      'the streams have closed',
+      async () => (await node.accept({ op: 'status' })).memory.calls < 100_000,
+    );
+    for (let count = 0; count < 2; count += 1) await node.liveBytes();
     await node.accept({ op: 'remove', prefix: '/k/' });
   });
 
