@@ -69,6 +69,8 @@ export interface ServerOptions {
 }
 
 const SWEEP_INTERVAL_MS = 50;
+/** A request that fails takes memory until its reply is sent, so the timeouts of a burst are spread over sweeps. */
+const TIMEOUTS_PER_SWEEP = 2_048;
 /** Reserved for peers, so that clients cannot partition a cluster by using up its connections. */
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
@@ -324,8 +326,16 @@ export abstract class Frontend {
     shedClients(this.#connections, this.ledger.accounts.calls);
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
-    for (const request of this.timedRequests.values()) request.timeOut(now);
+    this.#timeOutRequests(now);
     for (const listener of this.listeners) listener.sweep?.(now);
+  }
+
+  #timeOutRequests(now: number): void {
+    const minSize = this.timedRequests.size - TIMEOUTS_PER_SWEEP;
+    for (const request of this.timedRequests.values()) {
+      if (this.timedRequests.size <= minSize) return;
+      request.timeOut(now);
+    }
   }
 
   /**

@@ -11,7 +11,11 @@ export class EtcdError extends Error {
   readonly failure: Failure | undefined;
 
   constructor(code: CodeName, message: string, failure?: Failure) {
+    // Thousands of calls can fail in one tick, and a stack trace would take most of the memory of each failure.
+    const { stackTraceLimit } = Error;
+    Error.stackTraceLimit = 0;
     super(message);
+    Error.stackTraceLimit = stackTraceLimit;
     this.name = 'EtcdError';
     this.code = GRPC_STATUS[code];
     this.failure = failure;

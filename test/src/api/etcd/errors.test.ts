@@ -25,6 +25,11 @@ describe('the errors of the etcd port', () => {
     expect(errorFromThrown('bug').name).to.equal('EtcdError');
   });
 
+  it('an error has no stack trace, and other errors keep theirs', () => {
+    expect(errorFromThrown('bug').stack).not.to.include('\n');
+    expect(new Error('bug').stack).to.include('\n');
+  });
+
   it('a handler needs a method in the schema, and a method without a handler has no path', () => {
     expect(() => buildEndpoints({ 'etcdserverpb.KV': { Get: () => {} } })).to.throw(
       'has no method etcdserverpb.KV/Get',
