@@ -14,9 +14,6 @@ export const HEAP_FULL_OF_REQUESTS = failure(
 /** The free heap that work needs. What may last is rejected first, so that the requests that end it still find room. */
 const FREE_BYTES_FOR = { lasting: MIN_FREE_BYTES, brief: 6_000_000, urgent: 4_000_000 } as const;
 
-/** With less, open connections are closed. It is below what brief work needs, so that a burst is only rejected. */
-export const MIN_FREE_BESIDE_CLIENTS_BYTES = 5_000_000;
-
 export type WorkKind = keyof typeof FREE_BYTES_FOR;
 
 /** Reading the size of the heap costs a good part of what a small request does. */

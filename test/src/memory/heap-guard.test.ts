@@ -144,26 +144,32 @@ describe(
       expect(areOpen).to.eql([true, false, false, true]);
     });
 
-    it('of idle connections, it closes the newest', async () => {
+    it('of idle connections, it closes the newest, except those that may be from a peer', async () => {
       const { address } = cluster.node('n1');
       const clients: LineClient[] = [];
       while (clients.length < 600) clients.push(await LineClient.connect(address));
       crowd.push(...clients);
+      await advance(1_000);
+      const newcomer = await LineClient.connect(address);
+      crowd.push(newcomer);
+      await advance(10);
       leaveFree(4 * MB);
       await advance(200);
       expect(await clients.at(-1)?.nextLine()).to.equal(undefined);
-      expect((await clients[0]?.request({ op: 'status' }))?.connections).to.be.within(480, 490);
+      expect((await newcomer.request({ op: 'status' })).connections).to.be.within(480, 490);
     });
 
     it('a large write needs room for its copies only beside a crowd', async () => {
-      const set = async (bytes: number) =>
-        (await cluster.request('n1', { op: 'set', key: 'k', value: 'x'.repeat(bytes) })).error?.code ?? 'ok';
+      async function set(bytes: number) {
+        const then = ['a', 'b'].map(key => ({ op: 'set', key, value: 'x'.repeat(bytes / 2) }));
+        return (await cluster.request('n1', { op: 'txn', large: true, then })).error?.code ?? 'ok';
+      }
       leaveFree(7 * MB);
-      expect(await set(MB)).to.equal('ok');
+      expect(await set(3 * MB)).to.equal('ok');
       leaveFree(9 * MB);
       await openStreams(1_000);
       leaveFree(7 * MB);
-      expect([await set(MB), await set(1_000)]).to.eql(['BUSY', 'ok']);
+      expect([await set(3 * MB), await set(1_000)]).to.eql(['BUSY', 'ok']);
     });
   }),
 );
