@@ -144,7 +144,7 @@ describe(
       expect(areOpen).to.eql([true, false, false, true]);
     });
 
-    it('of idle connections, it closes the newest, except those that may be from a peer', async () => {
+    it('a node with a short heap closes its newest idle connections, but none that may be from a peer', async () => {
       const { address } = cluster.node('n1');
       const clients: LineClient[] = [];
       while (clients.length < 600) clients.push(await LineClient.connect(address));
