@@ -102,11 +102,11 @@ function* untilFirstError(tokens: Iterable<CST.Token>): Generator<CST.Token> {
  */
 function withoutStackTraces<T>(run: () => T): T {
   const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 0;
+  Reflect.set(Error, 'stackTraceLimit', 0); // an assignment would throw under `--frozen-intrinsics`
   try {
     return run();
   } finally {
-    Error.stackTraceLimit = stackTraceLimit;
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   }
 }
 

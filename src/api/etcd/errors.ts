@@ -12,10 +12,11 @@ export class EtcdError extends Error {
 
   constructor(code: CodeName, message: string, failure?: Failure) {
     // Thousands of calls can fail in one tick, and a stack trace would take most of the memory of each failure.
+    // An assignment would throw under `--frozen-intrinsics`.
     const { stackTraceLimit } = Error;
-    Error.stackTraceLimit = 0;
+    Reflect.set(Error, 'stackTraceLimit', 0);
     super(message);
-    Error.stackTraceLimit = stackTraceLimit;
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
     this.name = 'EtcdError';
     this.code = GRPC_STATUS[code];
     this.failure = failure;

@@ -30,6 +30,15 @@ describe('the errors of the etcd port', () => {
     expect(new Error('bug').stack).to.include('\n');
   });
 
+  it('an error can be made while `Error` is read-only, as under --frozen-intrinsics', () => {
+    Object.defineProperty(Error, 'stackTraceLimit', { writable: false });
+    try {
+      expect(errorFromThrown('bug').name).to.equal('EtcdError');
+    } finally {
+      Object.defineProperty(Error, 'stackTraceLimit', { writable: true });
+    }
+  });
+
   it('a handler needs a method in the schema, and a method without a handler has no path', () => {
     expect(() => buildEndpoints({ 'etcdserverpb.KV': { Get: () => {} } })).to.throw(
       'has no method etcdserverpb.KV/Get',
