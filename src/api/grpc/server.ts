@@ -1,3 +1,4 @@
+import type { ServerHttp2Stream } from 'node:http2';
 import {
   type ConnectionInjector,
   type Metadata,
@@ -63,6 +64,7 @@ export class GrpcServer implements ProtocolListener {
       'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
       interceptors: [this.#intercept],
     });
+    skipClosedStreams(this.#grpc);
     for (const method of METHODS) this.#register(method);
     if (hasPeers) {
       server.acceptHttp2 = this.#accept;
@@ -168,6 +170,20 @@ export class GrpcServer implements ProtocolListener {
   close(): void {
     this.#grpc.forceShutdown();
   }
+}
+
+/**
+ * Node.js reports the streams of a connection's first packet only after all its frames, so one may already be reset.
+ * grpc-js would answer an unknown method or content type regardless, which throws. No interceptor runs before that.
+ */
+function skipClosedStreams(server: Server): void {
+  type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
+  const internals = server as unknown as { _streamHandler: StreamHandler };
+  const handle = internals._streamHandler.bind(server);
+  internals._streamHandler = (interceptors, stream, headers) => {
+    if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy();
+    else handle(interceptors, stream, headers);
+  };
 }
 
 /** Why a new call is not admitted. Calls of peers and for diagnosis always are, and renewals are rejected last. */

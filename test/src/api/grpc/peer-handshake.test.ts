@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { constants } from 'node:http2';
 import { type AddressInfo, connect, type Socket } from 'node:net';
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import { expect } from 'chai';
@@ -7,6 +8,7 @@ import { dialGrpc } from '../../../../src/api/grpc/outgoing-call.ts';
 import { CONVERSE_METHOD, type PeerMessages } from '../../../../src/api/grpc/peer-stream.ts';
 import { deriveClusterId } from '../../../../src/disk/data-directory.ts';
 import { Account } from '../../../../src/memory/ledger.ts';
+import { PREFACE } from '../../../../src/net/http2-frames.ts';
 import { NO_SECURITY } from '../../../../src/net/security.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { systemPlatform } from '../../../../src/ports/platform.ts';
@@ -19,6 +21,7 @@ import { GrpcClient, toPlain } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { allowWarnings } from '../../../shared/warnings.ts';
+import { frame, headers, TYPE, uint32 } from '../../net/http2-frames.ts';
 
 const NODES = [
   { id: 'n1', address: '127.0.0.1:1' },
@@ -67,6 +70,22 @@ describe('peer calls over gRPC', () => {
   async function expectHealthy(): Promise<void> {
     expect(await LineClient.request(node.address, 'ping')).to.include({ ok: true });
   }
+
+  for (const contentType of ['application/grpc', 'text/plain'])
+    it(`the node survives a first packet that opens and cancels an unknown call of ${contentType}`, async () => {
+      const fields = {
+        ':method': 'POST',
+        ':scheme': 'http',
+        ':authority': 'n1',
+        ':path': '/unknown.Service/Call',
+      };
+      const call = headers(1, Object.entries({ ...fields, 'content-type': contentType }));
+      const cancellation = frame(TYPE.RST_STREAM, 0, 1, uint32(constants.NGHTTP2_CANCEL));
+      const socket = connect(parseAddress(node.address)).resume();
+      socket.end(Buffer.concat([PREFACE, frame(TYPE.SETTINGS, 0, 0), call, cancellation]));
+      await once(socket, 'close');
+      await expectHealthy();
+    });
 
   it('the node closes an HTTP/2 connection when the remote side closes its end', async () => {
     const { host, port } = parseAddress(node.address);
