@@ -131,11 +131,16 @@ export class KeyRoutes {
 
   async respond(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<void> {
     const outcome = await this.#handle(url, exchange, connection).catch(outcomeOfError);
-    if (exchange.isClosed || connection.socket.destroyed) return;
+    if (outcome === undefined || exchange.isClosed || connection.socket.destroyed) return;
     exchange.respond(...toHttpResponse(outcome));
   }
 
-  async #handle(url: KeyUrl, exchange: Http1Exchange, connection: ClientConnection): Promise<Outcome> {
+  /** Resolves with undefined if the client has gone. */
+  async #handle(
+    url: KeyUrl,
+    exchange: Http1Exchange,
+    connection: ClientConnection,
+  ): Promise<Outcome | undefined> {
     if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
     if (!connection.flow.admitRequest()) return failed(TOO_MANY_ABANDONED);
     const { fields, wait, wantsBytes } = parseKeyUrl(url);
@@ -150,6 +155,8 @@ export class KeyRoutes {
       const watched = { ...(key !== undefined ? { key } : { prefix }), from: wait.afterRev + 1 };
       const watchFailure = await this.#waitForChange(watched, wait.timeoutMs, caller, exchange, connection);
       if (watchFailure !== undefined) return failed(watchFailure);
+      // A read would keep the closed connection in memory until this node has caught up with its leader.
+      if (exchange.isClosed) return undefined;
     }
     const bytes = connection.bytesToReserve(request);
     if (bytes > 0) await new Promise<void>(start => exchange.reserveReply(bytes, start));

@@ -42,6 +42,26 @@ describe(
       expect(now() - startedAt).to.be.below(1_000);
     });
 
+    it('a long poll whose client has gone reads nothing', async () => {
+      const countGets = async () =>
+        /^raftline_requests_total\{op="get".*/m.exec((await get('/metrics')).text)?.[0];
+      const rev = await set('/app/idle', '');
+      await get('/keys/app/idle');
+      const before = await countGets();
+      const socket = dial(node.httpAddress ?? '');
+      socket.write(`GET /keys/app/idle?wait=${rev} HTTP/1.1\r\nHost: localhost\r\n\r\n`);
+      await eventually(
+        'the long poll is waiting',
+        async () => (await client.request('status')).watches === 1,
+      );
+      socket.destroy();
+      await eventually('the long poll has ended', async () => (await client.request('status')).watches === 0);
+      await advance(100);
+      expect(await countGets())
+        .to.be.a('string')
+        .that.equals(before);
+    });
+
     it('with hundreds of connections and a short heap, keys get 503 before the line protocol is refused', async () => {
       const idle: LineClient[] = [];
       while (idle.length <= 256) idle.push(await LineClient.connect(node.address));
