@@ -1,5 +1,7 @@
 import { createHash } from 'node:crypto';
+import { makeRoom } from '../document/heap-room.ts';
 import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
+import { TWO_BYTE_DECODING_RATIO } from '../memory/sizes.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
@@ -16,6 +18,8 @@ import { RecordBuffer } from './record-buffer.ts';
 
 /** Bytes of a file that are read, and parsed, at a time. */
 const READ_BUFFER_BYTES = 262_144;
+/** Garbage is collected before a value of this length is written, if the heap is short. */
+const MIN_COLLECTED_VALUE_LENGTH = 262_144;
 
 /** A snapshot that was read completely, and is valid. */
 interface ParsedSnapshot<State> {
@@ -63,7 +67,7 @@ export class SnapshotSource implements SnapshotStream {
     block.clear();
     if (this.#finalHash !== undefined) return block.bytes;
     for (let content = this.#nextRecord(); content !== undefined; content = this.#nextRecord()) {
-      block.add(isLongRecord(content) ? (stringifyLong(content) ?? '') : JSON.stringify(content));
+      block.add(stringifyRecord(content));
       this.#lineCount += 1;
       if (!isEnough(block.size)) continue;
       this.#hash.update(block.bytes);
@@ -84,11 +88,13 @@ export class SnapshotSource implements SnapshotStream {
   }
 }
 
-/** Whether a record of the state is a key or an event with a long value. */
-function isLongRecord(content: unknown): boolean {
+/** A key or an event with a long value takes a faster path. The garbage of a few in a row could fill a short heap. */
+function stringifyRecord(content: unknown): string {
   const entry = Array.isArray(content) ? content : (content as { readonly set?: unknown }).set;
   const value = Array.isArray(entry) ? entry[1] : undefined;
-  return typeof value === 'string' && value.length >= LONG_STRING_LENGTH;
+  if (typeof value !== 'string' || value.length < LONG_STRING_LENGTH) return JSON.stringify(content);
+  if (value.length >= MIN_COLLECTED_VALUE_LENGTH) makeRoom(TWO_BYTE_DECODING_RATIO * value.length);
+  return stringifyLong(content) ?? '';
 }
 
 /** Consumes the records of a snapshot. `ImageReader` is the usual implementation. */

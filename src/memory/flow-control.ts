@@ -10,6 +10,7 @@
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
 import type { AbandonedRequests } from './abandoned-requests.ts';
+import { crowdMarginOf } from './crowd.ts';
 import { DecodedParts } from './decoded-parts.ts';
 import { HeapGuard } from './heap-guard.ts';
 import type { Account, Ledger } from './ledger.ts';
@@ -52,14 +53,19 @@ export class FlowControl {
   /** The connections that are charged to the `anonymous` account, oldest first. */
   readonly anonymous = new Set<Holder>();
 
-  constructor({ accounts, abandoned }: Ledger, clock: Clock) {
+  constructor(ledger: Ledger, clock: Clock) {
+    const { accounts, abandoned } = ledger;
     this.accounts = accounts;
     this.clock = clock;
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
     this.parts = new DecodedParts(accounts, clock);
     this.renewalParts = new DecodedParts(accounts, clock);
     this.abandoned = abandoned;
-    this.heapGuard = new HeapGuard(clock, () => accounts.calls.bytes > ALWAYS_FITTING_CALL_BYTES);
+    this.heapGuard = new HeapGuard(
+      clock,
+      () => accounts.calls.bytes > ALWAYS_FITTING_CALL_BYTES,
+      () => crowdMarginOf(ledger),
+    );
   }
 
   sweep(intervalMs: number): void {

@@ -26,23 +26,26 @@ export class HeapGuard {
   readonly #clock: Clock;
   /** Without a crowd, the heap is short for another reason, and a request may be the remedy. */
   readonly #isCrowded: () => boolean;
+  /** The further room that all but urgent work must leave. */
+  readonly #marginBytes: () => number;
   /** How many more requests are admitted without a look at the heap. */
   #uncheckedCount = 0;
   /** The last check that failed. */
   #shortage: { readonly bytes: number; readonly until: number } | undefined;
 
-  constructor(clock: Clock, isCrowded: () => boolean) {
+  constructor(clock: Clock, isCrowded: () => boolean, marginBytes: () => number) {
     this.#clock = clock;
     this.#isCrowded = isCrowded;
+    this.#marginBytes = marginBytes;
   }
 
-  /** Returns whether more work may start. `growthBytes`: what the work that has started may yet allocate. */
-  admit(kind: WorkKind, growthBytes = 0): boolean {
+  /** Returns whether more work may start. */
+  admit(kind: WorkKind): boolean {
     if (!this.#isCrowded()) return true;
     if (this.#uncheckedCount > 0) this.#uncheckedCount -= 1;
-    else if (this.hasFree(FREE_BYTES_FOR.lasting + growthBytes))
+    else if (this.hasFree(FREE_BYTES_FOR.lasting + this.#marginBytes()))
       this.#uncheckedCount = ADMISSIONS_PER_CHECK - 1;
-    else return this.hasFree(FREE_BYTES_FOR[kind] + (kind === 'urgent' ? 0 : growthBytes));
+    else return this.hasFree(FREE_BYTES_FOR[kind] + (kind === 'urgent' ? 0 : this.#marginBytes()));
     return true;
   }
 

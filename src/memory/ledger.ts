@@ -109,6 +109,8 @@ export class Ledger {
   readonly heap: Heap;
   readonly accounts: { readonly [Name in AccountName]: Account };
   readonly abandoned: AbandonedRequests = new AbandonedRequests(this);
+  /** The heap size of the largest value that the node has held. */
+  maxValueBytes = 0;
   /** Closes some connections, and returns true, if a crowd of clients leaves the heap no room for this many bytes. */
   shedClients: ((bytes: number) => boolean) | undefined;
 

@@ -91,6 +91,9 @@ export function entryBytes(value: string): number {
   return OBJECT_BYTES.entry + (value.length > MAX_INTERNED_LENGTH ? stringBytes(value) : 0);
 }
 
+/** The heap that a byte of JSON takes as text and again as parsed values, if its characters take two bytes. */
+export const TWO_BYTE_DECODING_RATIO = 4;
+
 /** An upper bound for the heap size of a decoded log entry that is not tiny, per byte of its encoded record. */
 export const DECODED_TO_ENCODED_RATIO = 3;
 

@@ -1,6 +1,7 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
 import { MIN_FREE_BYTES } from '../document/heap-room.ts';
+import { crowdMarginOf } from '../memory/crowd.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
 import { HEAP_FULL_OF_REQUESTS, type WorkKind } from '../memory/heap-guard.ts';
@@ -34,7 +35,7 @@ import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
-import { shedClients } from './shedding.ts';
+import { Shedder } from './shedding.ts';
 import type { Alpn } from './tls.ts';
 import { workKindOf } from './urgency.ts';
 
@@ -116,6 +117,7 @@ export abstract class Frontend {
   readonly #ports: Server[] = [];
   readonly #connections = new Set<ClientConnection>();
   readonly #newConnections: AcceptBatch;
+  readonly #shedder: Shedder;
   readonly #overflowConnections = new OverflowConnections();
   #maxClients: number;
   /** Set during a shutdown. */
@@ -131,7 +133,8 @@ export abstract class Frontend {
     this.clock = this.platform.clock;
     this.ledger = options.ledger ?? new Ledger(PROCESS_HEAP);
     this.flowControl = new FlowControl(this.ledger, this.clock);
-    this.ledger.shedClients = bytes => shedClients(this.#connections, this.ledger.accounts.calls, bytes);
+    this.#shedder = new Shedder(this.#connections, this.ledger);
+    this.ledger.shedClients = bytes => this.#shedder.shed(bytes);
     this.#newConnections = new AcceptBatch(this.clock);
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
@@ -305,9 +308,8 @@ export abstract class Frontend {
   }
 
   #makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
-    return (
-      this.#connections.size <= ALWAYS_FITTING_CONNECTIONS || this.flowControl.heapGuard.hasFree(freeBytes)
-    );
+    if (this.#connections.size <= ALWAYS_FITTING_CONNECTIONS) return true;
+    return this.flowControl.heapGuard.hasFree(freeBytes + crowdMarginOf(this.ledger));
   }
 
   #sweep(): void {
@@ -323,7 +325,7 @@ export abstract class Frontend {
       this.#overflowConnections.sweep(now, isBelowLimit);
     }
     this.#closingsLeft = CLOSINGS_PER_SWEEP;
-    shedClients(this.#connections, this.ledger.accounts.calls);
+    this.#shedder.shed();
     this.flowControl.sweep(SWEEP_INTERVAL_MS);
     this.security.sweep(now);
     this.#timeOutRequests(now);

@@ -1,7 +1,7 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
 import type { Account } from '../memory/ledger.ts';
-import { stringBytes } from '../memory/sizes.ts';
+import { stringBytes, TWO_BYTE_DECODING_RATIO } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 
 const NEWLINE = 0x0a;
@@ -43,6 +43,10 @@ export class LineBuffer {
   /** The part of the partial line's memory that is exempt from the budget. */
   get unreservedBytes(): number {
     return this.#partialLine.length - this.#reservedBytes;
+  }
+
+  get isPartialLineAscii(): boolean {
+    return isAscii(this.#partialLine.subarray(0, this.partialBytes));
   }
 
   /** For peers: raises the line limit and exempts the connection from the budget. */
@@ -213,6 +217,15 @@ export class LineInput {
     this.#handler = handler;
     this.#isTrusted = true;
     this.#buffer.trustSender(maxLineBytes);
+  }
+
+  /** About the heap needed to parse the lines that this chunk ends. Node.js keeps long ASCII text outside the heap. */
+  heapBytesFor(chunk: Buffer): number {
+    const buffer = this.#buffer;
+    if (buffer.partialBytes === 0) return chunk.length;
+    if (!chunk.includes(NEWLINE)) return 0;
+    const bytes = buffer.partialBytes + chunk.length;
+    return buffer.isPartialLineAscii && isAscii(chunk) ? bytes : TWO_BYTE_DECODING_RATIO * bytes;
   }
 
   receive(chunk: Buffer): void {

@@ -115,7 +115,11 @@ export class RequestForwarder {
     this.#transport = transport;
     this.#service = service;
     this.#clock = clock;
-    this.#heapGuard = new HeapGuard(clock, () => this.#inboundRequests.size > ALWAYS_FITTING_REQUESTS);
+    this.#heapGuard = new HeapGuard(
+      clock,
+      () => this.#inboundRequests.size > ALWAYS_FITTING_REQUESTS,
+      () => GROWTH_BYTES_PER_REQUEST * this.#inboundRequests.size,
+    );
     this.#lastRequestNumber = firstNumber;
   }
 
@@ -232,8 +236,7 @@ export class RequestForwarder {
     try {
       // The sender has validated the request too, but a single invalid entry in the log would stop every node.
       const checked = checkRequest(withoutForwarding(request), this.#service.stage);
-      const growthBytes = GROWTH_BYTES_PER_REQUEST * this.#inboundRequests.size;
-      if (this.#heapGuard.admit(workKindOf(checked), growthBytes)) this.#service.execute(checked, responder);
+      if (this.#heapGuard.admit(workKindOf(checked))) this.#service.execute(checked, responder);
       else reply(failed(HEAP_FULL_OF_REQUESTS));
     } catch (error) {
       reply(outcomeOfError(error));

@@ -200,13 +200,8 @@ export class ImageReader {
       );
     const entry = parseEntry(record, length);
     this.#store.mayHaveLargeValues ||= isLargeValue(entry.value);
-    this.#noteValueLength(entry);
+    this.#store.noteValueSize(entry.value);
     return entry;
-  }
-
-  /** Past values count too, since a read at a past revision returns them. */
-  #noteValueLength(entry: Entry | undefined): void {
-    this.#store.maxValueLength = Math.max(this.#store.maxValueLength, entry?.value.length ?? 0);
   }
 
   #readTaggedRecord(record: unknown): void {
@@ -250,7 +245,7 @@ export class ImageReader {
       case 'versions':
       case 'change':
         this.#keptVersions.addRecord(name, content);
-        if (name === 'change') this.#noteValueLength((content as { prev?: Entry }).prev);
+        if (name === 'change') this.#store.noteValueSize((content as { prev?: Entry }).prev?.value ?? '');
         return;
       case 'result':
         this.#readResult(content);

@@ -1,11 +1,12 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import type { Account } from '../../memory/ledger.ts';
+import type { Ledger } from '../../memory/ledger.ts';
+import { TWO_BYTE_DECODING_RATIO } from '../../memory/sizes.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
+import { readWithRoom } from '../../net/shedding.ts';
 import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { Outbox } from '../../peers/outbox.ts';
-import type { Clock } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
 import type { Frame } from '../../ports/transport.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -167,11 +168,12 @@ export function decodeHandshake(message: Message = {}): Fields {
 
 const log = logger('grpc');
 
-type Stream = ServerDuplexStream<PeerMessages, PeerMessages>;
+/** Messages arrive encoded, since decoding a large one may have to wait for memory. */
+export type PeerStream = ServerDuplexStream<Buffer, PeerMessages>;
 
 /** An inbound call from a peer: the handshake, then Raft messages. It carries replies until this node has a link too. */
 export class IncomingCall implements PeerConnection {
-  readonly #stream: Stream;
+  readonly #stream: PeerStream;
   readonly #acceptor: PeerAcceptor;
   readonly #connection: ClientConnection;
   readonly #outbox: Outbox<Message>;
@@ -179,18 +181,16 @@ export class IncomingCall implements PeerConnection {
   readonly #parts: Buffer[] = [];
   #isClosed = false;
 
-  constructor(
-    stream: Stream,
-    acceptor: PeerAcceptor,
-    connection: ClientConnection,
-    clock: Clock,
-    account: Account,
-  ) {
+  constructor(stream: PeerStream, acceptor: PeerAcceptor, connection: ClientConnection, ledger: Ledger) {
+    const { clock } = connection;
     this.#stream = stream;
     this.#acceptor = acceptor;
     this.#connection = connection;
-    this.#outbox = new Outbox(encodeFrame, clock, account);
-    stream.on('data', (messages: PeerMessages) => this.#receiveAll(messages));
+    this.#outbox = new Outbox(encodeFrame, clock, ledger.accounts.peers);
+    readWithRoom(stream, ledger, clock, {
+      heapBytesFor: bytes => this.#heapBytesFor(bytes),
+      receive: bytes => this.#receiveAll(this.#decode(() => readMessages(bytes)) ?? {}),
+    });
     stream.on('error', () => {});
     stream.once('cancelled', () => this.#markClosed());
     stream.once('end', () => {
@@ -213,6 +213,12 @@ export class IncomingCall implements PeerConnection {
 
   destroy(): void {
     this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'the peer stream is closed; reconnect') });
+  }
+
+  /** Any text may be non-Latin. A stranger gets no memory from the clients. */
+  #heapBytesFor({ length }: Buffer): number {
+    if (this.#session === undefined) return 0;
+    return TWO_BYTE_DECODING_RATIO * (this.#parts.length * PART_BYTES + length);
   }
 
   #receiveAll({ messages = [], part, last = false }: PeerMessages): void {

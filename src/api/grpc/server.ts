@@ -4,7 +4,6 @@ import {
   type Metadata,
   Server,
   ServerCredentials,
-  type ServerDuplexStream,
   type ServerInterceptor,
   type ServerUnaryCall,
   type ServerWritableStream,
@@ -28,7 +27,7 @@ import {
 } from '../../wire/limits.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
 import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } from './calls.ts';
-import { IncomingCall, MAX_MESSAGE_BYTES, type PeerMessages, readMessages } from './peer-stream.ts';
+import { IncomingCall, MAX_MESSAGE_BYTES, type PeerStream } from './peer-stream.ts';
 import { addReflection, HEALTH_SERVICE, HealthService } from './standard-services.ts';
 
 /** The methods that are rejected when the connection limit is exceeded, or the heap is short. */
@@ -69,9 +68,9 @@ export class GrpcServer implements ProtocolListener {
     if (hasPeers) {
       server.acceptHttp2 = this.#accept;
       const { Converse } = serviceOf(RAFT_SERVICE);
-      const definition = { Converse: { ...Converse, requestDeserialize: readMessages } };
+      const definition = { Converse: { ...Converse, requestDeserialize: (bytes: Buffer) => bytes } };
       this.#grpc.addService(definition as ServiceDefinition, {
-        Converse: (call: ServerDuplexStream<PeerMessages, PeerMessages>) => this.#acceptPeerCall(call),
+        Converse: (call: PeerStream) => this.#acceptPeerCall(call),
       });
     }
     this.#health = new HealthService(server, this.#grpc);
@@ -109,10 +108,10 @@ export class GrpcServer implements ProtocolListener {
       if (connection.role !== 'peer') connection.socket.destroy();
   }
 
-  #acceptPeerCall(call: ServerDuplexStream<PeerMessages, PeerMessages>): void {
-    const { peers, clock, ledger } = this.#server;
+  #acceptPeerCall(call: PeerStream): void {
+    const { peers, ledger } = this.#server;
     if (peers === undefined) call.destroy();
-    else new IncomingCall(call, peers, admissionOf(call).connection, clock, ledger.accounts.peers);
+    else new IncomingCall(call, peers, admissionOf(call).connection, ledger);
   }
 
   /** Opens a port for clients. Resolves with the bound port. */

@@ -3,6 +3,7 @@ import type { ClientConnection, ConnectionHandler } from '../../net/client-conne
 import type { Frontend } from '../../net/frontend.ts';
 import type { LineInput } from '../../net/line-input.ts';
 import type { PeerConnection, PeerSession } from '../../net/security.ts';
+import { readWithRoom } from '../../net/shedding.ts';
 import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { sendReceipts } from '../../peers/incoming-lines.ts';
 
@@ -35,8 +36,10 @@ export class IncomingPeer implements PeerConnection {
       onLine: (line, bytes) => session.receiveLine(line, bytes),
       onEnd: () => socket.end(() => this.destroy()),
     });
-    socket.on('data', chunk => input.receive(chunk)).once('close', () => session.onClosed());
-    sendReceipts(socket, this.#server.clock);
+    const { ledger, clock } = this.#server;
+    readWithRoom(socket, ledger, clock, input);
+    socket.once('close', () => session.onClosed());
+    sendReceipts(socket, clock);
     return { sweep: now => input.hasTimedOut(now, this.#server.partialLineTimeoutMs) && this.destroy() };
   }
 

@@ -3,11 +3,13 @@
  * leader may lack the memory for that. It then removes the keys in place, which blocks it, but frees them as it goes.
  */
 import { HeapTooSmallError, isAboutToAbort, marginBytesOf } from '../../memory/heap-too-small.ts';
+import { OBJECT_BYTES } from '../../memory/sizes.ts';
 import type { Command } from '../../state/command-levels.ts';
 import { applyInSteps, type LongCommand } from '../../state/commands.ts';
+import type { Store } from '../../state/store.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
-import { removalBytesOf } from './write-costs.ts';
+import { removalBytesOf, removedKeysOf } from './write-costs.ts';
 
 /** A removal that needs less fits in any heap that still works. */
 const MAX_SMALL_REMOVAL_BYTES = 1_000_000;
@@ -17,6 +19,11 @@ type Context = Pick<ReplicaContext, 'store' | 'memory' | 'ledger'>;
 export function hasRoomForCopy(command: Command, { store, memory }: Context): boolean {
   const freeBytes = Math.max(memory.bytesForApplying, MAX_SMALL_REMOVAL_BYTES);
   return store.removalBytes() <= freeBytes || removalBytesOf(command, store) <= freeBytes;
+}
+
+/** Each event takes the place of a removed entry. New are only the lists of events, and any kept versions. */
+export function inPlaceBytesOf(command: Command, store: Store): number {
+  return removalBytesOf(command, store) - OBJECT_BYTES.event * removedKeysOf(command, store);
 }
 
 /**

@@ -100,13 +100,19 @@ export function scratchBytesOf(request: WriteRequest, store: Store): number {
 
 /** The most temporary memory that a write or the expiry of leases needs to remove keys. */
 export function removalBytesOf(command: WriteRequest | Command, store: Store): number {
+  const keys = removedKeysOf(command, store);
+  return keys === 0 ? 0 : store.removalBytes(store.policies, keys);
+}
+
+/** The most keys that a write or the expiry of leases removes. */
+export function removedKeysOf(command: WriteRequest | Command, store: Store): number {
   let keys = 0;
   for (const op of command.op === 'txn' ? operationsOf(command) : [command]) {
     if (op.op === 'remove' && isRangeRemoval(op)) keys += store.count(rangeOf(op));
     else if (op.op === 'revoke') keys += keysOfLease(op.lease, store);
     else if (op.op === 'time') keys += expiringKeysOf(op, store);
   }
-  return keys === 0 ? 0 : store.removalBytes(store.policies, keys);
+  return Math.min(keys, store.size);
 }
 
 /** Without `most`, even the list of the leases that are due may not fit, so any key may expire. */

@@ -1,9 +1,8 @@
-import type { AbandonedRequests } from '../../memory/abandoned-requests.ts';
 import { snapshotLimitsOf } from '../../memory/headroom.ts';
 import { needsMargin, warnOfTightHeap } from '../../memory/heap-too-small.ts';
+import type { Ledger } from '../../memory/ledger.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { logger } from '../../ports/events.ts';
-import type { Heap } from '../../ports/memory.ts';
 import type { SnapshotReceiver, SnapshotStorage } from '../../ports/storage.ts';
 import type { SnapshotCore } from '../../raft/core.ts';
 import type { Position } from '../../raft/log.ts';
@@ -16,6 +15,7 @@ import { SNAPSHOT_TIMEOUT_MS } from '../../wire/limits.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { Compaction } from './compaction.ts';
+import { LOAD_SLICE_BYTES } from './loader.ts';
 
 const log = logger('snapshots');
 
@@ -39,8 +39,7 @@ export class IncomingSnapshot {
   readonly #clock: Clock;
   readonly #scheduler: Scheduler;
   readonly #compaction: Pick<Compaction, 'install'>;
-  readonly #heap: Heap;
-  readonly #abandoned: AbandonedRequests;
+  readonly #ledger: Ledger;
   readonly #maxStateBytes: number;
   #incoming: SnapshotReceiver | undefined;
   #lastChunkAt = 0;
@@ -57,8 +56,7 @@ export class IncomingSnapshot {
     this.#clock = clock;
     this.#scheduler = scheduler;
     this.#compaction = compaction;
-    this.#heap = ledger.heap;
-    this.#abandoned = ledger.abandoned;
+    this.#ledger = ledger;
     this.#maxStateBytes = snapshotLimitsOf(ledger).stateBytes;
   }
 
@@ -144,8 +142,13 @@ export class IncomingSnapshot {
     const header = incoming?.header;
     if (incoming === undefined || header === undefined || incoming.isSaving || !this.#state.isVoteDurable)
       return;
-    if (!this.#abandoned.makeRoomForSnapshot(incoming.stateBytes)) return;
-    if (needsMargin(this.#heap, incoming.stateBytes)) warnOfTightHeap(this.#heap, incoming.stateBytes);
+    const { abandoned, heap } = this.#ledger;
+    if (!abandoned.makeRoomForSnapshot(incoming.stateBytes)) {
+      // The heap may be full of open calls instead, which no wait frees.
+      this.#ledger.shedClients?.(LOAD_SLICE_BYTES);
+      return;
+    }
+    if (needsMargin(heap, incoming.stateBytes)) warnOfTightHeap(heap, incoming.stateBytes);
     this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;
       this.#chunks.clear();

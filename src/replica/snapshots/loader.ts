@@ -5,8 +5,11 @@ import type { ReplicaContext } from '../context.ts';
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'state' | 'storage' | 'memory' | 'scheduler' | 'scheduleReadyCycle'
+  'store' | 'state' | 'storage' | 'memory' | 'ledger' | 'scheduler' | 'scheduleReadyCycle'
 >;
+
+/** What one time slice of the load may allocate, if it meets a large value. */
+export const LOAD_SLICE_BYTES = 7_000_000;
 
 export interface LoadListener {
   /** The store has been cleared. */
@@ -54,7 +57,11 @@ export class SnapshotLoader {
   /** Called in each Ready cycle, so that heartbeats and votes are not delayed. */
   runSlice(): void {
     if (this.#loading === undefined) return;
-    const { store, state, memory, scheduler, scheduleReadyCycle } = this.#context;
+    const { store, state, memory, ledger, scheduler, scheduleReadyCycle } = this.#context;
+    if (ledger.shedClients?.(LOAD_SLICE_BYTES)) {
+      scheduleReadyCycle();
+      return;
+    }
     const { index, steps } = this.#loading;
     const step = scheduler.startSlice('snapshot').advance(steps);
     if (step.done && step.value === undefined) return; // the node is stopping

@@ -15,9 +15,7 @@ import type { Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
-import { applyInPlace, hasRoomForCopy } from '../memory/in-place-removal.ts';
-import { makeRoomForNextEntry } from '../memory/large-writes.ts';
-import { removalBytesOf } from '../memory/write-costs.ts';
+import { applyInPlace, hasRoomForCopy, inPlaceBytesOf } from '../memory/in-place-removal.ts';
 import type { Watches } from '../watches/watches.ts';
 import { LargeResults, ticketOf, withoutResults } from './large-results.ts';
 import type { Writes } from './writes.ts';
@@ -120,7 +118,7 @@ export class Applier {
   /** Returns true if clients are giving back the memory that a removal needs. It is tried again in the next cycle. */
   #shedClientsFor(command: Command): boolean {
     const { store, ledger, scheduleReadyCycle } = this.#context;
-    const isShedding = ledger.shedClients?.(removalBytesOf(command, store)) === true;
+    const isShedding = ledger.shedClients?.(inPlaceBytesOf(command, store)) === true;
     if (isShedding) scheduleReadyCycle();
     return isShedding;
   }
@@ -180,7 +178,6 @@ export class Applier {
     if (ticket && outcome !== undefined) forwarding.onApplied(state.id, ticket, outcome);
     writes.onApplied(entry, outcome);
     this.#onApplied(entry);
-    if (state.role !== 'leader') makeRoomForNextEntry(entry.size, this.#context.ledger);
   }
 }
 

@@ -1,4 +1,5 @@
 import { diskFull } from '../../disk/disk-errors.ts';
+import { hasRoomToLog } from '../../memory/crowd.ts';
 import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
 import { valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
@@ -11,7 +12,6 @@ import { noQuorum } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
-import { hasRoomToLog } from '../memory/large-writes.ts';
 import type { Reads } from '../reads/reads.ts';
 import { commandOf } from './command.ts';
 import { type Batch, checkAll, type Gate } from './gates.ts';

@@ -1,6 +1,9 @@
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
+import { crowdMarginOf } from '../../../src/memory/crowd.ts';
 import { HeapGuard } from '../../../src/memory/heap-guard.ts';
+import { Ledger } from '../../../src/memory/ledger.ts';
+import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -23,7 +26,12 @@ function leaveFree(freeBytes: number): void {
 describe(
   'the guard of the heap',
   simulated(() => {
-    const createGuard = (isCrowded = true) => new HeapGuard(simulation().main.clock, () => isCrowded);
+    const createGuard = (isCrowded = true, marginBytes = 0) =>
+      new HeapGuard(
+        simulation().main.clock,
+        () => isCrowded,
+        () => marginBytes,
+      );
 
     afterEach(() => setRoomMaker(() => true));
 
@@ -53,10 +61,68 @@ describe(
       expect(guard.admit('lasting')).to.equal(true);
     });
 
-    it('all but urgent work also needs room for the growth of the work that has started', () => {
+    it('all but urgent work also has to leave a margin', () => {
       leaveFree(9 * MB);
-      expect(KINDS.filter(kind => createGuard().admit(kind, 4 * MB))).to.eql(['urgent']);
+      expect(KINDS.filter(kind => createGuard(true, 4 * MB).admit(kind))).to.eql(['urgent']);
     });
+  }),
+);
+
+describe('the margin that a crowd leaves', () => {
+  function marginOf(callMegabytes: number, valueMebibytes: number, workBytes = 0): number {
+    const ledger = new Ledger(UNLIMITED_HEAP);
+    ledger.accounts.calls.set(callMegabytes * MB);
+    ledger.maxValueBytes = valueMebibytes * 2 ** 20;
+    return crowdMarginOf(ledger, workBytes);
+  }
+
+  it('only values above 1 MiB need one', () => {
+    expect([0, 1, 4].map(size => marginOf(30, size))).to.eql([0, 0, 9 * 2 ** 20]);
+  });
+
+  it('it is no larger than what the clients can give back', () => {
+    expect([2, 3, 30].map(calls => marginOf(calls, 0, 40 * MB) / MB)).to.eql([0, 4, 40]);
+  });
+});
+
+describe(
+  'a crowded follower with a short heap',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 3 });
+
+    afterEach(() => setRoomMaker(() => true));
+
+    /** Connects 1,000 idle clients to a follower, and returns how many are left after the action. */
+    async function clientsLeftAfter(
+      action: (leader: string, follower: string) => Promise<void>,
+    ): Promise<number> {
+      const [leader = '', follower = ''] = await cluster.idsFromLeader();
+      const clients: LineClient[] = [];
+      while (clients.length < 1_000) clients.push(await LineClient.connect(cluster.address(follower)));
+      await advance(1_000);
+      await action(leader, follower);
+      await advance(1_000);
+      const count = clients.filter(({ socket }) => !socket.destroyed && !socket.readableEnded).length;
+      for (const { socket } of clients) socket.destroy();
+      return count;
+    }
+
+    for (const [text, firstCharacter, closesClients] of [
+      ['ASCII', 'x', false],
+      ['non-Latin', '€', true],
+    ] as const)
+      it(`with 8 MB free, 1 MB of ${text} text from the leader closes ${closesClients ? 'some' : 'no'} connections`, async () => {
+        const value = firstCharacter.padEnd(999_000, 'x');
+        const count = await clientsLeftAfter(async (leader, follower) => {
+          leaveFree(8 * MB);
+          await cluster.request(leader, { op: 'set', key: 'k', value });
+          await advance(100);
+          leaveFree(100 * MB);
+          expect((await cluster.request(follower, { op: 'get', key: 'k' })).value).to.equal(value);
+        });
+        // This heap stays short whatever is closed, so only the clients that are charged 2 MB remain.
+        expect(count).to.equal(closesClients ? 488 : 1_000);
+      });
   }),
 );
 

@@ -1,6 +1,7 @@
 /** Fills real heaps. A node that aborts closes its connections, which fails the test. */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { generateKeyPair } from '../../../client/encryption/age.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
@@ -351,6 +352,20 @@ long.describe('a node whose memory fills up', function () {
     expect((await send(FAILING_REMOVAL)).ok).to.equal(false);
     await accept({ op: 'remove', prefix: '/' });
     await expectCatchUp('n3');
+  });
+
+  it('a follower that removes keys in place keeps its idle clients', async () => {
+    await start(id => (id === 'n3' ? 128 : 512), 3, ['--election-timeout', '2000']);
+    expect(await write(3_500, index => batch(`/${index}`, ''))).to.equal(undefined);
+    await addVoters(cluster.nodes, LineClient.request);
+    await expectCatchUp('n3');
+    const clients: LineClient[] = [];
+    while (clients.length < 1_000) clients.push(await LineClient.connect(cluster.node('n3').address));
+    await sleep(1_500); // a node never closes a connection in its first second
+    await accept({ op: 'remove', prefix: '/' });
+    await expectCatchUp('n3');
+    expect((await send({ op: 'status' }, 'n3')).connections).to.be.at.least(1_000);
+    await Promise.all(clients.map(client => client.close()));
   });
 
   it('a follower that cannot hold the versions of a removal says how much heap it needs, and catches up with that', async () => {
