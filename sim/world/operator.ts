@@ -146,7 +146,10 @@ export class Operator {
   }
 
   #canSpare(node: SimNode): boolean {
-    const remaining = this.#intactNodes.filter(other => other !== node).map(({ id }) => id);
-    return this.#configurations.every(configuration => isQuorum(remaining, configuration));
+    const remaining = this.#intactNodes.filter(other => other !== node);
+    // Empty nodes rightly wait for a missing one, which may have the only copy. Only `init` would end that wait.
+    if (remaining.every(({ durable }) => durable.last === 0)) return false;
+    const ids = remaining.map(({ id }) => id);
+    return this.#configurations.every(configuration => isQuorum(ids, configuration));
   }
 }
