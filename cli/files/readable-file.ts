@@ -4,7 +4,7 @@ import type { ReadFinding } from '../../src/config/read-findings.ts';
 
 /** Call it once the file has been created. `name` is what the warning calls it. */
 export function findReadableFile(path: string, decryptedKeys: readonly string[], name = path): ReadFinding[] {
-  const stats = decryptedKeys.length === 0 ? undefined : statSync(path, { throwIfNoEntry: false });
+  const stats = decryptedKeys.length === 0 ? undefined : statOf(() => statSync(path));
   return stats !== undefined && isReadable(stats)
     ? [{ code: 'readable-file', keys: decryptedKeys, file: name }]
     : [];
@@ -12,16 +12,17 @@ export function findReadableFile(path: string, decryptedKeys: readonly string[],
 
 /** Call it before anything is printed. It returns the same check for the empty file, if any, that `>` has opened. */
 export function standardOutputCheck(): (decryptedKeys: readonly string[]) => ReadFinding[] {
-  const stats = statOfStandardOutput();
+  const stats = statOf(() => fstatSync(process.stdout.fd));
   const isExposed = stats !== undefined && isReadable(stats) && stats.size === 0;
   return keys => (isExposed && keys.length > 0 ? [{ code: 'readable-file', keys, file: undefined }] : []);
 }
 
-function statOfStandardOutput(): Stats | undefined {
+/** A warning must not fail its command. The file may never have been written, and standard output may be closed. */
+function statOf(stat: () => Stats): Stats | undefined {
   try {
-    return fstatSync(process.stdout.fd);
+    return stat();
   } catch {
-    return undefined; // Standard output is closed, or is not a file descriptor.
+    return undefined;
   }
 }
 

@@ -194,6 +194,15 @@ describe('secrets in layers', function () {
     },
   );
 
+  long.it('export skips a leased secret below a key that it writes as a file', async () => {
+    await write({ '/leased/db': 'plain' });
+    await writer.set('/leased/db/token', ours, { ttl: 600 });
+    const target = join(directory, 'leased');
+    const { status, err } = await cluster.run('export', '/leased/', '--to', target, '--identity', identity);
+    expect(status, err).to.equal(0);
+    expect(readFileSync(join(target, 'db'), 'utf8')).to.equal('plain');
+  });
+
   long.it('get warns if it prints a decrypted value to a new file that others can read', async function () {
     if (process.platform === 'win32') skip(this, 'Windows has no file modes');
     await write({ '/prod/password': ours, '/prod/size': '1' });
