@@ -6,9 +6,12 @@ import type { Entry } from '../results.ts';
 
 /**
  * Returns the ciphertexts that a reader would use. `entriesOf` gives the entries of one of its prefixes, decrypted as far
- * as earlier calls have asked for. It must not throw.
+ * as earlier calls have asked for. Only `sealedKeys` can have any. It must not throw.
  */
-export type SecretFinder = (entriesOf: (prefix: string) => Layer['entries']) => Iterable<Secret>;
+export type SecretFinder = (
+  entriesOf: (prefix: string) => Layer['entries'],
+  sealedKeys: readonly string[],
+) => Iterable<Secret>;
 
 /** The entries of one prefix, as the cluster stores them. */
 export interface StoredEntries {
@@ -50,9 +53,9 @@ export class ViewSecrets {
   ): SealedEntry[] {
     if (sealed.length === 0 || this.#findSecrets === undefined) return sealed.map(entry => ({ entry }));
     const used = new Map<string, Set<string>>();
-    for (const { key, ciphertext } of this.#findSecrets(prefix =>
-      this.#revealAll(storedAt(prefix) ?? new Map()),
-    ))
+    const entriesOf = (prefix: string) => this.#revealAll(storedAt(prefix) ?? new Map());
+    const sealedKeys = sealed.map(({ key }) => key);
+    for (const { key, ciphertext } of this.#findSecrets(entriesOf, sealedKeys))
       used.set(key, (used.get(key) ?? new Set<string>()).add(ciphertext));
     return sealed.flatMap(entry => {
       const ciphertexts = used.get(entry.key);

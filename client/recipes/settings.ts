@@ -85,9 +85,9 @@ export function settings<Values extends object>(
   const view = new View(context, {
     subject: directories.map(name => excerpt(name)).join(', '),
     cacheFile,
-    findSecrets(entriesOf) {
+    findSecrets(entriesOf, sealedKeys) {
       const reading = readLayers(entriesOf);
-      return [...readers.values()].flatMap(reader => reader.findSecrets(reading));
+      return [...readersOf(sealedKeys).values()].flatMap(reader => reader.findSecrets(reading));
     },
     findInvalidKeys(entriesOf) {
       const reading = readLayers(prefix => entriesOf({ prefix }));
@@ -102,23 +102,24 @@ export function settings<Values extends object>(
     for (const path of [name, trimName(name)])
       namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
 
+  /** The settings that these keys may affect. */
+  function readersOf(keys: readonly string[]): ReadonlyMap<string, SettingReader> {
+    const paths = directories.flatMap(prefix =>
+      keys.flatMap(key => (key.startsWith(prefix) ? pathsOf(key.slice(prefix.length)) : [])),
+    );
+    if (paths.some(mayAffectAnyMember)) return readers;
+    const names = [...new Set(paths)].flatMap(path => namesByPath.get(path) ?? []);
+    return new Map(names.map(name => [name, readers.get(name) as SettingReader]));
+  }
+
   const allProblems = () => [...readers.values()].flatMap(({ problems }) => problems);
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
-    const paths = new Set(
-      directories.flatMap(prefix =>
-        changes.flatMap(({ key }) => (key.startsWith(prefix) ? pathsOf(key.slice(prefix.length)) : [])),
-      ),
-    );
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    const names = [...paths].some(mayAffectAnyMember)
-      ? readers.keys()
-      : [...paths].flatMap(path => namesByPath.get(path) ?? []);
     const reading = readLayers((_, index) => entries[index]);
     const findings: Finding[] = [];
-    for (const name of new Set(names)) {
-      const reader = readers.get(name) as SettingReader;
+    for (const [name, reader] of readersOf([...changedKeys])) {
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
       const value = reader.read(reading);
       findings.push(...reader.findings);

@@ -11,6 +11,8 @@ const PROGRESS_RETRY_DELAY_MS = 50;
 /** The revision of a feed that has not been read yet. An empty store is at revision 0. */
 const UNREAD_REV = -1;
 
+const MAX_EARLIER_ENTRIES = 16;
+
 /** A change of one key in a cache. */
 export interface CacheChange {
   readonly key: string;
@@ -56,8 +58,8 @@ export class Feed {
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
   readonly #secrets: ViewSecrets | undefined;
-  /** The published keys with ciphertext that the reader has not needed so far. */
-  readonly #sealedKeys = new Set<string>();
+  /** The published keys with ciphertext that the reader has not needed so far, and their earlier entries. */
+  readonly #sealedKeys = new Map<string, Entry[]>();
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
   /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
@@ -184,10 +186,10 @@ export class Feed {
 
   stageUpTo(rev: number): void {
     if (this.#held === undefined || this.#held.rev > rev) return;
-    this.#staged ??= { changes: new Map(), isComplete: false };
-    const { changes } = this.#staged;
-    for (const event of this.#held.events)
-      changes.set(event.key, entryAfter(event, changes.get(event.key) ?? this.entries.get(event.key)));
+    for (const event of this.#held.events) {
+      const { key } = event;
+      this.stage(key, entryAfter(event, this.#staged?.changes.get(key) ?? this.entries.get(key)));
+    }
     this.dueRev = Math.max(this.dueRev, this.#held.rev);
     this.#held = undefined;
   }
@@ -207,23 +209,25 @@ export class Feed {
   /** Those of `nextEntries` that have ciphertext. */
   get sealedEntries(): Entry[] {
     const { get } = this.nextEntries;
-    return [...new Set([...this.#sealedKeys, ...(this.#staged?.changes.keys() ?? [])])]
+    return [...new Set([...this.#sealedKeys.keys(), ...(this.#staged?.changes.keys() ?? [])])]
       .flatMap(key => get(key) ?? [])
       .filter(entry => this.#secrets?.isSealed(entry));
   }
 
-  /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */
+  /** Leaves out one of `nextEntries`. Its key gets the entry that it had before. */
   discard(entry: Entry): void {
-    const published = this.storedEntries.get(entry.key);
-    this.#stage(entry.key, published === entry ? undefined : published);
+    this.stage(entry.key, this.#entriesBefore(entry).at(-1));
   }
 
-  /** Makes `publish` look at one of `nextEntries` again, because more of it has been decrypted. */
-  refresh(entry: Entry): void {
-    this.#stage(entry.key, entry);
+  #entriesBefore(entry: Entry): Entry[] {
+    const { key } = entry;
+    const entries = [this.#sealedKeys.get(key) ?? [], this.storedEntries.get(key) ?? []].flat();
+    const index = entries.indexOf(entry);
+    return index === -1 ? entries.slice(-MAX_EARLIER_ENTRIES) : entries.slice(0, index);
   }
 
-  #stage(key: string, entry: Entry | undefined): void {
+  /** Staging one of `nextEntries` makes `publish` look at it again, as when more of it has been decrypted. */
+  stage(key: string, entry: Entry | undefined): void {
     this.#staged ??= { changes: new Map(), isComplete: false };
     this.#staged.changes.set(key, entry);
   }
@@ -239,7 +243,8 @@ export class Feed {
     for (const [key, stored] of changes) {
       const before = this.entries.get(key);
       const entry = stored && (this.#secrets?.reveal(stored) ?? stored);
-      if (stored !== undefined && this.#secrets?.isSealed(stored)) this.#sealedKeys.add(key);
+      if (stored !== undefined && this.#secrets?.isSealed(stored))
+        this.#sealedKeys.set(key, this.#entriesBefore(stored));
       else this.#sealedKeys.delete(key);
       if (isSameEntry(before, entry)) continue;
       setOrDelete(this.storedEntries, key, stored);

@@ -358,7 +358,7 @@ export class View {
   #stageDecrypted(feed: Feed, entry: Entry, error: Error | undefined): void {
     const isSelected = this.#feeds.get(idOfTarget(feed.target)) === feed;
     if (!isSelected || !feed.isRead || feed.nextEntries.get(entry.key) !== entry) return;
-    if (error === undefined) feed.refresh(entry);
+    if (error === undefined) feed.stage(entry.key, entry);
     else if (!feed.isLoaded) this.#fail(error);
     else {
       feed.discard(entry);

@@ -66,6 +66,34 @@ describe('secrets in layers', function () {
     expect(warnings).to.deep.equal([]);
   });
 
+  it('a secret that became unreadable while it was overridden has its last readable value', async () => {
+    await write({ '/common/password': ours, '/prod/password': 'override' });
+    const settings = reader.settings(LAYERS, { password: '', round: 0 });
+    await settings.$ready;
+    for (const round of [1, 2]) {
+      await write({ '/common/password': theirs, '/common/round': String(round) });
+      await eventually('the change has arrived', () => settings.round === round);
+    }
+    await writer.remove('/prod/password');
+    await eventually('the override has gone', () => settings.password !== 'override');
+    expect(settings.password).to.equal('ours');
+  });
+
+  it('a secret that no setting uses does not make an update validate other settings', async () => {
+    await write({ '/prod/url': 'a', '/prod/unused': ours });
+    let checks = 0;
+    const validate = (value: unknown) => {
+      checks += 1;
+      return { value: String(value) };
+    };
+    const url = { '~standard': { version: 1, vendor: 'test', validate } } as const;
+    const settings = reader.settings(LAYERS, { url: '', size: 0 }, { validate: { url } });
+    await settings.$ready;
+    await write({ '/prod/size': '1' });
+    await eventually('the change has arrived', () => settings.size === 1);
+    expect(checks).to.equal(1);
+  });
+
   long.it('env and render start despite an overridden secret, and fail over one that they use', async () => {
     await write({ '/common/password': theirs, '/prod/password': ours });
     const run = (command: string, ...flags: string[]) =>
