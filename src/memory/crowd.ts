@@ -17,7 +17,7 @@ const RECORD_COPIES = 2;
 const RECORD_MARGIN_BYTES = 2_000_000;
 
 /** What the clients are charged beyond `FEW_CLIENTS_BYTES`. */
-function crowdBytesOf({ accounts }: Ledger): number {
+export function crowdBytesOf({ accounts }: Ledger): number {
   return Math.max(0, accounts.calls.bytes + accounts.connections.bytes - FEW_CLIENTS_BYTES);
 }
 

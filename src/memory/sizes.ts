@@ -93,6 +93,27 @@ export function entryBytes(value: string): number {
 
 /** The heap that a byte of JSON takes as text and again as parsed values, if its characters take two bytes. */
 export const TWO_BYTE_DECODING_RATIO = 4;
+const DECODED_OBJECT_BYTES = 64;
+const [OPENING_BRACE, OPENING_BRACKET, SPACE] = [0x7b, 0x5b, 0x20];
+/** In UTF-8, a character above U+00FF starts with this byte or a higher one. */
+const MIN_TWO_BYTE_LEAD = 0xc4;
+
+/**
+ * About the heap that decoding this JSON or protobuf takes. In JSON an object starts with a bracket, and in protobuf a
+ * small one starts with a length that is a control character.
+ */
+export function decodingBytesOf(pieces: readonly Uint8Array[]): number {
+  let [size, objects, hasTwoByteText] = [0, 0, false];
+  for (const piece of pieces) {
+    size += piece.length;
+    for (let index = 0; index < piece.length; index += 1) {
+      const byte = piece[index] as number;
+      if (byte < SPACE || byte === OPENING_BRACE || byte === OPENING_BRACKET) objects += 1;
+      else if (byte >= MIN_TWO_BYTE_LEAD) hasTwoByteText = true;
+    }
+  }
+  return (hasTwoByteText ? TWO_BYTE_DECODING_RATIO : 2) * size + DECODED_OBJECT_BYTES * objects;
+}
 
 /** An upper bound for the heap size of a decoded log entry that is not tiny, per byte of its encoded record. */
 export const DECODED_TO_ENCODED_RATIO = 3;

@@ -1,7 +1,7 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
 import type { Account } from '../memory/ledger.ts';
-import { stringBytes, TWO_BYTE_DECODING_RATIO } from '../memory/sizes.ts';
+import { stringBytes } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 
 const NEWLINE = 0x0a;
@@ -45,8 +45,8 @@ export class LineBuffer {
     return this.#partialLine.length - this.#reservedBytes;
   }
 
-  get isPartialLineAscii(): boolean {
-    return isAscii(this.#partialLine.subarray(0, this.partialBytes));
+  get partialLine(): Buffer {
+    return this.#partialLine.subarray(0, this.partialBytes);
   }
 
   /** For peers: raises the line limit and exempts the connection from the budget. */
@@ -85,7 +85,7 @@ export class LineBuffer {
 
   #appendPartial(bytes: Buffer): void {
     const length = this.partialBytes + bytes.length;
-    const start = this.partialBytes > 0 ? this.#partialLine.subarray(0, this.partialBytes) : bytes;
+    const start = this.partialBytes > 0 ? this.partialLine : bytes;
     const limit = this.#limitOf(start, length);
     if (length > limit) this.#fail('LINE_TOO_LONG');
     else if (length > this.#partialLine.length && !this.#grow(length, limit)) this.#fail('BUSY');
@@ -112,7 +112,7 @@ export class LineBuffer {
   }
 
   takePartial(): Buffer {
-    const bytes = this.#partialLine.subarray(0, this.partialBytes);
+    const bytes = this.partialLine;
     this.#budget?.release(this.#reservedBytes);
     this.#reservedBytes = 0;
     this.#partialLine = EMPTY_BUFFER;
@@ -219,13 +219,9 @@ export class LineInput {
     this.#buffer.trustSender(maxLineBytes);
   }
 
-  /** About the heap needed to parse the lines that this chunk ends. Node.js keeps long ASCII text outside the heap. */
-  heapBytesFor(chunk: Buffer): number {
-    const buffer = this.#buffer;
-    if (buffer.partialBytes === 0) return chunk.length;
-    if (!chunk.includes(NEWLINE)) return 0;
-    const bytes = buffer.partialBytes + chunk.length;
-    return buffer.isPartialLineAscii && isAscii(chunk) ? bytes : TWO_BYTE_DECODING_RATIO * bytes;
+  /** The bytes that are decoded if this chunk is received next. */
+  decodedWith(chunk: Buffer): Buffer[] {
+    return chunk.includes(NEWLINE) ? [this.#buffer.partialLine, chunk] : [];
   }
 
   receive(chunk: Buffer): void {

@@ -5,8 +5,9 @@
 import type { Readable } from 'node:stream';
 import { hasFreeHeapForObjects } from '../document/heap-room.ts';
 import { CONNECTION_BYTES } from '../memory/connection-flow.ts';
-import { crowdMarginOf, FEW_CLIENTS_BYTES } from '../memory/crowd.ts';
+import { crowdBytesOf, crowdMarginOf, FEW_CLIENTS_BYTES } from '../memory/crowd.ts';
 import type { Ledger } from '../memory/ledger.ts';
+import { decodingBytesOf } from '../memory/sizes.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ClientConnection } from './client-connection.ts';
 
@@ -68,8 +69,8 @@ export class Shedder {
 }
 
 interface PeerInput {
-  /** The heap that `receive` needs for this chunk. */
-  heapBytesFor(chunk: Buffer): number;
+  /** The bytes that `receive` decodes for this chunk, which may include earlier ones. */
+  decodedWith(chunk: Buffer): readonly Buffer[];
   receive(chunk: Buffer): void;
 }
 
@@ -77,7 +78,7 @@ interface PeerInput {
 export function readWithRoom(source: Readable, ledger: Ledger, clock: Clock, input: PeerInput): void {
   let uncheckedBytes = 0;
   source.on('data', (chunk: Buffer) => {
-    const bytes = uncheckedBytes + input.heapBytesFor(chunk);
+    const bytes = crowdBytesOf(ledger) === 0 ? 0 : uncheckedBytes + decodingBytesOf(input.decodedWith(chunk));
     const isCheckDue = bytes >= CHECK_INTERVAL_BYTES;
     if (isCheckDue && ledger.shedClients?.(bytes)) {
       source.pause().unshift(chunk);

@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import type { Ledger } from '../../memory/ledger.ts';
-import { TWO_BYTE_DECODING_RATIO } from '../../memory/sizes.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { readWithRoom } from '../../net/shedding.ts';
@@ -188,7 +187,8 @@ export class IncomingCall implements PeerConnection {
     this.#connection = connection;
     this.#outbox = new Outbox(encodeFrame, clock, ledger.accounts.peers);
     readWithRoom(stream, ledger, clock, {
-      heapBytesFor: bytes => this.#heapBytesFor(bytes),
+      // A stranger gets no memory from the clients.
+      decodedWith: bytes => (this.#session === undefined ? [] : [...this.#parts, bytes]),
       receive: bytes => this.#receiveAll(this.#decode(() => readMessages(bytes)) ?? {}),
     });
     stream.on('error', () => {});
@@ -213,12 +213,6 @@ export class IncomingCall implements PeerConnection {
 
   destroy(): void {
     this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'the peer stream is closed; reconnect') });
-  }
-
-  /** Any text may be non-Latin. A stranger gets no memory from the clients. */
-  #heapBytesFor({ length }: Buffer): number {
-    if (this.#session === undefined) return 0;
-    return TWO_BYTE_DECODING_RATIO * (this.#parts.length * PART_BYTES + length);
   }
 
   #receiveAll({ messages = [], part, last = false }: PeerMessages): void {

@@ -79,6 +79,18 @@ long.describe('a crowd of streams on a small heap', function () {
       expect((await send('n1', LARGE_WRITE)).error).to.equal(undefined);
     });
 
+  for (const [transport, crowded, contacted] of [
+    ['lines', 'n2', 'n1'],
+    ['grpc', 'n1', 'n2'],
+  ] as const)
+    it(`${crowded} receives a transaction with 262,144 conditions from ${contacted} over ${transport}`, async () => {
+      await start(2, ['--transport', transport]);
+      await crowd(crowded);
+      const removal = { op: 'remove', key: 'k', if: Array(128).fill({ mod: 0 }) };
+      const write = { large: true, ...txn(Array(16).fill(txn(Array(128).fill(removal)))) };
+      expect((await send(contacted, write)).error?.code).to.be.oneOf([undefined, 'BUSY']);
+    });
+
   it('a leader receives a large forwarded write', async () => {
     await start(2);
     await crowd('n1');
