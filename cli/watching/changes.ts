@@ -17,7 +17,7 @@ export const changes = clientCommand({
   usage: 'changes [PREFIX] [--since TIME | --from REV] [--reveal]',
   details: `Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value, previous value and
 message. Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all
-permissions also see changes of permissions and policies, and failed logins.
+permissions also see changes of permissions and policies, and failed logins, whatever the PREFIX.
 
 TIME is local time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. Nodes retain only
 recent history (see raftline serve --help), and a warning is printed if earlier changes were compacted. Exits with 1 if there are

@@ -39,8 +39,8 @@ that takes several revisions counts as one change. All keys of one rendering are
 
 With --format yaml, json or properties, the arguments are layers, and some may be empty. A key of a later layer overrides that of
 an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
-Members are sorted, unless import --keep-order has recorded their order. Properties are named and overridden as in Spring, such
-as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
+Members are sorted within each layer, unless import --keep-order has recorded their order. Properties are named and overridden
+as in Spring, such as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
 extension of FILE can stand in for --format.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
