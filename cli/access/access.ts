@@ -1,7 +1,7 @@
 import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { parseAddressUser, resolveLogin, setPromptedPassword } from '../../client/login.ts';
 import type { RoleLimits, RoleStatus } from '../../client/results.ts';
-import { textLines } from '../../src/files/text-file.ts';
+import { textLines } from '../../src/files/text-stream.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import {
   type CommandContext,

@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
 import type { Misfit } from '../../src/document/flatten.ts';
-import { decodeText, textLines } from '../../src/files/text-file.ts';
+import { decodeText, textLines } from '../../src/files/text-stream.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';

@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import { textLines } from '../../src/files/text-file.ts';
+import { textLines } from '../../src/files/text-stream.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { LEASE_SUBCOMMANDS } from '../coordination/lease.ts';
 import { loadClientCommands } from '../program/client-commands.ts';

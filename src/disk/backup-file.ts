@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs';
 import { pipeline, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { decodeText } from '../files/text-file.ts';
+import { decodeText } from '../files/text-stream.ts';
 import { RaftlineError } from '../wire/errors.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { decodeText, decodeTextFile, textLines } from '../../../src/files/text-file.ts';
+import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { decodeText, textLines } from '../../../src/files/text-stream.ts';
 import { long } from '../../shared/long.ts';
 
 const TEXT = 'name = Größe 🎉\r\nlast';
