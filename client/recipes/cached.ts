@@ -24,6 +24,8 @@ export class Cached {
   readonly #ready: Promise<void>;
   readonly #entries: ReadonlyMap<string, Entry>;
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
+  /** The entries that `get` has searched for ciphertext. */
+  readonly #checkedEntries = new WeakSet<Entry>();
   readonly #reported = new ReportedFindings();
   #isReadyAwaited = false;
 
@@ -63,7 +65,10 @@ export class Cached {
 
   /** The value of a key; undefined if it does not exist or is not loaded yet. */
   get(key: string): string | undefined {
-    const value = this.#entries.get(key)?.value ?? undefined;
+    const entry = this.#entries.get(key);
+    const value = entry?.value ?? undefined;
+    if (entry === undefined || this.#checkedEntries.has(entry)) return value;
+    this.#checkedEntries.add(entry);
     if (mayHoldCiphertext(value))
       warnOfFindings(this.#reported.add(findUndecrypted(secretsInValue(key, value))));
     return value;
