@@ -1,17 +1,25 @@
-/* Decrypts the secrets that the reader of a view uses. That is asynchronous and publishing is not, so it comes first. */
-import { isArmoured, mayHoldCiphertext, type Secret } from '../../src/config/ciphertext.ts';
+/*
+ * Decrypts the secrets of a view. That is asynchronous and publishing is not, so it comes first. An overridden secret is
+ * decrypted too, since its override takes its type, and a setting may fall back to its last valid value. But one that
+ * cannot be decrypted is an error only once the reader uses it.
+ */
+import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
 import type { Layer } from '../../src/config/read-layer.ts';
 import type { Identity } from '../encryption/identity.ts';
 import type { Entry } from '../results.ts';
 
-/**
- * Returns the ciphertexts that a reader would use. `entriesOf` gives the entries of one of its prefixes, decrypted as far
- * as earlier calls have asked for. Only `sealedKeys` can have any. It must not throw.
- */
+/** Returns the ciphertexts that a reader would use, of which only those in `keys` matter. It must not throw. */
 export type SecretFinder = (
   entriesOf: (prefix: string) => Layer['entries'],
-  sealedKeys: readonly string[],
+  keys: readonly string[],
 ) => Iterable<Secret>;
+
+export interface SecretUse {
+  /** Default: the reader uses every secret. */
+  readonly findSecrets?: SecretFinder | undefined;
+  /** Other keys are never decrypted. Default: all may be read. */
+  readonly mayRead?: (key: string) => boolean;
+}
 
 /** The entries of one prefix, as the cluster stores them. */
 export interface StoredEntries {
@@ -19,22 +27,15 @@ export interface StoredEntries {
   values(): Iterable<Entry>;
 }
 
-/** An entry to decrypt. Without `ciphertexts`, all its parts are needed. */
-export interface SealedEntry {
-  readonly entry: Entry;
-  readonly ciphertexts?: ReadonlySet<string>;
-}
-
 export class ViewSecrets {
   readonly #identity: Identity;
-  readonly #findSecrets: SecretFinder | undefined;
-  /** By stored entry. A JSON value is incomplete while it has encrypted members that nobody has needed. */
-  readonly #decrypted = new WeakMap<Entry, { readonly entry: Entry; readonly isComplete: boolean }>();
+  readonly #use: SecretUse;
+  /** By stored entry. `errors` has the ciphertexts that are left, which in a JSON value may be only some members. */
+  readonly #decrypted = new WeakMap<Entry, { readonly entry: Entry; readonly errors?: Map<string, Error> }>();
 
-  /** Without `findSecrets`, every value counts as used. */
-  constructor(identity: Identity, findSecrets: SecretFinder | undefined) {
+  constructor(identity: Identity, use: SecretUse) {
     this.#identity = identity;
-    this.#findSecrets = findSecrets;
+    this.#use = use;
   }
 
   /** A stored entry, as far as it has been decrypted. */
@@ -42,42 +43,66 @@ export class ViewSecrets {
     return this.#decrypted.get(entry)?.entry ?? entry;
   }
 
+  /** Whether a stored entry has yet to be passed to `decrypt`. */
   isSealed(entry: Entry): boolean {
-    return mayHoldCiphertext(entry.value) && this.#decrypted.get(entry)?.isComplete !== true;
+    if (!mayHoldCiphertext(entry.value) || this.#decrypted.has(entry)) return false;
+    return this.#use.mayRead?.(entry.key) ?? true;
   }
 
-  /** Those of the sealed entries that the reader needs. Ask again after decrypting them, until there are none. */
-  selectUsed(
-    sealed: readonly Entry[],
+  /** Why some part of a stored entry could not be decrypted. */
+  errorOf(entry: Entry): Error | undefined {
+    return this.#decrypted.get(entry)?.errors?.values().next().value;
+  }
+
+  /** Decrypts as much of a stored entry as it can, and records why the rest fails. */
+  async decrypt(entry: Entry): Promise<void> {
+    const { key } = entry;
+    const stored = entry.value ?? '';
+    try {
+      this.#decrypted.set(entry, { entry: { ...entry, value: await this.#identity.decrypt(key, stored) } });
+    } catch {
+      const errors = new Map<string, Error>();
+      for (const { ciphertext } of secretsInValue(key, stored)) {
+        const alone = this.#identity.decrypt(key, stored, text => text === ciphertext);
+        await alone.catch(error => errors.set(ciphertext, error));
+      }
+      const value = await this.#identity.decrypt(key, stored, text => !errors.has(text));
+      this.#decrypted.set(entry, { entry: { ...entry, value }, errors });
+    }
+  }
+
+  /** Those of these unreadable entries that the reader needs, each with the error of a part that it needs. */
+  findFailures(
+    unreadable: readonly Entry[],
     storedAt: (prefix: string) => StoredEntries | undefined,
-  ): SealedEntry[] {
-    if (sealed.length === 0 || this.#findSecrets === undefined) return sealed.map(entry => ({ entry }));
-    const used = new Map<string, Set<string>>();
+  ): Map<Entry, Error> {
+    const { findSecrets } = this.#use;
+    if (unreadable.length === 0 || findSecrets === undefined)
+      return new Map(unreadable.map(entry => [entry, this.errorOf(entry) as Error]));
     const entriesOf = (prefix: string) => this.#revealAll(storedAt(prefix) ?? new Map());
-    const sealedKeys = sealed.map(({ key }) => key);
-    for (const { key, ciphertext } of this.#findSecrets(entriesOf, sealedKeys))
-      used.set(key, (used.get(key) ?? new Set<string>()).add(ciphertext));
-    return sealed.flatMap(entry => {
-      const ciphertexts = used.get(entry.key);
-      return ciphertexts === undefined ? [] : { entry, ciphertexts };
-    });
+    const keys = unreadable.map(({ key }) => key);
+    const used = new Set(Array.from(findSecrets(entriesOf, keys), ({ key, ciphertext }) => key + ciphertext));
+    return new Map(
+      unreadable.flatMap(entry =>
+        [...(this.#decrypted.get(entry)?.errors ?? [])]
+          .filter(([ciphertext]) => used.has(entry.key + ciphertext))
+          .map(([, error]) => [entry, error] as const),
+      ),
+    );
   }
 
-  async decrypt({ entry, ciphertexts }: SealedEntry): Promise<void> {
-    const before = this.reveal(entry).value ?? '';
-    const value = await this.#identity.decrypt(entry.key, before, text => ciphertexts?.has(text) ?? true);
-    const hasUnusedParts = ciphertexts !== undefined && !isArmoured(before) && mayHoldCiphertext(value);
-    this.#decrypted.set(entry, {
-      entry: { ...entry, value },
-      isComplete: !hasUnusedParts || value === before,
-    });
-  }
-
+  /** Rejects if one of the secrets cannot be decrypted. */
   async decryptCopies(entries: readonly Entry[], secrets: readonly Secret[]): Promise<Entry[]> {
     const ciphertexts = new Set(secrets.map(({ ciphertext }) => ciphertext));
-    const copies = entries.map(entry => ({ ...entry }));
-    for (const entry of copies) if (this.isSealed(entry)) await this.decrypt({ entry, ciphertexts });
-    return copies.map(entry => this.reveal(entry));
+    const copies: Entry[] = [];
+    for (const entry of entries) {
+      const { key, value } = entry;
+      copies.push({
+        ...entry,
+        value: value && (await this.#identity.decrypt(key, value, text => ciphertexts.has(text))),
+      });
+    }
+    return copies;
   }
 
   #revealAll(entries: StoredEntries): Layer['entries'] {

@@ -69,7 +69,7 @@ export class SettingReader {
     return this.#accepted === undefined ? this.#defaultValue : this.#accepted.value;
   }
 
-  /** The ciphertexts that must be decrypted before `read`. Their plain texts may be invalid, and so call for others. */
+  /** The ciphertexts that `read` would use. */
   findSecrets(reading: Reading): Secret[] {
     const pass = new Pass(reading, this.#name, this.#defaultValue, new Map());
     for (const candidate of pass.candidates) {

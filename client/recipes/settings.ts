@@ -85,9 +85,10 @@ export function settings<Values extends object>(
   const view = new View(context, {
     subject: directories.map(name => excerpt(name)).join(', '),
     cacheFile,
-    findSecrets(entriesOf, sealedKeys) {
+    mayRead: key => readersOf([key]).size > 0,
+    findSecrets(entriesOf, keys) {
       const reading = readLayers(entriesOf);
-      return [...readersOf(sealedKeys).values()].flatMap(reader => reader.findSecrets(reading));
+      return [...readersOf(keys).values()].flatMap(reader => reader.findSecrets(reading));
     },
     findInvalidKeys(entriesOf) {
       const reading = readLayers(prefix => entriesOf({ prefix }));

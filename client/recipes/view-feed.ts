@@ -11,8 +11,6 @@ const PROGRESS_RETRY_DELAY_MS = 50;
 /** The revision of a feed that has not been read yet. An empty store is at revision 0. */
 const UNREAD_REV = -1;
 
-const MAX_EARLIER_ENTRIES = 16;
-
 /** A change of one key in a cache. */
 export interface CacheChange {
   readonly key: string;
@@ -58,8 +56,8 @@ export class Feed {
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
   readonly #secrets: ViewSecrets | undefined;
-  /** The published keys with ciphertext that the reader has not needed so far, and their earlier entries. */
-  readonly #sealedKeys = new Map<string, Entry[]>();
+  /** The published keys with a secret that cannot be decrypted, and that the reader has not needed so far. */
+  readonly #unreadableKeys = new Set<string>();
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
   /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
@@ -188,7 +186,7 @@ export class Feed {
     if (this.#held === undefined || this.#held.rev > rev) return;
     for (const event of this.#held.events) {
       const { key } = event;
-      this.stage(key, entryAfter(event, this.#staged?.changes.get(key) ?? this.entries.get(key)));
+      this.#stage(key, entryAfter(event, this.#staged?.changes.get(key) ?? this.entries.get(key)));
     }
     this.dueRev = Math.max(this.dueRev, this.#held.rev);
     this.#held = undefined;
@@ -206,28 +204,32 @@ export class Feed {
     };
   }
 
-  /** Those of `nextEntries` that have ciphertext. */
+  /** The staged entries that have yet to be decrypted. */
   get sealedEntries(): Entry[] {
+    return [...(this.#staged?.changes.values() ?? [])].flatMap(entry =>
+      entry && this.#secrets?.isSealed(entry) ? entry : [],
+    );
+  }
+
+  /** Those of `nextEntries` that could not be decrypted completely. */
+  get unreadableEntries(): Entry[] {
     const { get } = this.nextEntries;
-    return [...new Set([...this.#sealedKeys.keys(), ...(this.#staged?.changes.keys() ?? [])])]
+    return [...new Set([...this.#unreadableKeys, ...(this.#staged?.changes.keys() ?? [])])]
       .flatMap(key => get(key) ?? [])
-      .filter(entry => this.#secrets?.isSealed(entry));
+      .filter(entry => this.#secrets?.errorOf(entry));
   }
 
-  /** Leaves out one of `nextEntries`. Its key gets the entry that it had before. */
+  hasReadableEntry(key: string): boolean {
+    return this.entries.has(key) && !this.#unreadableKeys.has(key);
+  }
+
+  /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */
   discard(entry: Entry): void {
-    this.stage(entry.key, this.#entriesBefore(entry).at(-1));
+    const published = this.storedEntries.get(entry.key);
+    this.#stage(entry.key, published === entry ? undefined : published);
   }
 
-  #entriesBefore(entry: Entry): Entry[] {
-    const { key } = entry;
-    const entries = [this.#sealedKeys.get(key) ?? [], this.storedEntries.get(key) ?? []].flat();
-    const index = entries.indexOf(entry);
-    return index === -1 ? entries.slice(-MAX_EARLIER_ENTRIES) : entries.slice(0, index);
-  }
-
-  /** Staging one of `nextEntries` makes `publish` look at it again, as when more of it has been decrypted. */
-  stage(key: string, entry: Entry | undefined): void {
+  #stage(key: string, entry: Entry | undefined): void {
     this.#staged ??= { changes: new Map(), isComplete: false };
     this.#staged.changes.set(key, entry);
   }
@@ -243,9 +245,8 @@ export class Feed {
     for (const [key, stored] of changes) {
       const before = this.entries.get(key);
       const entry = stored && (this.#secrets?.reveal(stored) ?? stored);
-      if (stored !== undefined && this.#secrets?.isSealed(stored))
-        this.#sealedKeys.set(key, this.#entriesBefore(stored));
-      else this.#sealedKeys.delete(key);
+      if (stored !== undefined && this.#secrets?.errorOf(stored)) this.#unreadableKeys.add(key);
+      else this.#unreadableKeys.delete(key);
       if (isSameEntry(before, entry)) continue;
       setOrDelete(this.storedEntries, key, stored);
       setOrDelete(this.entries, key, entry);

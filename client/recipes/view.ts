@@ -1,7 +1,7 @@
 import type { Secret } from '../../src/config/ciphertext.ts';
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import { backoffMs } from '../backoff.ts';
-import { type SecretFinder, ViewSecrets } from '../config/view-secrets.ts';
+import { type SecretUse, ViewSecrets } from '../config/view-secrets.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
@@ -35,7 +35,7 @@ export interface Staleness {
   readonly isFromFile: boolean;
 }
 
-export interface ViewOptions extends CacheOptions {
+export interface ViewOptions extends CacheOptions, SecretUse {
   /** Names the keys in warnings. */
   readonly subject: string;
   /** False for a view that is read only once. It opens a watch only if its reads saw different revisions. */
@@ -46,8 +46,6 @@ export interface ViewOptions extends CacheOptions {
   readonly onWarning?: (message: string) => void;
   /** Default: that of the client. */
   readonly identity?: Identity | undefined;
-  /** Limits decryption to the secrets that the reader uses. Default: all are decrypted. */
-  readonly findSecrets?: SecretFinder | undefined;
   /** The reader's `invalidKeys` among other entries, for a cache file that does not record them. */
   readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
 }
@@ -98,11 +96,11 @@ export class View {
   #content: { sections?: readonly SavedSection[]; notes?: ReaderNotes | undefined } = {};
 
   constructor(context: ClientContext, options: ViewOptions) {
-    const { subject, cacheFile, onWarning = warn, findSecrets, findInvalidKeys } = options;
+    const { subject, cacheFile, onWarning = warn, findInvalidKeys } = options;
     this.#context = context;
     this.#options = options;
     const identity = options.identity ?? context.ageIdentity;
-    this.#secrets = identity && new ViewSecrets(identity, findSecrets);
+    this.#secrets = identity && new ViewSecrets(identity, options);
     const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
     this.#file =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
@@ -132,12 +130,17 @@ export class View {
     return { rev: this.rev, confirmedAt: new Date(confirmedAt), ageMs, isFromFile: this.#isFromFile };
   }
 
-  /** The keys whose published values have been decrypted. */
+  /** The keys whose published values have been decrypted, unless they are overridden. */
   get decryptedKeys(): string[] {
     if (this.#secrets === undefined) return [];
-    return [...this.#feeds.values()].flatMap(({ entries, storedEntries }) =>
+    const keys = [...this.#feeds.values()].flatMap(({ entries, storedEntries }) =>
       [...entries.values()].flatMap(({ key, value }) => (value === storedEntries.get(key)?.value ? [] : key)),
     );
+    const { findSecrets } = this.#options;
+    if (keys.length === 0 || findSecrets === undefined) return keys;
+    const storedAt = (prefix: string) => this.#feeds.get(idOfTarget({ prefix }))?.storedEntries ?? new Map();
+    const usedKeys = new Set(Array.from(findSecrets(storedAt, keys), ({ key }) => key));
+    return keys.filter(key => usedKeys.has(key));
   }
 
   /** Decrypts secrets that `findSecrets` could not foresee, in a copy of some entries. Without an identity they stay. */
@@ -281,6 +284,8 @@ export class View {
     const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
     // The feeds are not resumed meanwhile, so that the next revision does not join this one.
     if (hasChanges && this.#startDecrypting(feeds)) return;
+    if (hasChanges) this.#discardUnreadable(feeds);
+    if (this.#stopController.signal.aborted) return;
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#latestEventRev))) this.#scheduleProgressRequests();
 
@@ -329,51 +334,60 @@ export class View {
 
   // ---- Decrypting ----
 
-  /** Returns false if the reader needs no further secret. Otherwise the view advances again once they are decrypted. */
+  /** Returns false if no entry has to be decrypted. Otherwise the view advances again once they are. */
   #startDecrypting(feeds: readonly Feed[]): boolean {
     const secrets = this.#secrets;
-    if (secrets === undefined) return false;
-    const owners = new Map(feeds.flatMap(feed => feed.sealedEntries.map(entry => [entry, feed] as const)));
-    const used = secrets.selectUsed(
-      [...owners.keys()],
-      prefix => this.#feeds.get(idOfTarget({ prefix }))?.nextEntries,
-    );
-    if (used.length === 0) return false;
+    const sealed = secrets === undefined ? [] : feeds.flatMap(feed => feed.sealedEntries);
+    if (sealed.length === 0) return false;
     const decryptAll = async () => {
-      for (const sealed of used) {
-        const error = await secrets.decrypt(sealed).catch((failure: Error) => failure);
-        if (this.#stopController.signal.aborted) return;
-        this.#stageDecrypted(owners.get(sealed.entry) as Feed, sealed.entry, error ?? undefined);
-      }
+      for (const entry of sealed) if (!this.#stopController.signal.aborted) await secrets?.decrypt(entry);
     };
     this.#isDecrypting = true;
-    void decryptAll().then(() => {
-      this.#isDecrypting = false;
-      this.#scheduleAdvance();
-    });
+    decryptAll().then(
+      () => {
+        this.#isDecrypting = false;
+        this.#scheduleAdvance();
+      },
+      error => this.#fail(error),
+    );
     return true;
   }
 
-  /** A value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates. */
-  #stageDecrypted(feed: Feed, entry: Entry, error: Error | undefined): void {
-    const isSelected = this.#feeds.get(idOfTarget(feed.target)) === feed;
-    if (!isSelected || !feed.isRead || feed.nextEntries.get(entry.key) !== entry) return;
-    if (error === undefined) feed.stage(entry.key, entry);
-    else if (!feed.isLoaded) this.#fail(error);
-    else {
+  /**
+   * A needed value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates.
+   * Even an unused one does not replace a readable value, which the reader may yet fall back to.
+   */
+  #discardUnreadable(feeds: readonly Feed[]): void {
+    const secrets = this.#secrets;
+    if (secrets === undefined) return;
+    const owners = new Map(
+      feeds.flatMap(feed => feed.unreadableEntries.map(entry => [entry, feed] as const)),
+    );
+    const storedAt = (prefix: string) => this.#feeds.get(idOfTarget({ prefix }))?.nextEntries;
+    const failures = secrets.findFailures([...owners.keys()], storedAt);
+    let hasDiscarded = false;
+    for (const [entry, feed] of owners) {
+      const error = feed.hasReadableEntry(entry.key) ? secrets.errorOf(entry) : failures.get(entry);
+      if (error === undefined) continue;
+      if (!feed.isLoaded) {
+        this.#fail(error);
+        return;
+      }
       feed.discard(entry);
+      hasDiscarded = true;
       (this.#options.onWarning ?? warn)(`${error.message}; this change of the key is ignored`);
     }
+    // The reader may now need another secret.
+    if (hasDiscarded && !this.#stopController.signal.aborted) this.#discardUnreadable(feeds);
   }
 
   async #decryptSaved(secrets: ViewSecrets, { sections }: SavedView): Promise<void> {
+    const entries = sections.flatMap(section => section.entries);
+    for (const entry of entries) if (secrets.isSealed(entry)) await secrets.decrypt(entry);
     const entriesOf = lookupIn(sections);
-    for (;;) {
-      const sealed = sections.flatMap(({ entries }) => entries.filter(entry => secrets.isSealed(entry)));
-      const used = secrets.selectUsed(sealed, prefix => entriesOf({ prefix }));
-      if (used.length === 0) return;
-      for (const entry of used) await secrets.decrypt(entry);
-    }
+    const unreadable = entries.filter(entry => secrets.errorOf(entry));
+    const [error] = secrets.findFailures(unreadable, prefix => entriesOf({ prefix })).values();
+    if (error !== undefined) throw error;
   }
 
   // ---- Starting without the cluster ----

@@ -26,6 +26,7 @@ describe('secrets in layers', function () {
   let identity: string;
   /** A ciphertext of `ours`, and one that the identity cannot decrypt. */
   let [ours, theirs] = ['', ''];
+  let encrypt: (text: string) => Promise<string>;
   let writer: Client;
   let reader: Client;
 
@@ -39,7 +40,8 @@ describe('secrets in layers', function () {
     identity = join(directory, 'identity');
     const { secretKey, recipient } = await generateKeyPair();
     writeFileSync(identity, secretKey);
-    ours = await encryptText('ours', [recipient]);
+    encrypt = text => encryptText(text, [recipient]);
+    ours = await encrypt('ours');
     theirs = await encryptText('theirs', [(await generateKeyPair()).recipient]);
   });
   beforeEach(() => {
@@ -77,6 +79,25 @@ describe('secrets in layers', function () {
     await writer.remove('/prod/password');
     await eventually('the override has gone', () => settings.password !== 'override');
     expect(settings.password).to.equal('ours');
+  });
+
+  it('a secret that became invalid while it was overridden has its last valid value', async () => {
+    await write({ '/common/db/pin': await encrypt('1234'), '/prod/db/pin': '5678' });
+    const settings = reader.settings(LAYERS, { db: { pin: 0 }, round: 0 }, { onInvalid: () => {} });
+    await settings.$ready;
+    await write({ '/common/db/pin': 'not a number', '/common/round': '1' });
+    await eventually('the change has arrived', () => settings.round === 1);
+    await writer.remove('/prod/db/pin');
+    await eventually('the override has gone', () => settings.db.pin !== 5678);
+    expect(settings.db.pin).to.equal(1234);
+  });
+
+  it('an override of one member keeps the others of an encrypted object', async () => {
+    const creds = await encrypt(JSON.stringify({ user: 'ann', password: 'secret' }));
+    await write({ '/common/db': JSON.stringify({ creds }), '/prod/db/creds/user': 'bob' });
+    const settings = reader.settings(LAYERS, { db: { creds: { user: '', password: '' } } });
+    await settings.$ready;
+    expect(settings.db.creds).to.deep.equal({ user: 'bob', password: 'secret' });
   });
 
   it('a secret that no setting uses does not make an update validate other settings', async () => {
@@ -217,6 +238,9 @@ describe('secrets in layers', function () {
       );
       expect(await render(0o077, '/prod/', 'private.yaml'), 'a private file').to.equal('');
       expect(await render(0o022, '/common/', 'plain.yaml'), 'a file without secrets').to.equal('');
+      await write({ '/canary/password': 'plain' });
+      const overridden = ['render', '/prod/', '/canary/', '--out', join(directory, 'canary.yaml')];
+      expect(await errorsWith(0o022, ...overridden), 'an overridden secret').to.equal('');
       await write({ '/prod/size': '2' });
       expect(await render(0o022, '/prod/', 'open.yaml'), 'an existing file').to.equal('');
     },
