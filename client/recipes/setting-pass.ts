@@ -45,6 +45,8 @@ export class Pass {
   readonly candidates: Result[] = [];
   /** The valid value of each key that was read, or its last valid one. */
   readonly parsed = new Map<string, unknown>();
+  /** The keys of `parsed` whose values may contain ciphertext. */
+  readonly encryptedKeys = new Set<string>();
   /** The keys that are ignored because an object is stored above them as one value, by the key of that value. */
   readonly hidden = new Map<string, string[]>();
   readonly #reading: Reading;
@@ -106,7 +108,11 @@ export class Pass {
     const base = place.value && this.#interpretValue(place, place.value, property);
     const object = this.#interpretMembers(place, property, base);
     if (object === undefined) return base;
-    this.parsed.set(place.keyIn(object.layer) as string, object.value);
+    const key = place.keyIn(object.layer) as string;
+    this.parsed.set(key, object.value);
+    const { encryptedKeys } = this;
+    if (encryptedKeys.size > 0 && [...object.sources.values()].some(source => encryptedKeys.has(source.key)))
+      encryptedKeys.add(key);
     return object;
   }
 
@@ -123,6 +129,7 @@ export class Pass {
           if (other.startsWith(`${key}/`)) this.parsed.set(other, value);
       }
     }
+    if (secretsInValue(key, text).length > 0) this.encryptedKeys.add(key);
     const result = parseStored(stored, defaultValue);
     if ('value' in result) this.parsed.set(key, result.value);
     else {

@@ -48,9 +48,9 @@ export class SettingReader {
 
   /**
    * Returns the stored value, or the default if there is none. An invalid layer keeps its last valid value. If it has had
-   * none, the earlier layers apply.
+   * none, the earlier layers apply. For a client with an identity, ciphertext is never a last valid value.
    */
-  read(reading: Reading): unknown {
+  read(reading: Reading, hasIdentity = false): unknown {
     const pass = new Pass(reading, this.#name, this.#defaultValue, this.#lastParsed);
     const previous = this.#accepted;
     this.#accepted = undefined;
@@ -60,6 +60,7 @@ export class SettingReader {
       else if (previous?.layer === candidate.layer) this.#accepted = previous;
       if (this.#accepted !== undefined) break;
     }
+    if (hasIdentity) for (const key of pass.encryptedKeys) pass.parsed.delete(key);
     this.#lastParsed = pass.parsed;
     this.problems = pass.faultsOf(this.#accepted).map(fault => this.#problemOf(fault));
     this.findings = [

@@ -122,7 +122,7 @@ export function settings<Values extends object>(
     const findings: Finding[] = [];
     for (const [name, reader] of readersOf([...changedKeys])) {
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
-      const value = reader.read(reading);
+      const value = reader.read(reading, context.ageIdentity !== undefined);
       findings.push(...reader.findings);
       problems.push(
         ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),

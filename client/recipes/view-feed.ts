@@ -219,8 +219,9 @@ export class Feed {
       .filter(entry => this.#secrets?.errorOf(entry));
   }
 
-  hasReadableEntry(key: string): boolean {
-    return this.entries.has(key) && !this.#unreadableKeys.has(key);
+  /** Whether this key may be unreadable while the reader does not need it: only if it has been so from the start. */
+  toleratesUnreadable(key: string): boolean {
+    return !this.isLoaded || this.#unreadableKeys.has(key);
   }
 
   /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */

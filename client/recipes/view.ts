@@ -355,7 +355,7 @@ export class View {
 
   /**
    * A needed value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates.
-   * Even an unused one does not replace a readable value, which the reader may yet fall back to.
+   * It is then left out even if it is unused, since the reader may yet fall back to its key.
    */
   #discardUnreadable(feeds: readonly Feed[]): void {
     const secrets = this.#secrets;
@@ -367,7 +367,7 @@ export class View {
     const failures = secrets.findFailures([...owners.keys()], storedAt);
     let hasDiscarded = false;
     for (const [entry, feed] of owners) {
-      const error = feed.hasReadableEntry(entry.key) ? secrets.errorOf(entry) : failures.get(entry);
+      const error = feed.toleratesUnreadable(entry.key) ? failures.get(entry) : secrets.errorOf(entry);
       if (error === undefined) continue;
       if (!feed.isLoaded) {
         this.#fail(error);

@@ -92,6 +92,18 @@ describe('secrets in layers', function () {
     expect(settings.db.pin).to.equal(1234);
   });
 
+  it('an unreadable secret is not the last valid value of its key', async () => {
+    await write({ '/common/db/tokens': JSON.stringify([theirs]), '/prod/db/tokens': '["override"]' });
+    const settings = reader.settings(LAYERS, { db: { tokens: ['default'] } }, { onInvalid: () => {} });
+    await settings.$ready;
+    await writer.transaction(tx => {
+      tx.set('/common/db/tokens', '[not a list');
+      tx.remove('/prod/db/tokens');
+    });
+    await eventually('the override has gone', () => settings.db.tokens[0] !== 'override');
+    expect(settings.db.tokens).to.deep.equal(['default']);
+  });
+
   it('an override of one member keeps the others of an encrypted object', async () => {
     const creds = await encrypt(JSON.stringify({ user: 'ann', password: 'secret' }));
     await write({ '/common/db': JSON.stringify({ creds }), '/prod/db/creds/user': 'bob' });
