@@ -84,7 +84,7 @@ export class Importer {
   #parsedAgainst: ParsedAgainst | undefined;
   #attempts = 0;
   #equalAttempts = 0;
-  #lastWrites: string[] | undefined;
+  #lastWrites = '';
 
   constructor(client: Client, options: IdentityOption) {
     this.#client = client;
@@ -153,10 +153,8 @@ export class Importer {
     try {
       if (await writer.apply(options, isGuarded ? conditions : [])) return true;
       const writes = await describeWrites(writer);
-      // Another import would have undone some of the writes. An application that creates keys only adds removals.
-      const isEqual = this.#lastWrites?.every(write => writes.has(write));
-      this.#equalAttempts = isEqual ? this.#equalAttempts + 1 : 0;
-      this.#lastWrites = [...writes];
+      this.#equalAttempts = writes === this.#lastWrites ? this.#equalAttempts + 1 : 0;
+      this.#lastWrites = writes;
     } catch (error) {
       if (!mayRetry || !hasCode(error, 'CONFLICT') || counts.imported + counts.removed > 0) throw error;
     }
@@ -167,10 +165,10 @@ export class Importer {
 }
 
 /** Unlike a diff id, this leaves out the old values, which an application may change all the time. */
-async function describeWrites(writer: ImportWriter): Promise<Set<string>> {
-  const writes = new Set<string>();
-  for await (const { key, after } of writer.changes()) writes.add(JSON.stringify([key, after?.value]));
-  return writes;
+async function describeWrites(writer: ImportWriter): Promise<string> {
+  const writes: unknown[] = [];
+  for await (const { key, after } of writer.changes()) writes.push([key, after?.value]);
+  return JSON.stringify(writes);
 }
 
 interface Attempt {

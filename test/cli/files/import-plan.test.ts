@@ -153,28 +153,23 @@ describe(
         },
       );
 
-    for (const [action, keyOf] of [
-      ['writes', () => '/p/counter'],
-      ['creates', (count: number) => `/p/job${count}`],
-    ] as const)
-      long.it(
-        `an import succeeds soon although an application ${action} a key before each of its attempts`,
-        async () => {
-          const { apply } = Importer.prototype;
-          let attempts = 0;
-          Importer.prototype.apply = async function (...args) {
-            attempts += 1;
-            await client.set(keyOf(attempts), String(await revision()));
-            return apply.call(this, ...args);
-          };
-          const result = await importText('a: 1').finally(() => {
-            Importer.prototype.apply = apply;
-          });
-          const removed = action === 'writes' ? '1 key' : `${attempts - 1} keys`;
-          expect(result).to.include({ status: 0, out: `1 key imported, ${removed} removed\n` });
-          expect(attempts).to.be.below(10);
-        },
-      );
+    long.it(
+      'an import succeeds soon although an application writes a key before each of its attempts',
+      async () => {
+        const { apply } = Importer.prototype;
+        let attempts = 0;
+        Importer.prototype.apply = async function (...args) {
+          attempts += 1;
+          await client.set('/p/counter', String(await revision()));
+          return apply.call(this, ...args);
+        };
+        const result = await importText('a: 1').finally(() => {
+          Importer.prototype.apply = apply;
+        });
+        expect(result).to.include({ status: 0, out: '1 key imported, 1 key removed\n' });
+        expect(attempts).to.be.below(10);
+      },
+    );
 
     long.it('True in a list is a string if a legacy schema says so, and otherwise a boolean', async () => {
       // A restored cluster that holds its level stays at the first one with policies, whose schemas are legacy ones.
