@@ -1,5 +1,4 @@
 /** Large values beside as many streams as a small real heap admits. A node that aborts fails the test. */
-import { once } from 'node:events';
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { expect } from 'chai';
@@ -8,6 +7,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { readBackup } from '../../shared/read-backup.ts';
 import { framed, openCall } from '../../shared/small-heap-node.ts';
 import { TIMEOUT_MS } from './workloads/probed-node.ts';
 import { txn } from './workloads/workload.ts';
@@ -102,12 +102,6 @@ long.describe('a crowd of streams on a small heap', function () {
     expect((await send('n1', LARGE_WRITE)).error).to.equal(undefined);
     const socket = connect(parseAddress(cluster.node('n1').address));
     await crowd('n1');
-    let tail = '';
-    socket.on('data', (chunk: Buffer) => {
-      tail = (tail + chunk.subarray(-300).toString()).slice(-300);
-    });
-    socket.end(`${JSON.stringify({ op: 'backup', timeout: TIMEOUT_MS })}\n`);
-    await once(socket, 'close');
-    expect(JSON.parse(tail.trimEnd().split('\n').at(-1) ?? '')).to.include({ ok: true });
+    await readBackup(socket, TIMEOUT_MS);
   });
 });

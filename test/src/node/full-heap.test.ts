@@ -10,6 +10,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { addVoters, connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { readBackup } from '../../shared/read-backup.ts';
 
 const SEED = Number(process.env.SEED ?? 1);
 const MEBIBYTE = 1_048_576;
@@ -119,17 +120,8 @@ async function restart(id = 'n1'): Promise<void> {
   await cluster.node(id).start();
 }
 
-/** Reads a whole backup, and returns its size. */
-async function backUp(): Promise<number> {
-  const socket = connect(parseAddress(cluster.node('n1').address));
-  let tail = '';
-  socket.on('data', (chunk: Buffer) => {
-    tail = (tail + chunk.subarray(-300).toString()).slice(-300);
-  });
-  socket.end(`${JSON.stringify({ op: 'backup', timeout: TIMEOUT_MS })}\n`);
-  await once(socket, 'close');
-  expect(JSON.parse(tail.trimEnd().split('\n').at(-1) ?? '')).to.include({ ok: true });
-  return socket.bytesRead;
+function backUp(): Promise<number> {
+  return readBackup(connect(parseAddress(cluster.node('n1').address)), TIMEOUT_MS);
 }
 
 async function expectCatchUp(id: string): Promise<void> {
