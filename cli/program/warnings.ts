@@ -17,10 +17,17 @@ export function findingPrinter(command: string): FindingPrinter {
   };
 }
 
+/** Whether Node.js was told to omit some warnings, or to write them to a file. Only its own printer does that. */
+function hasWarningOptions(): boolean {
+  const { NODE_OPTIONS = '', NODE_REDIRECT_WARNINGS } = process.env;
+  const options = [...process.execArgv, NODE_OPTIONS].join(' ');
+  return Boolean(NODE_REDIRECT_WARNINGS) || /--(disable[-_]warning|redirect[-_]warnings)/.test(options);
+}
+
 /** Prints the library's warnings like the CLI's own. Node.js still prints all others, and none with `--no-warnings`. */
 export function printLibraryWarnings(): void {
   const printers = process.listeners('warning');
-  if (printers.length === 0) return;
+  if (printers.length === 0 || hasWarningOptions()) return;
   process.removeAllListeners('warning').on('warning', warning => {
     if (warning.name === WARNING_NAME) printError(`warning: ${warning.message}`);
     else for (const print of printers) print(warning);

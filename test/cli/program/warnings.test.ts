@@ -16,4 +16,10 @@ long.describe('process warnings in the CLI', function () {
       const { err } = await raftline([command, '--help'], { env });
       expect(err).to.match(/^raftline: warning: from the library\n\(node:\d+\) Warning: from elsewhere\n/);
     });
+
+  it('--disable-warning silences those of the library', async () => {
+    const NODE_OPTIONS = `${env.NODE_OPTIONS} --disable-warning=${WARNING_NAME}`;
+    const { err } = await raftline(['get', '--help'], { env: { NODE_OPTIONS } });
+    expect(err).to.match(/^\(node:\d+\) Warning: from elsewhere\n/);
+  });
 });
