@@ -17,11 +17,16 @@ const MIN_COLLECTION_INTERVAL_RATIO = 0.015;
 const COMPACTING_RATIO = 7 / 8;
 /** About this much of the unused space in pages is in gaps that even small objects do not fill. */
 const UNUSABLE_SLACK_BYTES = 1_000_000;
+/** With less free heap than this, an incremental collection may end too late. */
+const EARLY_COLLECTION_BYTES = 32_000_000;
+/** V8 starts one when half of the free heap has been used, at the latest. */
+const EARLY_COLLECTION_RATIO = 1 / 3;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
 let bytesAfterCollection = 0;
 let objectBytesAfterCollection = 0;
+let minLiveBytes = 0;
 let isFullHeapAllowed = false;
 
 /**
@@ -87,7 +92,10 @@ export const PROCESS_HEAP: Heap = {
     setRoomMaker(makeRoomFor);
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
-      if (collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) listener(usedBytes());
+      if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
+      const bytes = usedBytes();
+      minLiveBytes = Math.min(minLiveBytes, bytes);
+      listener(bytes);
     });
     observer.observe({ entryTypes: ['gc'] });
     return () => observer.disconnect();
@@ -128,12 +136,31 @@ function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boole
 }
 
 function makeRoomForObjects(maxBytes: number, isRequired: boolean): boolean {
+  if (isEarlyCollectionDue()) collectNow();
   const bytes = currentObjectBytes();
   if (bytes <= maxBytes) return true;
   if (!isRequired && bytes <= objectBytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity())
     return false;
   collectNow();
   return objectBytesAfterCollection <= maxBytes;
+}
+
+/**
+ * An incremental collection keeps whatever is allocated while it marks, and V8 aborts if the pages then exceed the limit.
+ * A burst of requests can fill the last megabytes in that time, so the node collects before V8 would.
+ */
+function isEarlyCollectionDue(): boolean {
+  const capacityBytes = heapCapacity();
+  const growthBytes = Math.max(
+    EARLY_COLLECTION_RATIO * (capacityBytes - minLiveBytes),
+    MIN_COLLECTION_INTERVAL_RATIO * capacityBytes,
+  );
+  const maxBytes = Math.max(
+    capacityBytes - EARLY_COLLECTION_BYTES - usualSlackBytes(),
+    minLiveBytes + growthBytes,
+  );
+  // The first test is cheaper, but counts the garbage in the young generation.
+  return currentObjectBytes() > maxBytes && usedBytes() > maxBytes;
 }
 
 function currentObjectBytes(): number {
@@ -151,6 +178,7 @@ function collectNow(): void {
   collectGarbage();
   bytesAfterCollection = occupiedBytes();
   objectBytesAfterCollection = currentObjectBytes();
+  minLiveBytes = objectBytesAfterCollection;
 }
 
 /** The flag affects only new contexts. */

@@ -220,19 +220,28 @@ long.describe('a large prefix on a small heap', function () {
       await node.accept({ op: 'set', key: 'k', value: '' });
   });
 
-  for (const [name, request] of [
-    ['etcdserverpb.Lease/LeaseKeepAlive', { ID: FIXTURE.lease }],
-    ['etcdserverpb.Watch/Watch', { createRequest: { key: Buffer.from('k') } }],
-  ] as const)
-    it(`a full node answers a burst of messages on a hundred streams of ${name}`, async () => {
-      await node.fillWithData('/unrelated/');
-      const results = await Promise.all(
-        Array.from({ length: 100 }, () => sendCalls(node, name, Array(1_024).fill(request))),
-      );
-      const errors = new Set(results.flat().filter(result => result !== 'ok' && !isRefusal(result)));
-      expect([...errors]).to.eql([]);
-      await node.accept({ op: 'status' });
-    });
+  it('a full node answers repeated bursts of renewals on a hundred streams', async () => {
+    await node.fillWithData('/unrelated/');
+    const renewals = Array(1_024).fill({ ID: FIXTURE.lease });
+    const send = () => sendCalls(node, 'etcdserverpb.Lease/LeaseKeepAlive', renewals, TIMEOUT_MS);
+    // Whether a burst meets an incremental collection is a matter of timing.
+    for (let round = 0; round < 4; round += 1) {
+      const results = await Promise.all(Array.from({ length: 100 }, send));
+      expect([...new Set(results.flat())].filter(result => !isRefusal(result))).to.eql(['ok']);
+      node.closeConnections();
+    }
+  });
+
+  it('a full node answers a burst of new watches on a hundred streams', async () => {
+    await node.fillWithData('/unrelated/');
+    const requests = Array(1_024).fill({ createRequest: { key: Buffer.from('k') } });
+    const results = await Promise.all(
+      Array.from({ length: 100 }, () => sendCalls(node, 'etcdserverpb.Watch/Watch', requests)),
+    );
+    const errors = new Set(results.flat().filter(result => result !== 'ok' && !isRefusal(result)));
+    expect([...errors]).to.eql([]);
+    await node.accept({ op: 'status' });
+  });
 
   it('a full node survives if all the connections that fit make their first call at once', async () => {
     await node.fillWithData('/unrelated/');

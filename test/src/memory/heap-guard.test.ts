@@ -169,6 +169,22 @@ describe(
       expect(await answersWith(5 * MB)).to.eql({ ...short, get: 'BUSY' });
     });
 
+    it('a stream of renewals is slowed down rather than ended', async () => {
+      const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
+      const client = connectEtcd();
+      for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
+      const stream = client.stream('LeaseKeepAlive');
+      let replyCount = 0;
+      stream.on('data', () => (replyCount += 1));
+      await advance(100);
+      leaveFree(5 * MB);
+      for (let count = 0; count < 100; count += 1) stream.write({ ID: lease });
+      await advance(200);
+      expect(replyCount).to.be.within(1, 99);
+      await advance(5_000);
+      expect(replyCount).to.equal(100);
+    });
+
     it('a waiter can still leave its queue, and a holder release its lock', async () => {
       const client = connectEtcd();
       for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});

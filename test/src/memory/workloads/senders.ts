@@ -43,6 +43,7 @@ export async function sendCalls(
   node: ProbedNode,
   name: EtcdMethodName,
   requests: readonly object[],
+  maxSilenceMs = MAX_SILENCE_MS,
 ): Promise<Result[]> {
   const [service = '', methodName = ''] = name.split('/');
   const method = (SERVICES[service] as ServiceDefinition)[methodName] as MethodDefinition<object, object>;
@@ -51,13 +52,15 @@ export async function sendCalls(
   if (method.requestStream) {
     const call = openCall(session, method.path);
     call.write(Buffer.concat(messages));
-    return readStream(call, method, messages.length);
+    return readStream(call, method, messages.length, maxSilenceMs);
   }
   const results: Result[] = [];
   const sendNext = async (): Promise<void> => {
     for (let message = messages.shift(); message !== undefined; message = messages.shift()) {
       const call = openCall(session, method.path).end(message);
-      results.push(...(method.responseStream ? await readStream(call, method, 1) : [await statusOf(call)]));
+      results.push(
+        ...(method.responseStream ? await readStream(call, method, 1, maxSilenceMs) : [await statusOf(call)]),
+      );
       if (results.at(-1) === KEPT_WAITING) return;
     }
   };
@@ -82,6 +85,7 @@ function readStream(
   call: ClientHttp2Stream,
   method: MethodDefinition<object, object>,
   count: number,
+  maxSilenceMs: number,
 ): Promise<Result[]> {
   const results: Result[] = [];
   let input = Buffer.alloc(0);
@@ -91,7 +95,7 @@ function readStream(
       call.off('data', onData);
       resolve([...results, ...last]);
     };
-    const timer = setTimeout(() => finish(KEPT_WAITING), MAX_SILENCE_MS);
+    const timer = setTimeout(() => finish(KEPT_WAITING), maxSilenceMs);
     const onData = (chunk: Buffer) => {
       timer.refresh();
       input = Buffer.concat([input, chunk]);
