@@ -26,7 +26,7 @@ import { outlinesOf } from './stored-outlines.ts';
 import type { ValueNode } from './value-node.ts';
 import type { Meter, Validation } from './work.ts';
 
-/** Row 0 of both tables is unused, so that a new row refers to nothing. */
+/** Row 0 of each table is unused, so that a new row refers to nothing. */
 const NONE = 0;
 const ROOT = 1;
 
@@ -35,8 +35,8 @@ const PATH = {
   source: 0,
   /** `TEXT`, `OBJECT`, or for a null of an outline its index in `#nullPaths`. */
   kind: 1,
-  /** Whether each slash separates two names that are spelled as in the key, so that no schema is needed to split it. */
-  isPlain: 2,
+  /** The start of a list of its names that have a slash. */
+  firstSlashed: 2,
   /** The offset of the next name in the key. */
   offset: 3,
   /** The next path that waits at the same node. */
@@ -44,6 +44,18 @@ const PATH = {
 } as const;
 /** The path is the stored key, or the object that the stored key is the outline of. */
 const [TEXT, OBJECT] = [-1, -2];
+
+/** A name with a slash. Only the schema can find it, so it is recorded. Any other name is one segment of its key. */
+const SLASHED = {
+  /** The part of the key that spells the name. */
+  offset: 0,
+  end: 1,
+  /** How many slashes the name has before and after that part. */
+  leading: 2,
+  trailing: 3,
+  /** Another such name of the same path. */
+  next: 4,
+} as const;
 
 const NODE = {
   /** The path that created the node, and the offset of the node's name in its key. */
@@ -95,6 +107,7 @@ export class StoredDocument {
   /** The store's own strings. */
   readonly #keys: string[] = [];
   readonly #paths = new IntTable(PATH);
+  readonly #slashed = new IntTable(SLASHED);
   readonly #nodes = new IntTable(NODE);
   /** The row of each member, by the row of its parent and its name. */
   readonly #members = new TextIndex(THRESHOLDS.validationCacheCharacters);
@@ -108,6 +121,7 @@ export class StoredDocument {
     this.#outlines = outlinesOf(view, schema.meter);
     this.#rootKey = rootKeyOf(schema.prefix);
     this.#paths.addRow();
+    this.#slashed.addRow();
     this.#nodes.addRow();
     this.#nodes.addRow();
   }
@@ -151,15 +165,30 @@ export class StoredDocument {
       this.#endPath(path, ROOT);
       return;
     }
-    const first = this.#firstOffsetOf(key);
-    let [start, isPlain] = [first, true];
-    for (const { name, end, outline } of this.#split(key)) {
-      isPlain &&= first + end === segmentEnd(key, start) && name === key.slice(start, first + end);
+    const { prefix, shape } = this.#schema;
+    const first = key.length - pathOf(prefix, key).length;
+    let offset = first;
+    for (const { name, end, outline, type } of splitKey(prefix, key, shape, this.#outlines)) {
+      const spelling = key.slice(offset, first + end);
+      // If an outline lists the name, it also says how it is spelled.
+      const schemaName = type === undefined ? name : spelling;
+      if (schemaName.includes('/')) this.#addSlashed(path, offset, spelling, schemaName);
       this.#hasOutlines ||= outline !== undefined;
-      start = first + end + 1;
+      offset = first + end + 1;
     }
-    paths.set(path, PATH.isPlain, Number(isPlain));
     this.#wait(path, first, ROOT);
+  }
+
+  #addSlashed(path: number, offset: number, spelling: string, name: string): void {
+    const slashed = this.#slashed;
+    const row = slashed.addRow();
+    const leading = name.indexOf(spelling);
+    slashed.set(row, SLASHED.offset, offset);
+    slashed.set(row, SLASHED.end, offset + spelling.length);
+    slashed.set(row, SLASHED.leading, leading);
+    slashed.set(row, SLASHED.trailing, name.length - spelling.length - leading);
+    slashed.set(row, SLASHED.next, this.#paths.get(path, PATH.firstSlashed));
+    this.#paths.set(path, PATH.firstSlashed, row);
   }
 
   #keyOf(path: number): string {
@@ -170,27 +199,25 @@ export class StoredDocument {
     return kind === OBJECT ? rootKeyOf(directory) : directory + (this.#nullPaths as TextList).at(kind);
   }
 
-  #firstOffsetOf(key: string): number {
-    return key.length - pathOf(this.#schema.prefix, key).length;
-  }
-
-  #split(key: string): PathStep[] {
-    return splitKey(this.#schema.prefix, key, this.#schema.shape, this.#outlines);
-  }
-
   /** The name that starts at an offset of a path's key. */
   #stepAt(path: number, key: string, offset: number): Step {
-    if (this.#paths.get(path, PATH.isPlain) === 1) {
-      const end = segmentEnd(key, offset);
-      const name = key.slice(offset, end);
-      const outline = this.#hasOutlines ? this.#outlines(key.slice(0, offset)) : undefined;
-      return { name, end, outline, type: outline?.get(name)?.type };
-    }
-    const first = this.#firstOffsetOf(key);
-    const steps = this.#schema.meter.repeat(() => this.#split(key));
-    this.#schema.meter.spend(WORK_PER_NAME * steps.length);
-    const { name, end, outline, type } = steps.find(step => first + step.end >= offset) as PathStep;
-    return { name, end: first + end, outline, type };
+    const slashed = this.#slashed;
+    let row = this.#paths.get(path, PATH.firstSlashed);
+    while (row !== NONE && slashed.get(row, SLASHED.offset) !== offset) row = slashed.get(row, SLASHED.next);
+    const end = row === NONE ? segmentEnd(key, offset) : slashed.get(row, SLASHED.end);
+    const spelling = key.slice(offset, end);
+    const outline = this.#hasOutlines ? this.#outlines(key.slice(0, offset)) : undefined;
+    const member = outline?.get(spelling);
+    const name = member?.name ?? (row === NONE ? spelling : this.#withOuterSlashes(row, spelling));
+    return { name, end, outline, type: member?.type };
+  }
+
+  #withOuterSlashes(row: number, spelling: string): string {
+    const [leading, trailing] = [
+      this.#slashed.get(row, SLASHED.leading),
+      this.#slashed.get(row, SLASHED.trailing),
+    ];
+    return '/'.repeat(leading) + spelling + '/'.repeat(trailing);
   }
 
   #wait(path: number, offset: number, node: number): void {

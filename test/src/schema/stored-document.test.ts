@@ -36,6 +36,12 @@ describe('a document that is read in place', function () {
     {},
     { properties: { 'a/b': { type: 'string' }, '/b': { additionalProperties: { type: 'integer' } } } },
     {
+      properties: {
+        '//a/': { properties: { '/': {}, '/a/b//': {} } },
+        'b/2/': { properties: { 'a/a': {} } },
+      },
+    },
+    {
       additionalProperties: { patternProperties: { '^/': { type: 'integer' } }, additionalProperties: false },
     },
   ];
@@ -75,7 +81,7 @@ describe('a document that is read in place', function () {
           schema => runToCompletion(loadSchema(policyWith(schema, true, prefix))) as StandardSchema,
         ),
       );
-      for (let seed = 1; seed <= 300; seed += 1) {
+      for (let seed = 1; seed <= 400; seed += 1) {
         const rng = new Rng(seed);
         const schema = rng.pick(schemas);
         const texts = randomTexts(rng, schema.prefix);
@@ -94,6 +100,26 @@ describe('a document that is read in place', function () {
         schema.meter.take();
       }
     });
+
+  it('consults the schema only once to split a key whose name has a slash', () => {
+    const policy = policyWith({ properties: { 'a/b': { type: 'object' } } });
+    const { prefix, shape, meter } = runToCompletion(loadSchema(policy)) as StandardSchema;
+    const asked: string[] = [];
+    const root = {
+      types: shape.types,
+      member: shape.member.bind(shape),
+      whenEmpty: shape.whenEmpty.bind(shape),
+      declaredName(name: string) {
+        asked.push(name);
+        return shape.declaredName(name);
+      },
+    };
+    const stored = new StoredDocument({ prefix, shape: root, meter }, viewOf({ 'a/b/c/d': '1' }));
+    stored.add('/p/a/b/c/d', '1');
+    expect(asked.splice(0)).to.include('a/b');
+    expect(JSON.stringify(describeNode(stored.root))).to.include('["a/b",');
+    expect(asked).to.eql([]);
+  });
 
   const entries = Object.fromEntries(Array.from({ length: 50 }, (_, n) => [`s${n}/list`, '[1,2,3]']));
 
