@@ -81,6 +81,8 @@ const NODE = {
 const [HAS_MEMBERS, IS_EXACT, HAS_ARRAY_INDEX] = [1, 2, 4];
 
 const WORK_PER_NAME = 20;
+/** Most objects are this small, and comparing their names is faster than indexing them. */
+const MAX_SCANNED_MEMBERS = 6;
 const ARRAY_INDEX = /^(?:0|[1-9]\d{0,9})$/;
 const MAX_ARRAY_INDEX = 2 ** 32 - 2;
 /** A double holds an array index times this, plus the position of a member. The work limit allows fewer members. */
@@ -109,7 +111,7 @@ export class StoredDocument {
   readonly #paths = new IntTable(PATH);
   readonly #slashed = new IntTable(SLASHED);
   readonly #nodes = new IntTable(NODE);
-  /** The row of each member, by the row of its parent and its name. */
+  /** The row of each member of the larger objects, by the row of its parent and its name. */
   readonly #members = new TextIndex(THRESHOLDS.validationCacheCharacters);
   readonly #types: (MemberType | undefined)[] = [undefined];
   #nullPaths: TextList | undefined;
@@ -250,7 +252,7 @@ export class StoredDocument {
     const [paths, nodes, { meter }] = [this.#paths, this.#nodes, this.#schema];
     let path = nodes.get(parent, NODE.firstWaiting);
     if (path === NONE) return;
-    const firstMember = nodes.size;
+    nodes.set(parent, NODE.firstMember, nodes.size);
     // The keys of one member are mostly adjacent.
     let [lastName, member] = ['', NONE];
     while (path !== NONE) {
@@ -261,8 +263,7 @@ export class StoredDocument {
       ];
       const step = this.#stepAt(path, key, offset);
       if (member === NONE || step.name !== lastName)
-        member =
-          this.#members.get(`${parent}/${step.name}`) ?? this.#addMember(parent, step.name, path, offset);
+        member = this.#findMember(parent, step.name) ?? this.#addMember(parent, step.name, path, offset);
       lastName = step.name;
       if (step.outline !== undefined) this.#noteOutline(parent, member, path, step.type);
       if (step.end === key.length) this.#endPath(path, member);
@@ -272,17 +273,30 @@ export class StoredDocument {
       if (pauses && meter.isDue) yield meter.take();
     }
     nodes.set(parent, NODE.firstWaiting, NONE);
-    nodes.set(parent, NODE.firstMember, firstMember);
-    nodes.set(parent, NODE.memberCount, nodes.size - firstMember);
     if (this.#hasFlag(parent, HAS_ARRAY_INDEX)) yield* this.#sortMembers(parent, pauses);
   }
 
+  #findMember(parent: number, name: string): number | undefined {
+    const first = this.#nodes.get(parent, NODE.firstMember);
+    const count = this.#nodes.get(parent, NODE.memberCount);
+    if (count > MAX_SCANNED_MEMBERS) return this.#members.get(`${parent}/${name}`);
+    for (let member = first; member < first + count; member += 1)
+      if (this.#nameOf(member).name === name) return member;
+    return undefined;
+  }
+
   #addMember(parent: number, name: string, path: number, offset: number): number {
-    const member = this.#nodes.addRow();
-    this.#nodes.set(member, NODE.path, path);
-    this.#nodes.set(member, NODE.offset, offset);
-    this.#nodes.set(member, NODE.inOrder, member);
-    this.#members.set(`${parent}/${name}`, member);
+    const nodes = this.#nodes;
+    const member = nodes.addRow();
+    nodes.set(member, NODE.path, path);
+    nodes.set(member, NODE.offset, offset);
+    nodes.set(member, NODE.inOrder, member);
+    const count = nodes.get(parent, NODE.memberCount) + 1;
+    nodes.set(parent, NODE.memberCount, count);
+    if (count > MAX_SCANNED_MEMBERS) this.#members.set(`${parent}/${name}`, member);
+    if (count === MAX_SCANNED_MEMBERS + 1)
+      for (let earlier = member - MAX_SCANNED_MEMBERS; earlier < member; earlier += 1)
+        this.#members.set(`${parent}/${this.#nameOf(earlier).name}`, earlier);
     if (isArrayIndex(name)) this.#addFlags(parent, HAS_ARRAY_INDEX);
     return member;
   }
@@ -342,7 +356,7 @@ export class StoredDocument {
       return { member, name, key };
     },
     memberNamed: (node, name) => {
-      const member = this.#members.get(`${node}/${name}`);
+      const member = this.#findMember(node, name);
       return member === undefined ? undefined : { member, name, key: this.#nameOf(member).key };
     },
     visit: ({ member, name, key }, parentShape) =>

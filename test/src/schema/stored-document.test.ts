@@ -67,7 +67,7 @@ describe('a document that is read in place', function () {
         rng.pick(['1', 'x', 'True', 'null', '{}', '{"a":1}']),
       ];
     };
-    return new Map(some(12, entry));
+    return new Map(some(rng.pick([12, 12, 40]), entry));
   }
 
   for (const [caches, validationCacheCharacters] of [
