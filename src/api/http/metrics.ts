@@ -7,6 +7,7 @@ import { addEventsListener } from '../../ports/events.ts';
 import type { HealthMetrics, MetricsRecorder } from '../../ports/requests.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { STALLS, type Status } from '../../wire/status.ts';
+import { localStatus } from '../readiness.ts';
 
 /** In-memory reads fall into the first bucket. Writes take as long as one or two fsyncs. */
 const LATENCY_BUCKETS_SECONDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
@@ -158,6 +159,7 @@ export class Metrics implements MetricsRecorder {
   readonly #dataDir: string | undefined;
   /** The pending `statfs` call. Scrapes share it, so that a hung disk blocks only one thread of the pool. */
   #statfs: Promise<StatsFs | undefined> | undefined;
+  #pendingText: Promise<string> | undefined;
   readonly #requests: Counter;
   /** Replies since the last scrape, by operation and error code. A `Map` is ten times as fast as a `Counter`. */
   readonly #replyCounts = new Map<string, number>();
@@ -216,10 +218,17 @@ export class Metrics implements MetricsRecorder {
   }
 
   /** All metrics in the text format of Prometheus. */
-  async render(status: Status, server: Frontend): Promise<string> {
-    const health = server.service.healthMetrics;
+  /** Concurrent scrapes share one result, since no account covers the memory of rendering it. */
+  render(server: Frontend): Promise<string> {
+    this.#pendingText ??= this.#render(server).finally(() => {
+      this.#pendingText = undefined;
+    });
+    return this.#pendingText;
+  }
+
+  async #render(server: Frontend): Promise<string> {
     const disk = this.#dataDir === undefined ? undefined : await this.#readDiskStats(this.#dataDir);
-    const scrape = { ...status, server, health, disk };
+    const scrape = { ...localStatus(server.service), server, health: server.service.healthMetrics, disk };
     for (const { gauge, read } of this.#gauges) {
       const series = read(scrape) ?? Number.NaN;
       gauge.reset();

@@ -81,7 +81,7 @@ export class HttpListener implements ProtocolListener {
         return exchange.respond(reason === undefined ? 200 : 503, TEXT_HEADERS, `${reason ?? 'ok'}\n`);
       }
       case '/metrics': {
-        const text = await this.#metrics.render(localStatus(this.#server.service), this.#server);
+        const text = await this.#metrics.render(this.#server);
         return exchange.respond(200, { 'content-type': this.#metrics.contentType }, text);
       }
       default:
