@@ -1,4 +1,3 @@
-import type { ServerHttp2Stream } from 'node:http2';
 import {
   type ConnectionInjector,
   type Metadata,
@@ -29,6 +28,7 @@ import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
 import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } from './calls.ts';
 import { IncomingCall, MAX_MESSAGE_BYTES, type PeerStream } from './peer-stream.ts';
 import { addReflection, HEALTH_SERVICE, HealthService } from './standard-services.ts';
+import { guardStreams } from './stream-guard.ts';
 
 /** The methods that are rejected when the connection limit is exceeded, or the heap is short. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
@@ -63,7 +63,7 @@ export class GrpcServer implements ProtocolListener {
       'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
       interceptors: [this.#intercept],
     });
-    skipClosedStreams(this.#grpc);
+    guardStreams(this.#grpc);
     for (const method of METHODS) this.#register(method);
     if (hasPeers) {
       server.acceptHttp2 = this.#accept;
@@ -75,7 +75,7 @@ export class GrpcServer implements ProtocolListener {
     }
     this.#health = new HealthService(server, this.#grpc);
     const services = [...CLIENT_SERVICES, ...(hasPeers ? [RAFT_SERVICE] : []), HEALTH_SERVICE];
-    addReflection(this.#grpc, services, server.clock, () => this.#disconnectClients());
+    addReflection(this.#grpc, services);
     this.#injector = this.#grpc.createConnectionInjector(ServerCredentials.createInsecure());
   }
 
@@ -94,7 +94,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #intercept: ServerInterceptor = ({ path }, call) => {
     const { clock } = this.#server;
     const admission = this.#admissions.get(call.getPeer());
-    if (admission === undefined)
+    if (admission === undefined || admission.connection.socket.destroyed)
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
     const decision = admission.decideOnCall();
     if (decision === 'disconnect') this.#disconnectClients();
@@ -169,20 +169,6 @@ export class GrpcServer implements ProtocolListener {
   close(): void {
     this.#grpc.forceShutdown();
   }
-}
-
-/**
- * Node.js reports the streams of a connection's first packet only after all its frames, so one may already be reset.
- * grpc-js would answer an unknown method or content type regardless, which throws. No interceptor runs before that.
- */
-function skipClosedStreams(server: Server): void {
-  type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
-  const internals = server as unknown as { _streamHandler: StreamHandler };
-  const handle = internals._streamHandler.bind(server);
-  internals._streamHandler = (interceptors, stream, headers) => {
-    if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy();
-    else handle(interceptors, stream, headers);
-  };
 }
 
 /** Why a new call is not admitted. Calls of peers and for diagnosis always are, and renewals are rejected last. */

@@ -8,9 +8,7 @@ import type {
 } from '@grpc/grpc-js';
 import { ReflectionService } from '@grpc/reflection';
 import { HealthImplementation } from 'grpc-health-check';
-import { hasFreeHeap, MIN_FREE_BYTES } from '../../document/heap-room.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import type { Clock } from '../../ports/clock.ts';
 import { failure, RaftlineError } from '../../wire/errors.ts';
 import { CLIENT_SERVICES } from '../../wire/grpc.ts';
 import { localStatus, unreadyReason } from '../readiness.ts';
@@ -22,8 +20,6 @@ const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
 const CHECKED_SERVICES: readonly string[] = ['', CLUSTER_SERVICE, KV_SERVICE];
 /** A request of these services has only names. No account charges it, and it needs no login. */
 const MAX_REQUEST_BYTES = 1_024;
-/** So few reflection requests fit in what their call is charged. */
-const MAX_UNCHECKED_REQUESTS = 32;
 const TOO_LONG = failure('LINE_TOO_LONG', `the request exceeds ${MAX_REQUEST_BYTES} bytes`, {
   limit: MAX_REQUEST_BYTES,
 });
@@ -74,24 +70,11 @@ type ReflectionCall = ServerDuplexStream<object, object>;
 /** What the reflection library uses of a call. */
 type ReflectionStream = Pick<ReflectionCall, 'on' | 'end'> & { write(reply: object): void };
 
-/**
- * grpc-js decodes and queues all requests of a frame at once, which can take 2 MB for each call. `onHeapShort` is called
- * if many of them arrive in one event-loop iteration while the heap is nearly exhausted.
- */
-export function addReflection(grpc: Server, services: string[], clock: Clock, onHeapShort: () => void): void {
-  let requestCount = 0;
-  const onRequest = (): void => {
-    if (requestCount === 0)
-      clock.soon(() => {
-        requestCount = 0;
-      });
-    requestCount += 1;
-    if (requestCount > MAX_UNCHECKED_REQUESTS && !hasFreeHeap(MIN_FREE_BYTES)) onHeapShort();
-  };
+export function addReflection(grpc: Server, services: string[]): void {
   new ReflectionService(reflectionSchema(), { services }).addToServer({
     addService(definition, handlers) {
       const answer = handlers.ServerReflectionInfo as unknown as (stream: ReflectionStream) => void;
-      grpc.addService(withRequestLimit(definition, onRequest), {
+      grpc.addService(withRequestLimit(definition), {
         ServerReflectionInfo: (call: ReflectionCall) => answer(withBackpressure(call)),
       });
     },
@@ -111,14 +94,10 @@ function withBackpressure(call: ReflectionCall): ReflectionStream {
 }
 
 /** grpc-js would hide the message of a thrown error, so the error is returned, and `GrpcAdmission` ends the call. */
-function withRequestLimit(definition: ServiceDefinition, onRequest?: () => void): ServiceDefinition {
+function withRequestLimit(definition: ServiceDefinition): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
-    const requestDeserialize = (bytes: Buffer): unknown => {
-      onRequest?.();
-      return bytes.length > MAX_REQUEST_BYTES
-        ? new RaftlineError(TOO_LONG)
-        : method.requestDeserialize(bytes);
-    };
+    const requestDeserialize = (bytes: Buffer): unknown =>
+      bytes.length > MAX_REQUEST_BYTES ? new RaftlineError(TOO_LONG) : method.requestDeserialize(bytes);
     return [name, { ...method, requestDeserialize }];
   });
   return Object.fromEntries(methods);

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -13,7 +14,6 @@ import descriptor, {
   type IDescriptorProto,
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
@@ -144,18 +144,18 @@ describe('gRPC server reflection', () => {
     expect(replies.map(reply => reply.valid_host)).to.deep.equal(hosts);
   });
 
-  it('while the heap is exhausted, a burst of requests disconnects its client, and a single one is served', async () => {
+  it('requests that arrive in one frame are decoded only as their replies are read', async () => {
     const { path, requestSerialize } = reflection as NonNullable<typeof reflection>;
-    const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
-    const closed = new Promise(resolve => session.once('close', resolve));
-    setRoomMaker(() => false);
+    const settings = { initialWindowSize: 0 };
+    const session = connectHttp2(`http://${node.grpcAddress}`, { settings }).on('error', () => {});
+    const request = framed(requestSerialize({ list_services: '*' }));
+    // Decoding this would end the call before its first reply.
+    const invalid = framed(Buffer.from([0x0a, 0x7f]));
+    const call = openCall(session, path).end(Buffer.concat([...Array(100).fill(request), invalid]));
     try {
-      expect(await services()).to.include('raftline.v1.Kv');
-      const request = framed(requestSerialize({ list_services: '*' }));
-      openCall(session, path).write(Buffer.concat(Array(100).fill(request)));
-      await closed;
+      const [headers] = await once(call, 'response');
+      expect(headers).not.to.have.property('grpc-status');
     } finally {
-      setRoomMaker(() => true);
       session.destroy();
     }
   });

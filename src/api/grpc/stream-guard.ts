@@ -1,0 +1,64 @@
+/* Protects grpc-js from the HTTP/2 streams that it cannot handle. No interceptor runs early enough for that. */
+import type { ServerHttp2Stream } from 'node:http2';
+import type { Readable } from 'node:stream';
+import type { Server } from '@grpc/grpc-js';
+
+/** A compression flag, and the size of the message in four bytes. */
+const PREFIX_BYTES = 5;
+
+type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
+
+/** Wraps a private method of the pinned version of grpc-js. */
+export function guardStreams(server: Server): void {
+  const internals = server as unknown as { _streamHandler: StreamHandler };
+  const handle = internals._streamHandler.bind(server);
+  internals._streamHandler = (interceptors, stream, headers) => {
+    // Node.js reports the streams of a connection's first packet only after all its frames, so one may already be reset.
+    // grpc-js would answer an unknown method or content type regardless, which throws.
+    if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy();
+    else {
+      handle(interceptors, stream, headers);
+      deliverMessagesSingly(stream);
+    }
+  };
+}
+
+/**
+ * grpc-js decodes and queues all messages of a chunk at once, which can take 2 MB for each call. It also pauses the
+ * stream after a message, so the rest of the chunk can wait there.
+ */
+export function deliverMessagesSingly(stream: Readable): void {
+  const [receive] = stream.listeners('data') as ((chunk: Buffer) => void)[];
+  if (receive === undefined) return;
+  const boundaries = new MessageBoundaries();
+  const onData = (chunk: Buffer): void => {
+    let start = 0;
+    do {
+      const end = boundaries.advance(chunk, start);
+      receive(chunk.subarray(start, end));
+      start = end;
+    } while (start < chunk.length && !stream.isPaused());
+    if (start < chunk.length) stream.unshift(chunk.subarray(start));
+  };
+  stream.on('data', onData).off('data', receive);
+}
+
+class MessageBoundaries {
+  #prefixBytesRead = 0;
+  #bodyBytesLeft = 0;
+
+  /** Skips to the end of the current message, or else of the chunk, and returns that offset. */
+  advance(chunk: Buffer, start: number): number {
+    let offset = start;
+    for (; this.#prefixBytesRead < PREFIX_BYTES; this.#prefixBytesRead += 1) {
+      if (offset === chunk.length) return offset;
+      if (this.#prefixBytesRead > 0)
+        this.#bodyBytesLeft = 256 * this.#bodyBytesLeft + chunk.readUInt8(offset);
+      offset += 1;
+    }
+    const end = Math.min(chunk.length, offset + this.#bodyBytesLeft);
+    this.#bodyBytesLeft -= end - offset;
+    if (this.#bodyBytesLeft === 0) this.#prefixBytesRead = 0;
+    return end;
+  }
+}
