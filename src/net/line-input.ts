@@ -8,6 +8,8 @@ const NEWLINE = 0x0a;
 const EMPTY_BUFFER = Buffer.alloc(0);
 /** This many bytes of each partial line are exempt from the budget, so an exhausted budget rejects only long lines. */
 const UNBUDGETED_BYTES = 16_384;
+/** Lines are decoded about this many bytes at a time, so that the input of a paused connection stays outside the heap. */
+const DECODED_BYTES = 1_024;
 
 type Reservable = Pick<Account, 'reserve' | 'release'>;
 type LinesListener = (lines: Buffer, isAsciiOnly: boolean) => void;
@@ -170,7 +172,9 @@ export class LineInput {
   readonly #source: PausableSource;
   #handler: LineHandler;
   readonly #buffer: LineBuffer;
-  /** Complete lines, decoded. */
+  /** Complete lines that have yet to be decoded: the rest of one packet, since a paused source sends no more. */
+  readonly #undecoded: { readonly lines: Buffer; readonly isAsciiOnly: boolean; start: number }[] = [];
+  /** The lines before those, decoded. */
   #text = '';
   /** The same lines as bytes, if the sender is trusted and each character is one byte. */
   #bytes: Buffer | undefined;
@@ -202,7 +206,9 @@ export class LineInput {
 
   /** The memory of unprocessed input that is not reserved in the budget. */
   get unreservedBytes(): number {
-    return this.#buffer.unreservedBytes + (this.#text === '' ? 0 : stringBytes(this.#text));
+    let bytes = this.#buffer.unreservedBytes + (this.#text === '' ? 0 : stringBytes(this.#text));
+    for (const { lines } of this.#undecoded) bytes += lines.length;
+    return bytes;
   }
 
   /** Called periodically. Whether the sender has stopped in the middle of a line. Time spent paused does not count. */
@@ -261,42 +267,54 @@ export class LineInput {
   /** Drops all lines that were not handled. */
   destroy(): void {
     this.#buffer.takePartial();
-    this.#text = '';
-    this.#bytes = undefined;
-    this.#offset = 0;
+    this.#undecoded.length = 0;
+    this.#dropText();
     this.#isEnded = true;
   }
 
-  /** Lines are handled before more are added, so `#text` never holds more than the rest of one packet. */
   readonly #onLines = (lines: Buffer, isAsciiOnly: boolean): void => {
     if (this.#isEnded) return;
-    // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
-    const text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8');
-    const rest = this.#text.slice(this.#offset);
-    this.#text = rest + text;
-    this.#bytes = this.#isTrusted && isAsciiOnly && rest === '' ? lines : undefined;
-    this.#offset = 0;
+    this.#undecoded.push({ lines, isAsciiOnly, start: 0 });
     this.#dispatchLines();
   };
 
+  /** Returns false if there are no more lines. */
+  #decodeLines(): boolean {
+    const [next] = this.#undecoded;
+    if (next === undefined) return false;
+    const { lines, isAsciiOnly, start } = next;
+    const isShort = lines.length - start <= DECODED_BYTES;
+    const end = (isShort ? 0 : lines.indexOf(NEWLINE, start + DECODED_BYTES) + 1) || lines.length;
+    // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
+    this.#text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8', start, end);
+    this.#bytes = this.#isTrusted && isAsciiOnly ? lines.subarray(start, end) : undefined;
+    next.start = end;
+    if (end === lines.length) this.#undecoded.shift();
+    return true;
+  }
+
   #dispatchLines(): void {
-    while (!this.isPaused && this.#offset < this.#text.length) {
+    while (!this.isPaused && (this.#text !== '' || this.#decodeLines())) {
       const newline = this.#text.indexOf('\n', this.#offset);
       const end = newline === -1 ? this.#text.length : newline;
       const line = this.#text.slice(this.#offset, end);
       const isLong = line.length >= LONG_STRING_LENGTH && newline !== -1;
       const bytes = isLong ? this.#bytes?.subarray(this.#offset, end + 1) : undefined;
       this.#offset = end + 1;
+      if (this.#offset >= this.#text.length) this.#dropText();
       this.#handler.onLine(line, bytes);
     }
-    if (this.#offset < this.#text.length) return;
+  }
+
+  #dropText(): void {
     this.#text = '';
     this.#bytes = undefined;
     this.#offset = 0;
   }
 
   #endIfDone(): void {
-    if (!this.#isSourceEnded || this.#isEnded || this.isPaused || this.#text !== '') return;
+    if (!this.#isSourceEnded || this.#isEnded || this.isPaused) return;
+    if (this.#text !== '' || this.#undecoded.length > 0) return;
     this.#isEnded = true;
     this.#handler.onEnd();
   }

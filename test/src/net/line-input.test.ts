@@ -123,12 +123,19 @@ class ObservedInput {
   readonly events: string[] = [];
   /** Called with every line, before the next. */
   onEachLine: (line: string) => void = () => {};
-  readonly input = new LineInput(
-    { pause: () => this.events.push('(socket paused)'), resume: () => this.events.push('(socket resumed)') },
-    { onLine: line => this.#onLine(line), onEnd: () => this.events.push(`(end: ${this.input.fault})`) },
-    100,
-    new Account(1_000_000),
-  );
+  readonly input: LineInput;
+
+  constructor(maxLineBytes = 100) {
+    this.input = new LineInput(
+      {
+        pause: () => this.events.push('(socket paused)'),
+        resume: () => this.events.push('(socket resumed)'),
+      },
+      { onLine: line => this.#onLine(line), onEnd: () => this.events.push(`(end: ${this.input.fault})`) },
+      maxLineBytes,
+      new Account(1_000_000),
+    );
+  }
 
   #onLine(line: string): void {
     this.events.push(line);
@@ -221,6 +228,22 @@ describe('the input of a connection', () => {
     });
     expect(heapUsedAfterGc() - before).to.be.below(20 * 1_048_576);
     expect(inputs.every(input => input.isPaused)).to.equal(true);
+  });
+
+  it('the lines that wait during a pause stay outside the heap, and arrive in order', async () => {
+    const lines = Array.from({ length: 6_000 }, (_, n) => `line € ${n}`);
+    const packet = Buffer.from(`${lines.join('\n')}\n`);
+    const before = heapUsedAfterGc();
+    const inputs = Array.from({ length: 200 }, () => {
+      const observed = new ObservedInput(100_000);
+      observed.onEachLine = line => line === lines[0] && observed.input.pause();
+      observed.input.receive(packet);
+      return observed;
+    });
+    expect(heapUsedAfterGc() - before).to.be.below(50 * packet.length);
+    inputs[0]?.input.resume();
+    await nextIteration();
+    expect(inputs[0]?.events.filter(event => event.startsWith('line'))).to.deep.equal(lines);
   });
 
   it('long lines are also delivered as raw bytes, but only from a trusted sender', () => {
