@@ -83,6 +83,7 @@ export class ConnectionFlow extends Backlog {
   #chargedTo: 'clients' | 'anonymous' | 'closed' = 'clients';
   /** The part of the unread output that is in the write buffer of the socket. */
   #socketBytes = 0;
+  #pendingLines = 0;
   /** Created for the first large reply. */
   #reservations: ReplyQueue | undefined;
 
@@ -154,6 +155,12 @@ export class ConnectionFlow extends Backlog {
     if (total !== this.#buffers.bytes) this.#buffers.add(total - this.#buffers.bytes);
   }
 
+  setPendingLines(count: number): void {
+    if (this.#chargedTo === 'closed') return;
+    this.control.pendingLines += count - this.#pendingLines;
+    this.#pendingLines = count;
+  }
+
   /** The memory left for new calls, from which the stream limit announced to this client is derived. */
   get spareCallBytes(): number {
     const { bytes, maxBytes } = this.control.accounts.calls;
@@ -162,9 +169,23 @@ export class ConnectionFlow extends Backlog {
 
   /** Backpressure: whether the next call has to wait for memory. A connection with no open call never waits. */
   get lacksCallMemory(): boolean {
-    const { bytes, maxBytes } = this.control.accounts.calls;
-    if (bytes < maxBytes * HEAVY_CONNECTION_RATIO) return false;
-    return this.calls.bytes > (bytes < maxBytes ? LIGHT_CONNECTION_BYTES : 0);
+    return this.#lacksCallMemoryWith(0);
+  }
+
+  #lacksCallMemoryWith(extraBytes: number): boolean {
+    const { calls } = this.control.accounts;
+    const bytes = calls.bytes + extraBytes;
+    if (bytes < calls.maxBytes * HEAVY_CONNECTION_RATIO) return false;
+    return this.calls.bytes > (bytes < calls.maxBytes ? LIGHT_CONNECTION_BYTES : 0);
+  }
+
+  /**
+   * Backpressure for a connection or stream that has pending requests. It leaves twice the room that `HeapGuard` demands
+   * for their growth, so that other clients are not rejected.
+   */
+  mayPipeline(): boolean {
+    const { growthBytes, heapGuard } = this.control;
+    return !this.#lacksCallMemoryWith(2 * growthBytes) && heapGuard.admit('brief');
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */
@@ -216,6 +237,7 @@ export class ConnectionFlow extends Backlog {
       this.control.abandoned.add(
         ABANDONED_CALL_BYTES + requests.bytes + calls.bytes + partBytes + renewalParts.bytes,
       );
+    this.setPendingLines(0);
     this.#chargedTo = 'closed';
     this.#moveShares(NO_ACCOUNT);
     this.parts.moveTo(NO_ACCOUNT);

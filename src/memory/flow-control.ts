@@ -18,6 +18,8 @@ import { ReplyReservations } from './reply-reservations.ts';
 
 /** Calls that are charged at most this much fit into the margins of any heap. */
 const ALWAYS_FITTING_CALL_BYTES = 524_288;
+/** What a pending line may yet take, as it is logged or forwarded, applied and answered. */
+const GROWTH_BYTES_PER_LINE = 768;
 /** Eviction continues down to this fraction of the account, so that the connections are rarely sorted. */
 const LOW_WATER_MARK_RATIO = 0.875;
 /** How long a connection has to log in before it can lose its slot to a new one. */
@@ -46,6 +48,8 @@ export class FlowControl {
   readonly renewalParts: DecodedParts;
   readonly abandoned: AbandonedRequests;
   readonly heapGuard: HeapGuard;
+  /** The pending requests of the line protocol. Other calls are charged more than they can grow to. */
+  pendingLines = 0;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
   elapsedMs = 0;
   /** The connections with unread output. The one that has made no progress for the longest time comes first. */
@@ -63,9 +67,14 @@ export class FlowControl {
     this.abandoned = abandoned;
     this.heapGuard = new HeapGuard(
       clock,
-      () => accounts.calls.bytes > ALWAYS_FITTING_CALL_BYTES,
-      () => crowdMarginOf(ledger),
+      () => accounts.calls.bytes + accounts.anonymous.bytes > ALWAYS_FITTING_CALL_BYTES,
+      kind => this.growthBytes + (kind === 'urgent' ? 0 : crowdMarginOf(ledger)),
     );
+  }
+
+  /** What the pending requests may take beyond their charges. */
+  get growthBytes(): number {
+    return GROWTH_BYTES_PER_LINE * this.pendingLines;
   }
 
   sweep(intervalMs: number): void {

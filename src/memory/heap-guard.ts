@@ -26,14 +26,14 @@ export class HeapGuard {
   readonly #clock: Clock;
   /** Without a crowd, the heap is short for another reason, and a request may be the remedy. */
   readonly #isCrowded: () => boolean;
-  /** The further room that all but urgent work must leave. */
-  readonly #marginBytes: () => number;
+  /** The further room that work must leave. */
+  readonly #marginBytes: (kind: WorkKind) => number;
   /** How many more requests are admitted without a look at the heap. */
   #uncheckedCount = 0;
   /** The last check that failed. */
   #shortage: { readonly bytes: number; readonly until: number } | undefined;
 
-  constructor(clock: Clock, isCrowded: () => boolean, marginBytes: () => number) {
+  constructor(clock: Clock, isCrowded: () => boolean, marginBytes: (kind: WorkKind) => number) {
     this.#clock = clock;
     this.#isCrowded = isCrowded;
     this.#marginBytes = marginBytes;
@@ -43,9 +43,9 @@ export class HeapGuard {
   admit(kind: WorkKind): boolean {
     if (!this.#isCrowded()) return true;
     if (this.#uncheckedCount > 0) this.#uncheckedCount -= 1;
-    else if (this.hasFree(FREE_BYTES_FOR.lasting + this.#marginBytes()))
+    else if (this.hasFree(FREE_BYTES_FOR.lasting + this.#marginBytes('lasting')))
       this.#uncheckedCount = ADMISSIONS_PER_CHECK - 1;
-    else return this.hasFree(FREE_BYTES_FOR[kind] + (kind === 'urgent' ? 0 : this.#marginBytes()));
+    else return this.hasFree(FREE_BYTES_FOR[kind] + this.#marginBytes(kind));
     return true;
   }
 

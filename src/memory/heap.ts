@@ -136,11 +136,12 @@ function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boole
 }
 
 function makeRoomForObjects(maxBytes: number, isRequired: boolean): boolean {
-  if (isEarlyCollectionDue()) collectNow();
   const bytes = currentObjectBytes();
-  if (bytes <= maxBytes) return true;
-  if (!isRequired && bytes <= objectBytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity())
-    return false;
+  if (!isEarlyCollectionDue(bytes)) {
+    if (bytes <= maxBytes) return true;
+    if (!isRequired && bytes <= objectBytesAfterCollection + MIN_COLLECTION_INTERVAL_RATIO * heapCapacity())
+      return false;
+  }
   collectNow();
   return objectBytesAfterCollection <= maxBytes;
 }
@@ -149,7 +150,7 @@ function makeRoomForObjects(maxBytes: number, isRequired: boolean): boolean {
  * An incremental collection keeps whatever is allocated while it marks, and V8 aborts if the pages then exceed the limit.
  * A burst of requests can fill the last megabytes in that time, so the node collects before V8 would.
  */
-function isEarlyCollectionDue(): boolean {
+function isEarlyCollectionDue(objectBytes: number): boolean {
   const capacityBytes = heapCapacity();
   const growthBytes = Math.max(
     EARLY_COLLECTION_RATIO * (capacityBytes - minLiveBytes),
@@ -160,7 +161,7 @@ function isEarlyCollectionDue(): boolean {
     minLiveBytes + growthBytes,
   );
   // The first test is cheaper, but counts the garbage in the young generation.
-  return currentObjectBytes() > maxBytes && usedBytes() > maxBytes;
+  return objectBytes > maxBytes && usedBytes() > maxBytes;
 }
 
 function currentObjectBytes(): number {

@@ -164,9 +164,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     if (this.#state !== 'receiving' || this.#turn === 'awaited' || this.connection.socket.destroyed)
       return false;
     const pending = this.#pendingMessages + (this.#paced?.size ?? 0);
-    if (pending === 0) return true;
-    const { flow } = this.connection;
-    return pending < MAX_PENDING_REQUESTS && !flow.lacksCallMemory && flow.control.heapGuard.admit('brief');
+    return pending === 0 || (pending < MAX_PENDING_REQUESTS && this.connection.flow.mayPipeline());
   }
 
   /** Delivers the complete messages, and buffers the rest. */

@@ -155,8 +155,10 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** Called for each line, since the chunks of many connections can hold far more requests than fit. */
   #chargePending(): void {
     const { calls } = this.#flow;
-    calls.add(this.pending * PENDING_REQUEST_BYTES - calls.bytes);
-    this.#maxPending = this.#flow.lacksCallMemory ? 1 : MAX_PENDING_REQUESTS;
+    const { pending } = this;
+    calls.add(pending * PENDING_REQUEST_BYTES + this.pipeline.queuedReplyBytes - calls.bytes);
+    this.#flow.setPendingLines(pending);
+    this.#maxPending = pending === 0 || this.#flow.mayPipeline() ? MAX_PENDING_REQUESTS : 1;
   }
 
   onLine(line: string): void {
@@ -223,6 +225,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (!isHelpWord(line)) return false;
     if (this.#phase.is === 'greeting') this.#phase = { is: 'serving' };
     this.pipeline.enqueueReply(helpText(this.#server.service.stage));
+    this.#chargePending();
     this.#updateFlowControl();
     return true;
   }

@@ -1,4 +1,5 @@
 import type { Release } from '../../memory/reply-reservations.ts';
+import { stringBytes } from '../../memory/sizes.ts';
 import {
   type Client,
   type ClientOrigin,
@@ -125,7 +126,7 @@ export class PendingSet {
 /** A reply that waits for the replies before it. */
 interface QueuedReply {
   readonly replyLine: string;
-  readonly onSent?: undefined;
+  onSent(): void;
 }
 
 /** Executes the requests of a pipeline, and sends their replies. */
@@ -147,6 +148,7 @@ export class Pipeline {
   #route: ReturnType<typeof routeOf>;
   #blocked: LineRequest | undefined;
   #highestRev = 0;
+  #queuedReplyBytes = 0;
 
   constructor(owner: PipelineOwner) {
     this.#owner = owner;
@@ -160,6 +162,11 @@ export class Pipeline {
   /** The number of started requests and queued replies. */
   get size(): number {
     return this.#slots.length;
+  }
+
+  /** The text of the replies from `enqueueReply` that have yet to be sent. */
+  get queuedReplyBytes(): number {
+    return this.#queuedReplyBytes;
   }
 
   /** The request that is waiting for earlier ones. No other may be added until it starts. */
@@ -189,7 +196,12 @@ export class Pipeline {
 
   /** Queues a reply that needs no execution, such as an error or the help text, behind all earlier replies. */
   enqueueReply(reply: string): void {
-    this.#slots.push({ replyLine: reply });
+    const bytes = stringBytes(reply);
+    this.#queuedReplyBytes += bytes;
+    const onSent = (): void => {
+      this.#queuedReplyBytes -= bytes;
+    };
+    this.#slots.push({ replyLine: reply, onSent });
     this.advance();
   }
 

@@ -232,6 +232,24 @@ long.describe('a large prefix on a small heap', function () {
     }
   });
 
+  for (const [name, requestAt] of [
+    ['renewals', (id: number) => ({ op: 'renew', lease: FIXTURE.lease, id })],
+    ['removals', (id: number) => ({ op: 'remove', key: 'absent', id })],
+    ['help texts behind a read', (id: number) => (id === 0 ? { op: 'get', key: 'k' } : 'help')],
+    ['errors behind a renewal', (id: number) => (id === 0 ? { op: 'renew', lease: FIXTURE.lease } : '{')],
+  ] as const)
+    it(`a full node survives 200 connections that each pipeline a thousand ${name}`, async () => {
+      await node.fillWithData('/unrelated/');
+      const requests = [...Array.from({ length: 1_000 }, (_, id) => requestAt(id)), { op: 'quit' }];
+      const text = requests
+        .map(line => `${typeof line === 'string' ? line : JSON.stringify(line)}\n`)
+        .join('');
+      const clients = await Promise.all(Array.from({ length: 200 }, () => node.connectLines()));
+      for (const { socket } of clients) socket.removeAllListeners('data').resume().write(text);
+      await Promise.all(clients.map(({ closed }) => closed));
+      await node.accept({ op: 'status' });
+    });
+
   it('a full node answers a burst of new watches on a hundred streams', async () => {
     await node.fillWithData('/unrelated/');
     const requests = Array(1_024).fill({ createRequest: { key: Buffer.from('k') } });

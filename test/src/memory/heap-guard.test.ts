@@ -9,6 +9,7 @@ import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
 import { ONE_NODE } from '../api/etcd/etcd-cluster.ts';
+import { TestHost } from '../net/test-host.ts';
 
 const MB = 1_000_000;
 const KINDS = ['lasting', 'brief', 'urgent'] as const;
@@ -61,9 +62,30 @@ describe(
       expect(guard.admit('lasting')).to.equal(true);
     });
 
-    it('all but urgent work also has to leave a margin', () => {
+    it('work also has to leave a margin', () => {
       leaveFree(9 * MB);
       expect(KINDS.filter(kind => createGuard(true, 4 * MB).admit(kind))).to.eql(['urgent']);
+      expect(KINDS.filter(kind => createGuard(true, 6 * MB).admit(kind))).to.eql([]);
+    });
+
+    it('the calls of clients that have yet to log in count as a crowd', () => {
+      const host = new TestHost();
+      const { flow } = host.connect();
+      flow.isAnonymous = true;
+      flow.calls.add(MB);
+      leaveFree(0);
+      expect(host.flowControl.heapGuard.admit('brief')).to.equal(false);
+    });
+
+    it('pending lines need room to grow, even for a renewal, until their connection closes', () => {
+      const host = new TestHost();
+      const [{ flow }, other] = [host.connect(), host.connect()];
+      other.flow.calls.add(MB);
+      flow.setPendingLines(10_000);
+      leaveFree(9 * MB);
+      expect(host.flowControl.heapGuard.admit('urgent')).to.equal(false);
+      flow.close();
+      expect(host.flowControl.heapGuard.admit('urgent')).to.equal(true);
     });
   }),
 );
