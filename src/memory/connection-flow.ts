@@ -12,6 +12,8 @@ const ANNOUNCED_CALLS_RATIO = 0.75;
 /** A connection whose calls use more memory than this is throttled before the `calls` account is completely full. */
 export const LIGHT_CONNECTION_BYTES = 262_144;
 const HEAVY_CONNECTION_RATIO = 0.875;
+/** A connection with so few pending requests is not paused for the growth that the requests of others may have. */
+const SHORT_PIPELINE_BYTES = 8_192;
 /** An unlimited dummy account for closed connections, so that a late release of memory needs no special case. */
 const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
 
@@ -185,7 +187,8 @@ export class ConnectionFlow extends Backlog {
    */
   mayPipeline(): boolean {
     const { growthBytes, heapGuard } = this.control;
-    return !this.#lacksCallMemoryWith(2 * growthBytes) && heapGuard.admit('brief');
+    const extraBytes = this.calls.bytes > SHORT_PIPELINE_BYTES ? 2 * growthBytes : 0;
+    return !this.#lacksCallMemoryWith(extraBytes) && heapGuard.admit('brief');
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */

@@ -174,7 +174,9 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     const bytes = this.incoming.append(received);
     let start = 0;
     try {
-      while (endpoint !== undefined && start < bytes.length && this.#acceptsMessages) {
+      // The answer depends on the heap, so it may change from one moment to the next.
+      let accepts = this.#acceptsMessages;
+      for (; endpoint !== undefined && start < bytes.length && accepts; accepts = this.#acceptsMessages) {
         const end = this.endOfMessage(bytes, start);
         if (end === undefined || (isTxn(endpoint) && !this.#takeTurn())) break;
         const bytesOfOtherMessages = exchange.requestBytes - (end - start);
@@ -184,7 +186,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
         this.#deliver(endpoint, message, exchange.requestBytes - bytesOfOtherMessages);
       }
       this.incoming.keepRemainder(bytes, start);
-      if (endpoint === undefined || !exchange.hasEnded || !this.#acceptsMessages) return;
+      if (endpoint === undefined || !exchange.hasEnded || !accepts || this.#turn === 'awaited') return;
       const last = this.decodeRest(endpoint, this.incoming.append(EMPTY_BUFFER));
       this.#state = 'received';
       if (last !== undefined) this.#deliver(endpoint, last, 0);

@@ -217,8 +217,7 @@ export class Metrics implements MetricsRecorder {
     return this.#registry.contentType;
   }
 
-  /** All metrics in the text format of Prometheus. */
-  /** Concurrent scrapes share one result, since no account covers the memory of rendering it. */
+  /** All metrics in the text format of Prometheus. Concurrent scrapes share them, since no account covers their memory. */
   render(server: Frontend): Promise<string> {
     this.#pendingText ??= this.#render(server).finally(() => {
       this.#pendingText = undefined;

@@ -30,6 +30,17 @@ describe(
       expect(flows.map(({ flow }) => flow.msWithoutProgress)).to.deep.equal([0, 0, 3_001, 3_001]);
     });
 
+    it('long pipelines are paused while pending lines have no room to grow, and short ones are not', () => {
+      const host = new TestHost({ calls: 10 * MIB });
+      const flows = [16, 17, 6_000].map(count => {
+        const { flow } = host.connect();
+        flow.calls.add(512 * count);
+        flow.setPendingLines(count);
+        return flow;
+      });
+      expect(flows.map(flow => flow.mayPipeline())).to.deep.equal([true, false, false]);
+    });
+
     it('time in which the node itself does not run stalls nobody', async () => {
       const { flow } = new TestHost().connect();
       flow.addUnread(MIB);
