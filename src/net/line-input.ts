@@ -283,8 +283,7 @@ export class LineInput {
     const [next] = this.#undecoded;
     if (next === undefined) return false;
     const { lines, isAsciiOnly, start } = next;
-    const isShort = lines.length - start <= DECODED_BYTES;
-    const end = (isShort ? 0 : lines.indexOf(NEWLINE, start + DECODED_BYTES) + 1) || lines.length;
+    const end = endOfLinesToDecode(lines, start);
     // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
     this.#text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8', start, end);
     this.#bytes = this.#isTrusted && isAsciiOnly ? lines.subarray(start, end) : undefined;
@@ -318,6 +317,13 @@ export class LineInput {
     this.#isEnded = true;
     this.#handler.onEnd();
   }
+}
+
+/** A line that exceeds `DECODED_BYTES` is decoded alone, since the one before it may cause a pause. */
+function endOfLinesToDecode(lines: Buffer, start: number): number {
+  if (lines.length - start <= DECODED_BYTES) return lines.length;
+  const end = lines.lastIndexOf(NEWLINE, start + DECODED_BYTES) + 1;
+  return end > start ? end : lines.indexOf(NEWLINE, start + DECODED_BYTES) + 1 || lines.length;
 }
 
 /** A `LineBuffer` as a stream, to be piped into split2. It ends after the last line before a fault. */

@@ -246,6 +246,19 @@ describe('the input of a connection', () => {
     expect(inputs[0]?.events.filter(event => event.startsWith('line'))).to.deep.equal(lines);
   });
 
+  it('a long line behind the one that pauses the input is not decoded', () => {
+    const packet = Buffer.from(`stop\n${'€'.padEnd(60_000, 'x')}\n`);
+    const before = heapUsedAfterGc();
+    const inputs = Array.from({ length: 200 }, () => {
+      const observed = new ObservedInput(100_000);
+      observed.onEachLine = () => observed.input.pause();
+      observed.input.receive(packet);
+      return observed.input;
+    });
+    expect(heapUsedAfterGc() - before).to.be.below(50 * packet.length);
+    expect(inputs.every(input => input.isPaused)).to.equal(true);
+  });
+
   it('long lines are also delivered as raw bytes, but only from a trusted sender', () => {
     const line = 'x'.repeat(3_000);
     const received: (string | undefined)[] = [];
