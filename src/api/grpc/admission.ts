@@ -1,3 +1,4 @@
+import type { ServerHttp2Stream } from 'node:http2';
 import {
   type Metadata,
   ServerInterceptingCall,
@@ -57,6 +58,12 @@ export class GrpcAdmission implements ConnectionHandler {
     const { heapGuard } = this.connection.flow.control;
     if (heapGuard.admit('brief')) return 'admit';
     return heapGuard.admit('urgent') ? 'reject' : 'disconnect';
+  }
+
+  /** For a stream that never becomes a call. It still takes memory until its reply has been sent. */
+  chargeUntilClosed(stream: ServerHttp2Stream): void {
+    const flow = new CallFlow(this.connection.flow, CALL_BYTES);
+    stream.once('close', () => flow.close());
   }
 
   admit(call: TransportCall): ServerInterceptingCall {

@@ -1,3 +1,5 @@
+import type { ServerHttp2Stream } from 'node:http2';
+import type { Socket } from 'node:net';
 import {
   type ConnectionInjector,
   type Metadata,
@@ -63,7 +65,7 @@ export class GrpcServer implements ProtocolListener {
       'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
       interceptors: [this.#intercept],
     });
-    guardStreams(this.#grpc);
+    guardStreams(this.#grpc, stream => this.#onRejectedStream(stream));
     for (const method of METHODS) this.#register(method);
     if (hasPeers) {
       server.acceptHttp2 = this.#accept;
@@ -102,6 +104,12 @@ export class GrpcServer implements ProtocolListener {
     return rejection === undefined ? admission.admit(call) : rejectCall(call, rejection, clock);
   };
 
+  #onRejectedStream(stream: ServerHttp2Stream): void {
+    const admission = stream.session && this.#admissions.get(nameOf(stream.session.socket));
+    admission?.chargeUntilClosed(stream);
+    if (admission?.decideOnCall() === 'disconnect') this.#disconnectClients();
+  }
+
   /** The last resort before an abort, since rejected calls take memory too until all sockets have been read. */
   #disconnectClients(): void {
     for (const { connection } of this.#admissions.values())
@@ -124,7 +132,7 @@ export class GrpcServer implements ProtocolListener {
     const admission = new GrpcAdmission(this.#server, connection);
     // gRPC identifies a call's connection only by the client's address and port, so these must be unique. They can
     // collide if a client connects from one port to two addresses of this machine.
-    const name = `${socket.remoteAddress}:${socket.remotePort}`;
+    const name = nameOf(socket);
     if (this.#admissions.has(name)) {
       socket.destroy();
       return admission;
@@ -169,6 +177,10 @@ export class GrpcServer implements ProtocolListener {
   close(): void {
     this.#grpc.forceShutdown();
   }
+}
+
+function nameOf({ remoteAddress, remotePort }: Socket): string {
+  return `${remoteAddress}:${remotePort}`;
 }
 
 /** Why a new call is not admitted. Calls of peers and for diagnosis always are, and renewals are rejected last. */

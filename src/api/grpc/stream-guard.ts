@@ -8,8 +8,11 @@ const PREFIX_BYTES = 5;
 
 type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
 
-/** Wraps a private method of the pinned version of grpc-js. */
-export function guardStreams(server: Server): void {
+/**
+ * Wraps a private method of the pinned version of grpc-js. `onRejected` gets the streams that grpc-js answers itself,
+ * such as calls of an unknown method.
+ */
+export function guardStreams(server: Server, onRejected: (stream: ServerHttp2Stream) => void): void {
   const internals = server as unknown as { _streamHandler: StreamHandler };
   const handle = internals._streamHandler.bind(server);
   internals._streamHandler = (interceptors, stream, headers) => {
@@ -18,7 +21,8 @@ export function guardStreams(server: Server): void {
     if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy();
     else {
       handle(interceptors, stream, headers);
-      deliverMessagesSingly(stream);
+      if (stream.listenerCount('data') === 0) onRejected(stream);
+      else deliverMessagesSingly(stream);
     }
   };
 }
@@ -28,8 +32,7 @@ export function guardStreams(server: Server): void {
  * stream after a message, so the rest of the chunk can wait there.
  */
 export function deliverMessagesSingly(stream: Readable): void {
-  const [receive] = stream.listeners('data') as ((chunk: Buffer) => void)[];
-  if (receive === undefined) return;
+  const [receive] = stream.listeners('data') as [(chunk: Buffer) => void];
   const boundaries = new MessageBoundaries();
   const onData = (chunk: Buffer): void => {
     let start = 0;

@@ -1,9 +1,15 @@
+import { connect as connectHttp2 } from 'node:http2';
 import { Readable } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { deliverMessagesSingly } from '../../../../src/api/grpc/stream-guard.ts';
+import { setRoomMaker } from '../../../../src/document/heap-room.ts';
+import type { RunningNode } from '../../../../src/node/options.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
-import { framed } from '../../../shared/small-heap-node.ts';
+import { startNode } from '../../../shared/nodes.ts';
+import { framed, openCall } from '../../../shared/small-heap-node.ts';
+import { ANY_PORT } from '../../../shared/test-cluster.ts';
 
 describe('the messages of a native gRPC call', () => {
   it('none is delivered while its reader pauses after the one before, wherever the chunks are split', () =>
@@ -42,5 +48,31 @@ describe('the messages of a native gRPC call', () => {
     deliverMessagesSingly(stream.on('data', () => (count += 1)));
     await new Promise(resolve => stream.once('end', resolve));
     expect(count).to.equal(13_000);
+  });
+});
+
+describe('the streams that grpc-js answers itself', () => {
+  let node: RunningNode;
+
+  before(async () => {
+    node = await startNode(0, { grpcListen: ANY_PORT });
+  });
+  after(() => node.close());
+
+  it('a burst of calls to an unknown method disconnects its client only while the heap is exhausted', async () => {
+    async function statusesOfBurst(): Promise<Set<unknown>> {
+      const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
+      const calls = Array.from({ length: 100 }, async () => {
+        const call = openCall(session, '/unknown.Service/Call').end().resume();
+        let code: unknown;
+        call.once('response', headers => (code = headers['grpc-status']));
+        await new Promise(closed => call.once('close', closed));
+        return code;
+      });
+      return new Set(await Promise.all(calls).finally(() => session.destroy()));
+    }
+    expect(await statusesOfBurst()).to.eql(new Set([String(status.UNIMPLEMENTED)]));
+    setRoomMaker(() => false);
+    expect(await statusesOfBurst().finally(() => setRoomMaker(() => true))).to.include(undefined);
   });
 });
