@@ -120,6 +120,16 @@ export class ConnectionFlow extends Backlog {
     return this.#chargedTo === 'closed' || this.control.abandoned.admit(isUrgent);
   }
 
+  /**
+   * The last resort before an abort, since parsing and rejecting requests takes memory too. Closes this connection, and
+   * returns false, if a crowd of connections has exhausted the heap.
+   */
+  admitInput(): boolean {
+    if (this.#chargedTo === 'closed' || this.control.inputGuard.admit('input')) return true;
+    this.disconnect('crowded');
+    return false;
+  }
+
   /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
   mayDecodeRenewal(): boolean {
     const { renewalParts } = this.control;
@@ -186,9 +196,9 @@ export class ConnectionFlow extends Backlog {
    * for their growth, so that other clients are not rejected.
    */
   mayPipeline(): boolean {
-    const { growthBytes, heapGuard } = this.control;
+    const { growthBytes, heapGuard, inputGuard } = this.control;
     const extraBytes = this.calls.bytes > SHORT_PIPELINE_BYTES ? 2 * growthBytes : 0;
-    return !this.#lacksCallMemoryWith(extraBytes) && heapGuard.admit('brief');
+    return !this.#lacksCallMemoryWith(extraBytes) && heapGuard.admit('brief') && inputGuard.admit('brief');
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */

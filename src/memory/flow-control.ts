@@ -18,6 +18,8 @@ import { ReplyReservations } from './reply-reservations.ts';
 
 /** Calls that are charged at most this much fit into the margins of any heap. */
 const ALWAYS_FITTING_CALL_BYTES = 524_288;
+/** Likewise for what is parsed and buffered on connections that are charged at most this much. */
+const ALWAYS_FITTING_CONNECTION_BYTES = 1_048_576;
 /** What a pending line may yet take, as it is logged or forwarded, applied and answered. */
 const GROWTH_BYTES_PER_LINE = 768;
 /** Eviction continues down to this fraction of the account, so that the connections are rarely sorted. */
@@ -48,6 +50,8 @@ export class FlowControl {
   readonly renewalParts: DecodedParts;
   readonly abandoned: AbandonedRequests;
   readonly heapGuard: HeapGuard;
+  /** See `ConnectionFlow.admitInput`. */
+  readonly inputGuard: HeapGuard;
   /** The pending requests of the line protocol. Other calls are charged more than they can grow to. */
   pendingLines = 0;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
@@ -69,6 +73,11 @@ export class FlowControl {
       clock,
       () => accounts.calls.bytes + accounts.anonymous.bytes > ALWAYS_FITTING_CALL_BYTES,
       kind => this.growthBytes + (kind === 'urgent' ? 0 : crowdMarginOf(ledger)),
+    );
+    this.inputGuard = new HeapGuard(
+      clock,
+      () => accounts.connections.bytes + accounts.anonymous.bytes > ALWAYS_FITTING_CONNECTION_BYTES,
+      () => 0,
     );
   }
 

@@ -12,8 +12,14 @@ export const HEAP_FULL_OF_REQUESTS = failure(
 );
 
 /** The free heap that work needs. What may last is rejected first, so that the requests that end it still find room. */
-const FREE_BYTES_FOR = { lasting: MIN_FREE_BYTES, brief: 6_000_000, urgent: 4_000_000 } as const;
+const FREE_BYTES_FOR = {
+  lasting: MIN_FREE_BYTES,
+  brief: 6_000_000,
+  urgent: 4_000_000,
+  input: 3_000_000,
+} as const;
 
+/** `input` is the parsing of a request, and the reply that rejects it. */
 export type WorkKind = keyof typeof FREE_BYTES_FOR;
 
 /** Reading the size of the heap costs a good part of what a small request does. */

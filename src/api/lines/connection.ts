@@ -99,8 +99,8 @@ export class Connection extends Receiver implements ConnectionHandler {
    */
   #barriers = 0;
   #waitingLine: { parse(): void; stopWaiting(): void } | undefined;
-  /** The limit on pending requests. It drops to 1 while the node lacks memory for calls. */
-  #maxPending = MAX_PENDING_REQUESTS;
+  /** While the node lacks memory, a line is read only once the reply to the one before it has been written. */
+  #mayPipeline = true;
   /** When the lines that are being handled were read. Their timeouts start then. */
   #readAt = 0;
   /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
@@ -158,11 +158,11 @@ export class Connection extends Receiver implements ConnectionHandler {
     const { pending } = this;
     calls.add(pending * PENDING_REQUEST_BYTES + this.pipeline.queuedReplyBytes - calls.bytes);
     this.#flow.setPendingLines(pending);
-    this.#maxPending = pending === 0 || this.#flow.mayPipeline() ? MAX_PENDING_REQUESTS : 1;
+    this.#mayPipeline = this.#flow.mayPipeline();
   }
 
   onLine(line: string): void {
-    if (!this.#readsLines) return;
+    if (!this.#readsLines || !this.#flow.admitInput()) return;
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
@@ -393,7 +393,8 @@ export class Connection extends Receiver implements ConnectionHandler {
     const isBlocked = this.pipeline.blocked !== undefined || this.#barriers > 0;
     const isFull =
       isBlocked ||
-      pending >= this.#maxPending ||
+      pending >= MAX_PENDING_REQUESTS ||
+      (!this.#mayPipeline && (pending > 0 || !this.#output.isFlushed)) ||
       (pending > 0 && this.#flow.requests.bytes >= MAX_PENDING_BYTES) ||
       this.#output.isFull;
     if (isFull !== this.#input.isPaused) {

@@ -263,6 +263,27 @@ describe(
       expect((await newcomer.request({ op: 'status' })).connections).to.be.within(480, 490);
     });
 
+    for (const [protocol, text] of [
+      ['an invalid line', '{\n'],
+      ['part of an HTTP request', 'POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\n'],
+    ] as const)
+      it(`with less than 3 MB free, one of many connections is closed when it sends ${protocol}`, async () => {
+        const address = text === '{\n' ? cluster.node('n1').address : cluster.etcdAddress('n1');
+        const clients: LineClient[] = [];
+        while (clients.length < 400) clients.push(await LineClient.connect(address));
+        crowd.push(...clients);
+        await advance(100);
+        leaveFree(2 * MB);
+        for (const { socket } of clients.slice(0, 100)) socket.write(text);
+        await advance(100);
+        const areClosed = clients.map(({ isClosed }) => isClosed);
+        // The heap is measured for every 32nd input.
+        expect(areClosed.filter(Boolean).length).to.be.at.least(100 - 32);
+        expect(areClosed.slice(100)).to.eql(Array(300).fill(false));
+        leaveFree(100 * MB);
+        await advance(500);
+      });
+
     it('a large write needs room for its copies only beside a crowd', async () => {
       async function set(bytes: number) {
         const then = ['a', 'b'].map(key => ({ op: 'set', key, value: 'x'.repeat(bytes / 2) }));
