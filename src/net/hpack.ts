@@ -128,7 +128,9 @@ function codesByLength(): (CodeLength | undefined)[] {
 const ENTRY_OVERHEAD_BYTES = 32;
 const DEFAULT_TABLE_BYTES = 4_096;
 const MAX_HEADER_LIST_CHARS = 65_536;
-const MAX_CACHED_BLOCKS = 64;
+/** Each connection has a cache, and no account charges it. A client with deadlines never repeats a block. */
+const MAX_CACHED_BLOCKS = 8;
+const MAX_CACHED_FIELDS = 16;
 
 /** A field is validated once, so that a reference to a table entry costs nothing more. */
 type Field = readonly [name: string, value: string, isValid: boolean];
@@ -187,7 +189,8 @@ export class HeaderDecoder {
       headers.set(name, value);
     }
     if (hasTableChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
-    else if (cacheKey !== '' && !isMalformed) this.#blockCache.set(cacheKey, headers);
+    else if (cacheKey !== '' && !isMalformed && headers.size <= MAX_CACHED_FIELDS)
+      this.#blockCache.set(cacheKey, headers);
     return isMalformed ? undefined : headers;
   }
 
