@@ -12,7 +12,7 @@ export const HEAP_FULL_OF_REQUESTS = failure(
 );
 
 /** The free heap that work needs. What may last is rejected first, so that the requests that end it still find room. */
-const FREE_BYTES_FOR = {
+export const FREE_BYTES_FOR = {
   lasting: MIN_FREE_BYTES,
   brief: 6_000_000,
   urgent: 4_000_000,

@@ -13,6 +13,7 @@ import {
   type UntypedHandleCall,
 } from '@grpc/grpc-js';
 import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
+import { FREE_BYTES_FOR } from '../../memory/heap-guard.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
@@ -39,6 +40,7 @@ const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
 /** A lease must not end because other calls have taken the memory. */
 const RENEW_PATH = METHODS.find(({ op }) => op === 'renew')?.definition.path;
 const HEALTH_CHECK_INTERVAL_MS = 500;
+const CHUNKS_PER_HEAP_CHECK = 256;
 
 /** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
@@ -49,6 +51,7 @@ export class GrpcServer implements ProtocolListener {
   /** The admission state of each connection, by the `address:port` that gRPC's `getPeer` returns. */
   readonly #admissions = new Map<string, GrpcAdmission>();
   #healthCheckedAt = 0;
+  #chunkCount = 0;
   #isShuttingDown = false;
   /** Whether the last sweep of a shutdown found no calls. */
   #isIdle = false;
@@ -65,7 +68,10 @@ export class GrpcServer implements ProtocolListener {
       'grpc.keepalive_timeout_ms': KEEP_ALIVE_TIMEOUT_MS,
       interceptors: [this.#intercept],
     });
-    guardStreams(this.#grpc, stream => this.#onRejectedStream(stream));
+    guardStreams(this.#grpc, {
+      onRejected: stream => this.#onRejectedStream(stream),
+      onChunk: stream => this.#onChunk(stream),
+    });
     for (const method of METHODS) this.#register(method);
     if (hasPeers) {
       server.acceptHttp2 = this.#accept;
@@ -104,8 +110,19 @@ export class GrpcServer implements ProtocolListener {
     return rejection === undefined ? admission.admit(call) : rejectCall(call, rejection, clock);
   };
 
+  #admissionOfStream({ session }: ServerHttp2Stream): GrpcAdmission | undefined {
+    return session && this.#admissions.get(nameOf(session.socket));
+  }
+
+  /** No account charges the chunks, so even a single call can fill the heap with them. */
+  #onChunk(stream: ServerHttp2Stream): void {
+    this.#chunkCount = (this.#chunkCount + 1) % CHUNKS_PER_HEAP_CHECK;
+    if (this.#chunkCount !== 0 || this.#admissionOfStream(stream)?.connection.role === 'peer') return;
+    if (!this.#server.flowControl.heapGuard.hasFree(FREE_BYTES_FOR.urgent)) this.#disconnectClients();
+  }
+
   #onRejectedStream(stream: ServerHttp2Stream): void {
-    const admission = stream.session && this.#admissions.get(nameOf(stream.session.socket));
+    const admission = this.#admissionOfStream(stream);
     admission?.chargeUntilClosed(stream);
     if (admission?.decideOnCall() === 'disconnect') this.#disconnectClients();
   }

@@ -8,11 +8,15 @@ const PREFIX_BYTES = 5;
 
 type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
 
-/**
- * Wraps a private method of the pinned version of grpc-js. `onRejected` gets the streams that grpc-js answers itself,
- * such as calls of an unknown method.
- */
-export function guardStreams(server: Server, onRejected: (stream: ServerHttp2Stream) => void): void {
+interface StreamListener {
+  /** Gets the streams that grpc-js answers itself, such as calls of an unknown method. */
+  onRejected(stream: ServerHttp2Stream): void;
+  /** Called before a chunk of a call is buffered. However small it is, Node.js or grpc-js keeps an object for it. */
+  onChunk(stream: ServerHttp2Stream): void;
+}
+
+/** Wraps a private method of the pinned version of grpc-js. */
+export function guardStreams(server: Server, listener: StreamListener): void {
   const internals = server as unknown as { _streamHandler: StreamHandler };
   const handle = internals._streamHandler.bind(server);
   internals._streamHandler = (interceptors, stream, headers) => {
@@ -21,8 +25,13 @@ export function guardStreams(server: Server, onRejected: (stream: ServerHttp2Str
     if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy();
     else {
       handle(interceptors, stream, headers);
-      if (stream.listenerCount('data') === 0) onRejected(stream);
+      if (stream.listenerCount('data') === 0) listener.onRejected(stream);
       else deliverMessagesSingly(stream);
+      const push = stream.push.bind(stream);
+      stream.push = chunk => {
+        listener.onChunk(stream);
+        return push(chunk);
+      };
     }
   };
 }

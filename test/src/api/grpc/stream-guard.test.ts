@@ -8,7 +8,7 @@ import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 import { startNode } from '../../../shared/nodes.ts';
-import { framed, openCall } from '../../../shared/small-heap-node.ts';
+import { framed, openCall, replySize, stringFields } from '../../../shared/small-heap-node.ts';
 import { ANY_PORT } from '../../../shared/test-cluster.ts';
 
 describe('the messages of a native gRPC call', () => {
@@ -51,13 +51,28 @@ describe('the messages of a native gRPC call', () => {
   });
 });
 
-describe('the streams that grpc-js answers itself', () => {
+describe('native gRPC streams that take memory before they are admitted', () => {
   let node: RunningNode;
 
-  before(async () => {
+  beforeEach(async () => {
     node = await startNode(0, { grpcListen: ANY_PORT });
   });
-  after(() => node.close());
+  afterEach(() => node.close());
+
+  it('a request in very many frames disconnects its client only while the heap is exhausted', async () => {
+    async function sendBytewise(): Promise<number> {
+      const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
+      const call = openCall(session, '/raftline.v1.Kv/Get');
+      const size = replySize(call);
+      for (const byte of framed(stringFields('k'.repeat(600))))
+        await new Promise(sent => call.write(Buffer.of(byte), sent));
+      call.end();
+      return size.finally(() => session.destroy());
+    }
+    expect(await sendBytewise()).to.be.at.least(0);
+    setRoomMaker(() => false);
+    expect(await sendBytewise().finally(() => setRoomMaker(() => true))).to.equal(-1);
+  });
 
   it('a burst of calls to an unknown method disconnects its client only while the heap is exhausted', async () => {
     async function statusesOfBurst(): Promise<Set<unknown>> {
