@@ -1,3 +1,4 @@
+import type { ServiceError } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { crowdMarginOf } from '../../../src/memory/crowd.ts';
@@ -205,6 +206,19 @@ describe(
       expect(replyCount).to.be.within(1, 99);
       await advance(5_000);
       expect(replyCount).to.equal(100);
+    });
+
+    it('with less than 4 MB free, an idle stream that sends a renewal is ended', async () => {
+      const client = connectEtcd();
+      const streams = Array.from({ length: 300 }, () => client.stream('LeaseKeepAlive').resume());
+      const errors = new Set<string>();
+      for (const stream of streams) stream.on('error', ({ details }: ServiceError) => errors.add(details));
+      await advance(100);
+      leaveFree(3.5 * MB);
+      for (const stream of streams.slice(0, 40)) stream.write({ ID: 1 });
+      await advance(10);
+      leaveFree(100 * MB);
+      expect([...errors]).to.include('etcdserver: too many requests');
     });
 
     it('a waiter can still leave its queue, and a holder release its lock', async () => {
