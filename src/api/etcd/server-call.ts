@@ -217,8 +217,12 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       if (this.#unaryRequest === undefined) void this.#runUnary(endpoint, message);
       return;
     }
-    // A stream without a pending message cannot be made to wait, and thousands of idle ones may all send one at once.
-    if (this.#pendingMessages === 0 && !this.connection.flow.control.heapGuard.admit('urgent'))
+    // Renewals reach the guard only as a batch. Thousands of idle streams may send one at once, and cannot be made to wait.
+    if (
+      this.isUrgent &&
+      this.#pendingMessages === 0 &&
+      !this.connection.flow.control.heapGuard.admit('urgent')
+    )
       throw etcdErrorOf('BUSY');
     this.#pendingMessages += 1;
     exchange.addState(PENDING_MESSAGE_BYTES);
