@@ -250,14 +250,14 @@ long.describe('a large prefix on a small heap', function () {
       await node.accept({ op: 'status' });
     });
 
-  it('a full node answers a burst of new watches on a hundred streams', async () => {
+  it('a full node creates or rejects each of a burst of new watches on a hundred streams', async () => {
     await node.fillWithData('/unrelated/');
     const requests = Array(1_024).fill({ createRequest: { key: Buffer.from('k') } });
-    const results = await Promise.all(
-      Array.from({ length: 100 }, () => sendCalls(node, 'etcdserverpb.Watch/Watch', requests)),
-    );
-    const errors = new Set(results.flat().filter(result => result !== 'ok' && !isRefusal(result)));
-    expect([...errors]).to.eql([]);
+    const send = () => sendCalls(node, 'etcdserverpb.Watch/Watch', requests, TIMEOUT_MS);
+    const results = (await Promise.all(Array.from({ length: 100 }, send))).flat();
+    expect(results.length).to.equal(100 * requests.length);
+    // About two thirds of them fit.
+    expect([...new Set(results)]).to.have.members(['ok', 'etcdserver: too many requests']);
     await node.accept({ op: 'status' });
   });
 
