@@ -1,6 +1,7 @@
 import { SerialQueue } from '../../net/serial-queue.ts';
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
+import { LIMITS } from '../../wire/limits.ts';
 import { OPS, type RequestOf } from '../../wire/ops.ts';
 import type { UserStatus as User } from '../../wire/replies.ts';
 import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
@@ -298,7 +299,8 @@ function prefixOf({ key, rangeEnd }: { readonly key: Buffer; readonly rangeEnd: 
   const hint = 'permissions apply to prefixes; grant it with --prefix';
   if (rangeEnd.length === 0) throw unimplemented('permissions for a single key', hint);
   const prefix = decodeKey(key);
-  if (decodeKey(rangeEnd) !== prefixRangeEnd(prefix))
+  // A longer prefix is rejected for its length.
+  if (key.length <= LIMITS.key && decodeKey(rangeEnd) !== prefixRangeEnd(prefix))
     throw unimplemented('permissions for a range that is not a prefix', hint);
   return prefix;
 }

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { isBinaryKey, keyFromBytes, keyToBytes } from '../../wire/binary-key.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
+import { LIMITS } from '../../wire/limits.ts';
 import type { Entry as ReplyEntry } from '../../wire/replies.ts';
 import type { Bytes, Int64, KeyValue } from './schema.ts';
 
@@ -18,8 +19,15 @@ export function keyValueOf({ key, value, create, mod, version, lease }: Entry): 
   return lease === undefined ? keyValue : Object.assign(keyValue, { lease });
 }
 
-/** Converts the bytes of a key to the string that the line protocol uses for it (see `wire/binary-key.ts`). */
-export function decodeKey(bytes: Buffer): string {
+/** A cut may split the last character, so it lies a whole character beyond the longest key. */
+const MAX_DECODED_KEY_BYTES = LIMITS.key + 4;
+
+/**
+ * Converts the bytes of a key to the string that the line protocol uses for it (see `wire/binary-key.ts`). A request may
+ * name a key of megabytes, which is cut. It is then still too long to be valid, and compares with valid keys as before.
+ */
+export function decodeKey(key: Buffer): string {
+  const bytes = key.length > MAX_DECODED_KEY_BYTES ? key.subarray(0, MAX_DECODED_KEY_BYTES) : key;
   return isUtf8(bytes) ? bytes.toString() : keyFromBytes(bytes);
 }
 

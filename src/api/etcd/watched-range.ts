@@ -13,8 +13,6 @@ export interface WatchedRange {
 }
 
 const ZERO_BYTE = Buffer.of(0);
-/** A cut may split the last character, so it lies a whole character beyond the longest key. */
-const MAX_BOUND_BYTES = LIMITS.key + 4;
 
 /**
  * Converts etcd's `key` and `range_end`. An empty `end` means a single key, and a single zero byte means no upper
@@ -30,7 +28,7 @@ export function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
     return { watched: { prefix }, ...filterOf(key) };
   }
   if (key.compare(end) >= 0) throw new EtcdError('INVALID_ARGUMENT', 'mvcc: watcher range is empty');
-  if (decodeKey(end) === prefixEnd(from)) return { watched: { prefix: from } };
+  if (key.length <= LIMITS.key && decodeKey(end) === prefixEnd(from)) return { watched: { prefix: from } };
   // If `end` is the range end of a prefix of `key`, all keys in the range start with that prefix.
   const lastPrefix = Buffer.from(end);
   lastPrefix[lastPrefix.length - 1] = (lastPrefix.at(-1) ?? 0) - 1;
@@ -42,10 +40,9 @@ export function toWatchedRange(key: Buffer, end: Buffer): WatchedRange {
   return { watched: { prefix: decodeKey(commonPrefix) }, ...filterOf(key, end) };
 }
 
-/** A bound may have megabytes. The filter keeps only as much of it as can matter in a comparison with a key. */
 function filterOf(key: Buffer, end?: Buffer): Omit<WatchedRange, 'watched'> {
-  const from = decodeKey(key.subarray(0, MAX_BOUND_BYTES));
-  const to = end && decodeKey(end.subarray(0, MAX_BOUND_BYTES));
+  const from = decodeKey(key);
+  const to = end && decodeKey(end);
   return {
     includes: name => byCodePoint(from, name) <= 0 && (to === undefined || byCodePoint(name, to) < 0),
     filterBytes: stringBytes(from) + stringBytes(to ?? ''),
