@@ -17,6 +17,7 @@ import { FREE_BYTES_FOR } from '../../memory/heap-guard.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
+import { SerialQueue } from '../../net/serial-queue.ts';
 import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -31,7 +32,7 @@ import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
 import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } from './calls.ts';
 import { IncomingCall, MAX_MESSAGE_BYTES, type PeerStream } from './peer-stream.ts';
 import { addReflection, HEALTH_SERVICE, HealthService } from './standard-services.ts';
-import { guardStreams } from './stream-guard.ts';
+import { decompressInTurn, guardStreams } from './stream-guard.ts';
 
 /** The methods that are rejected when the connection limit is exceeded, or the heap is short. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
@@ -50,6 +51,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #health: HealthService;
   /** The admission state of each connection, by the `address:port` that gRPC's `getPeer` returns. */
   readonly #admissions = new Map<string, GrpcAdmission>();
+  readonly #decompressions = new SerialQueue();
   #healthCheckedAt = 0;
   #chunkCount = 0;
   #isShuttingDown = false;
@@ -107,7 +109,9 @@ export class GrpcServer implements ProtocolListener {
     const decision = admission.decideOnCall();
     if (decision === 'disconnect') this.#disconnectClients();
     const rejection = findRejection(path, admission.connection, decision !== 'admit');
-    return rejection === undefined ? admission.admit(call) : rejectCall(call, rejection, clock);
+    if (rejection !== undefined) return rejectCall(call, rejection, clock);
+    decompressInTurn(call, this.#decompressions);
+    return admission.admit(call);
   };
 
   #admissionOfStream({ session }: ServerHttp2Stream): GrpcAdmission | undefined {
