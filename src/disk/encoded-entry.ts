@@ -1,3 +1,4 @@
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import type { Entry } from '../raft/log.ts';
 import { parseJson } from '../wire/json.ts';
 import { PREFIX_LENGTH } from './checksum.ts';
@@ -34,7 +35,7 @@ export class EncodedEntry implements Entry {
 
   get command(): unknown {
     if (lastDecoded?.entry !== this) {
-      const [, , command] = parseJson(this.bytes.toString('utf8', PREFIX_LENGTH, this.size)) as unknown[];
+      const [, , command] = parseJson(decodeUtf8(this.bytes, PREFIX_LENGTH, this.size)) as unknown[];
       lastDecoded = { entry: this, command };
     }
     return lastDecoded.command;

@@ -1,5 +1,6 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
+import { decodeUtf8, encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
 import {
   appendFields,
@@ -9,11 +10,17 @@ import {
   parseJson,
   stringifyLong,
 } from '../wire/json.ts';
-import { endOfRecord, formatChecksum, isValidRecord, PREFIX_LENGTH, parseChecksum } from './checksum.ts';
+import {
+  endOfRecord,
+  formatChecksum,
+  isValidRecord,
+  PREFIX_LENGTH,
+  parseChecksum,
+  writeChecksum,
+} from './checksum.ts';
 import { throwCorruption } from './disk-errors.ts';
 import type { FileSystem } from './file-system.ts';
 import { parseLong } from './long-record.ts';
-import { RecordBuffer } from './record-buffer.ts';
 
 /**
  * The record format of every file in the data directory: one record is one line.
@@ -88,7 +95,7 @@ export function encodeEntryLine(entry: Entry): string {
   entry.line ??=
     bytes === undefined
       ? encodeRecord([index, term, entry.command], entry.size >= LONG_STRING_LENGTH)
-      : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length - 1).toString();
+      : decodeUtf8(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length), 0, bytes.length - 1);
   return entry.line;
 }
 
@@ -97,7 +104,7 @@ export function encodeEntryLine(entry: Entry): string {
  * estimated: escapes and multibyte characters make a record several times as long as its strings.
  */
 export function encodeProposal(index: number, term: number, command: object): Proposal {
-  if (hasLongValue(command)) {
+  if (isLongCommand(command)) {
     const bytes = encodeLongRecord({ index, term, command });
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
@@ -114,6 +121,11 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     line: withChecksum(json),
     bytes: undefined,
   };
+}
+
+/** A `set` without conditions is the most frequent command, and only its value can be long. */
+function isLongCommand(command: { readonly op?: string; readonly if?: unknown }): boolean {
+  return hasLongValue(command as object) || ((command.op !== 'set' || 'if' in command) && isBulky(command));
 }
 
 export interface EncodedRecords {
@@ -151,12 +163,11 @@ export function encodeEntryBytes(entry: Entry): Uint8Array {
   return entry.bytes;
 }
 
-const longRecord = new RecordBuffer();
+const CHECKSUM_PLACEHOLDER = ' '.repeat(PREFIX_LENGTH);
 
 function encodeLongRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
-  longRecord.add(stringifyLong([index, term, command]) ?? '');
-  const bytes = Buffer.from(longRecord.bytes);
-  longRecord.clear();
+  const bytes = encodeJsonLine([index, term, command], CHECKSUM_PLACEHOLDER);
+  writeChecksum(bytes, 0, bytes.length - 1);
   return bytes;
 }
 
@@ -170,10 +181,20 @@ export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
       ? entryFromRecord(decodeRecord(line), Buffer.byteLength(line))
       : entryFromRecord(decodeLong(bytes), line.length);
   if (entry === undefined) return undefined;
-  if (bytes === undefined) entry.line = line;
   // Copy a small slice, which would otherwise keep its whole receive buffer alive.
-  else entry.bytes = bytes.length * 2 < bytes.buffer.byteLength ? Buffer.from(bytes) : bytes;
+  if (bytes !== undefined)
+    entry.bytes = bytes.length * 2 < bytes.buffer.byteLength ? Buffer.from(bytes) : bytes;
+  else if (line.length < LONG_STRING_LENGTH) entry.line = line;
+  else entry.bytes = bytesOfLine(line, entry.size);
   return entry;
+}
+
+/** Appending the newline to the text would copy it on the heap. */
+function bytesOfLine(line: string, size: number): Buffer {
+  const bytes = Buffer.allocUnsafe(size + 1);
+  bytes.write(line);
+  bytes[size] = NEWLINE;
+  return bytes;
 }
 
 function decodeLong(bytes: Buffer): unknown {
@@ -229,8 +250,8 @@ export class RecordReader {
   /** Where the buffer starts in the file. */
   #position: number;
   #filledBytes = 0;
-  /** The encoding of the text in the buffer. Most text is ASCII, which decodes faster as `latin1`. */
-  #encoding: 'latin1' | 'utf8' = 'utf8';
+  /** Most text is ASCII, which decodes faster as `latin1`. */
+  #isAscii = false;
   /** The current line in the buffer, without its newline. */
   #lineStart = 0;
   #lineEnd = -1;
@@ -304,12 +325,17 @@ export class RecordReader {
 
   /** The text of the record, without its checksum. */
   get json(): string {
-    return this.#buffer.toString(this.#encoding, this.#lineStart + PREFIX_LENGTH, this.#lineEnd);
+    return this.#decodeFrom(this.#lineStart + PREFIX_LENGTH);
   }
 
   /** The record as it is in the file. */
   get line(): string {
-    return this.#buffer.toString(this.#encoding, this.#lineStart, this.#lineEnd);
+    return this.#decodeFrom(this.#lineStart);
+  }
+
+  #decodeFrom(start: number): string {
+    const end = this.#lineEnd;
+    return this.#isAscii ? this.#buffer.toString('latin1', start, end) : decodeUtf8(this.#buffer, start, end);
   }
 
   /** The bytes after the last newline, once `next` has returned false. */
@@ -334,7 +360,7 @@ export class RecordReader {
     const capacity = Math.min(this.#buffer.length - this.#filledBytes, this.#endOffset - position);
     const bytesRead = this.#files.read(this.#fd, this.#buffer, this.#filledBytes, capacity, position);
     this.#filledBytes += bytesRead;
-    this.#encoding = isAscii(this.#buffer.subarray(0, this.#filledBytes)) ? 'latin1' : 'utf8';
+    this.#isAscii = isAscii(this.#buffer.subarray(0, this.#filledBytes));
     return bytesRead > 0;
   }
 }

@@ -1,6 +1,7 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
 import type { Account } from '../memory/ledger.ts';
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { stringBytes } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 
@@ -285,7 +286,7 @@ export class LineInput {
     const { lines, isAsciiOnly, start } = next;
     const end = endOfLinesToDecode(lines, start);
     // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
-    this.#text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8', start, end);
+    this.#text = isAsciiOnly ? lines.toString('latin1', start, end) : decodeUtf8(lines, start, end);
     this.#bytes = this.#isTrusted && isAsciiOnly ? lines.subarray(start, end) : undefined;
     next.start = end;
     if (end === lines.length) this.#undecoded.shift();

@@ -1,4 +1,5 @@
 import type { Account } from '../memory/ledger.ts';
+import { encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
 import type { Frame } from '../ports/transport.ts';
 import { hasLongValue, stringifyLong } from '../wire/json.ts';
 
@@ -24,8 +25,9 @@ function headerText(header: Frame['header'], lines: number): string {
 export type EncodedFrame = string | readonly (string | Uint8Array)[];
 
 export function encodeFrame(frame: Frame): EncodedFrame {
-  const { bytes } = frame;
-  return bytes === undefined ? frameText(frame) : [`${headerText(frame.header, bytes.length)}\n`, ...bytes];
+  const { header, bytes } = frame;
+  if (bytes === undefined && frame.lines.length === 0 && isBulky(header)) return [encodeJsonLine(header)];
+  return bytes === undefined ? frameText(frame) : [`${headerText(header, bytes.length)}\n`, ...bytes];
 }
 
 export interface ReceivedFrame extends Pick<Frame, 'header' | 'lines'> {

@@ -110,13 +110,16 @@ class OutgoingLines implements OutgoingConnection {
 
 /** Writes a batch in one system call. Long lines are already bytes, and are not copied. */
 function writeFrames(socket: Socket, messages: readonly EncodedFrame[], done: () => void): void {
+  // Text would wait on the heap, where its escapes can take twelve times the memory of the values that it encodes.
+  const isQueued = socket.writableLength > 0;
+  const chunkOf = (text: string): string | Buffer => (isQueued ? Buffer.from(text) : text);
   if (messages.every(message => typeof message === 'string')) {
-    socket.write(`${messages.join('\n')}\n`, done);
+    socket.write(chunkOf(`${messages.join('\n')}\n`), done);
     return;
   }
   socket.cork();
   for (const message of messages) {
-    if (typeof message === 'string') socket.write(`${message}\n`);
+    if (typeof message === 'string') socket.write(chunkOf(`${message}\n`));
     else for (const chunk of message) socket.write(chunk);
   }
   socket.write('', done);

@@ -94,20 +94,41 @@ export function jsonBytesOf(value: unknown): number {
   return Buffer.byteLength(JSON.stringify(value));
 }
 
-/** Like `jsonBytesOf`, but it makes no copy of a long string. A full heap may have no room for one. */
+/** Like `jsonBytesOf`, but it never holds the whole text. A full heap may have no room for it. */
 export function jsonBytesOfLong(value: unknown): number {
   let bytes = 0;
-  const rest = JSON.stringify(value, (_, member: unknown) => {
-    if (typeof member !== 'string' || member.length <= ENCODE_CHUNK_LENGTH) return member;
-    for (let start = 0, end = 0; end < member.length; start = end) {
-      end += ENCODE_CHUNK_LENGTH;
-      // A surrogate pair must stay whole, or each half would count as an escape.
-      if ((member.codePointAt(end - 1) ?? 0) > 0xffff) end += 1;
-      bytes += jsonBytesOf(member.slice(start, end)) - '""'.length;
-    }
-    return '';
+  forEachJsonPiece(value, piece => {
+    bytes += Buffer.byteLength(piece);
   });
-  return bytes + Buffer.byteLength(rest);
+  return bytes;
+}
+
+/** Passes the text of `JSON.stringify(value)` to `write`, in short pieces. */
+export function forEachJsonPiece(value: unknown, write: (piece: string) => void): void {
+  if (maxJsonBytesOf(value) < 6 * LONG_STRING_LENGTH) write(JSON.stringify(value) ?? 'null');
+  else if (typeof value === 'string') {
+    write('"');
+    for (let start = 0, end = 0; end < value.length; start = end) {
+      end += ENCODE_CHUNK_LENGTH;
+      // A surrogate pair must stay whole, or each half would be escaped.
+      if ((value.codePointAt(end - 1) ?? 0) > 0xffff) end += 1;
+      const text = value.slice(start, end);
+      write(needsNoEscaping(text) ? text : JSON.stringify(text).slice(1, -1));
+    }
+    write('"');
+  } else if ('toJSON' in (value as object)) write(JSON.stringify(value));
+  else {
+    const isList = Array.isArray(value);
+    let separator = '';
+    write(isList ? '[' : '{');
+    for (const [name, member] of isList ? value.entries() : Object.entries(value as object)) {
+      if (member === undefined && !isList) continue;
+      write(isList ? separator : `${separator}${quoteJson(name as string)}:`);
+      forEachJsonPiece(member, write);
+      separator = ',';
+    }
+    write(isList ? ']' : '}');
+  }
 }
 
 /** An upper bound for the bytes of a value as JSON. It is rough, but quick to compute. */

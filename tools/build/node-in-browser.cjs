@@ -75,6 +75,7 @@ module.exports = {
   'node:buffer': {
     isAscii: (/** @type {Uint8Array} */ bytes) => bytes.every(byte => byte < 128),
     isUtf8: missing,
+    transcode: missing,
   },
   'node:child_process': { spawn: missing },
   'node:crypto': {

@@ -70,6 +70,12 @@ describe('the peer message codec', () => {
     }
   });
 
+  it('a forwarded write with much text is encoded as bytes, wherever the text is', () => {
+    const request = { op: 'remove', key: 'k', if: Array(100).fill({ value: '€'.padEnd(1_000, '\u0001') }) };
+    const header = { type: 'forward', number: 1, patience: 50, request };
+    expect(encodeFrame({ header, lines: [] })).to.deep.equal([Buffer.from(`${JSON.stringify(header)}\n`)]);
+  });
+
   long.it('entries arrive as they were sent, in packets of any size, whatever their content', () =>
     withSeed(random => {
       const parts = ['x', ' ', '{"a":1}', '\\', '\n', '\u0000', 'é', '😀', '":"', '~'];
