@@ -1,6 +1,6 @@
 import { diskFull } from '../../disk/disk-errors.ts';
-import { hasRoomToLog } from '../../memory/crowd.ts';
-import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
+import { hasRoomToLog, RECORD_COPIES } from '../../memory/crowd.ts';
+import { admitBySize, HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
 import { valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
@@ -98,8 +98,9 @@ export class Proposer {
     const { storage, state, ledger } = this.#context;
     if (storage.isFull) return diskFull("the leader's disk");
     if (!state.hasQuorum) return noQuorum();
-    if (!hasRoomToLog(size, ledger)) return HEAP_FULL_OF_REQUESTS;
     const { bytes } = this.#queue;
+    // Other nodes have admitted their forwarded writes, but each without knowing of the rest.
+    if (!hasRoomToLog(size, ledger) || !admitBySize(size, bytes, RECORD_COPIES)) return HEAP_FULL_OF_REQUESTS;
     // One write always fits.
     if (bytes === 0 || bytes + size <= this.#maxUncommittedBytes * lane.maxQueueRatio) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');

@@ -1,0 +1,80 @@
+/** etcd calls whose text takes many times its size, on real nodes at their memory ceiling. A node that aborts fails the test. */
+import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
+import { long } from '../../shared/long.ts';
+import { EtcdClient } from '../api/etcd/etcd-client.ts';
+import { TIMEOUT_MS } from './workloads/probed-node.ts';
+import { txn } from './workloads/workload.ts';
+
+/** One character above U+00FF makes each of the others take two bytes. */
+const textOf = (character: string, length: number): Buffer => Buffer.from('€'.padEnd(length, character));
+
+const comparing = (values: readonly Buffer[]) => ({
+  compare: values.map(value => ({ key: 'k', target: 3, value })),
+  success: [{ requestDeleteRange: { key: 'none' } }],
+});
+
+long.describe('large text at the memory ceiling of a small heap', function () {
+  this.timeout(3 * TIMEOUT_MS);
+  let cluster: Cluster;
+  let clients: EtcdClient[] = [];
+
+  const send = (id: string, request: object): Promise<Reply> =>
+    LineClient.request(cluster.node(id).address, { ...request, timeout: TIMEOUT_MS }, TIMEOUT_MS);
+
+  async function fill(requestOf: (number: number) => object): Promise<void> {
+    let error: Reply['error'];
+    for (let number = 0; error === undefined; number += 1) ({ error } = await send('n1', requestOf(number)));
+    expect(error.code, error.message).to.equal('NO_SPACE');
+  }
+
+  before(async () => {
+    const nodeFlags = () => ['--max-old-space-size=128'];
+    cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags: ['--etcd', '127.0.0.1:0'] });
+    await waitUntilReady(cluster);
+    clients = cluster.nodes.map(({ etcdAddress = '' }) => new EtcdClient(etcdAddress));
+    const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
+    await fill(number => txn(namesOf(number).map(key => ({ op: 'set', key, value: 'v'.repeat(2_000) }))));
+    await fill(number => {
+      const [read, write] = ['r', 'w'].map(letter => namesOf(number).map(name => name.padEnd(1_000, letter)));
+      return { op: 'set-role', role: `r${number}`, read, write };
+    });
+  });
+
+  afterEach(async () => {
+    expect(cluster.nodes.flatMap(({ stderr }) => stderr).join('\n')).not.to.match(/FATAL|internal error/);
+    for (const { id } of cluster.nodes) expect(await send(id, { op: 'ping' })).to.have.property('ok');
+  });
+
+  after(async () => {
+    for (const client of clients) client.close();
+    cluster.killAll();
+    await cluster.stop();
+  });
+
+  it('a write whose JSON would take 16 MB of heap is forwarded, logged and replicated', async () => {
+    const request = comparing(Array(4).fill(textOf('\u0001', 340_000)));
+    expect(await clients[1]?.outcome('Txn', request)).to.include({ succeeded: false });
+  });
+
+  it('a watch may start at a key of 2 MB', async () => {
+    const createRequest = { key: Buffer.from('é'.padStart(2_000_000, 'v')), rangeEnd: '\xff\xff' };
+    const stream = clients[0]?.stream('Watch', { createRequest });
+    const reply = await new Promise((resolve, reject) => stream?.once('data', resolve).once('error', reject));
+    expect(reply).to.include({ created: true, canceled: false });
+    stream?.cancel();
+  });
+
+  for (const [kind, value] of [
+    ['control characters', textOf('\u0001', 160_000)],
+    ['two-byte text', textOf('v', 990_000)],
+  ] as const)
+    it(`concurrent writes with ${kind} to all nodes abort none`, async () => {
+      const calls = clients.flatMap(client =>
+        Array.from({ length: 12 }, () => client.outcome('Txn', comparing([value]))),
+      );
+      expect(JSON.stringify(await Promise.all(calls))).not.to.match(/Connection dropped|ECONN/);
+    });
+});
