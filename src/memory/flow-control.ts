@@ -4,8 +4,7 @@
  * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
  * - `DecodedParts` makes further transactions wait before they are decoded.
  * - `AbandonedRequests` rejects new requests while those that have left their accounts may fill the heap.
- * - `HeapGuard` rejects new work if the open calls fill the heap, whatever the accounts say. `admitBySize` does so for
- *   large requests.
+ * - `HeapGuard` rejects new work if the open calls fill the heap, whatever the accounts say.
  * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
@@ -13,7 +12,7 @@ import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
 import type { AbandonedRequests } from './abandoned-requests.ts';
 import { crowdMarginOf } from './crowd.ts';
 import { DecodedParts } from './decoded-parts.ts';
-import { admitBySize, HeapGuard } from './heap-guard.ts';
+import { HeapGuard } from './heap-guard.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
 
@@ -85,11 +84,6 @@ export class FlowControl {
   /** What the pending requests may take beyond their charges. */
   get growthBytes(): number {
     return GROWTH_BYTES_PER_LINE * this.pendingLines;
-  }
-
-  /** Whether a request may start, once its `bytes` are charged to `requests`. */
-  admitBySize(bytes: number): boolean {
-    return admitBySize(bytes, this.accounts.requests.bytes - bytes);
   }
 
   sweep(intervalMs: number): void {

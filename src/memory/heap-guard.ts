@@ -2,7 +2,7 @@
  * The accounts hold estimates, and some work can always start: a connection's first call, the next step of a lock, a
  * request that a follower forwards. Thousands of those can fill a small heap, so the heap itself has the last word.
  */
-import { hasFreeHeap, hasFreeHeapForObjects, MIN_FREE_BYTES } from '../document/heap-room.ts';
+import { hasFreeHeapForObjects, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import type { Clock } from '../ports/clock.ts';
 import { failure } from '../wire/errors.ts';
 
@@ -26,27 +26,6 @@ export type WorkKind = keyof typeof FREE_BYTES_FOR;
 const ADMISSIONS_PER_CHECK = 32;
 /** How long a shortage is remembered. Otherwise the garbage of the rejections would keep the node collecting it. */
 const SHORTAGE_MS = 500;
-
-/** A smaller request fills the heap only in a crowd. */
-const MIN_LARGE_REQUEST_BYTES = 32_768;
-/** Text takes up to two bytes for each one received: as a request, and again as the line and the command of its entry. */
-const HEAP_BYTES_PER_RECEIVED_BYTE = 6;
-/** Beside other requests of at most this size, a request counts as the only one. */
-const NEGLIGIBLE_REQUEST_BYTES = 524_288;
-
-/**
- * Returns whether a request may start beside others of `pendingBytes`. A large one can take `ratio` times its size, so
- * in a short heap those run one at a time. The check also collects the garbage of the earlier ones.
- */
-export function admitBySize(
-  bytes: number,
-  pendingBytes: number,
-  ratio = HEAP_BYTES_PER_RECEIVED_BYTE,
-): boolean {
-  if (bytes < MIN_LARGE_REQUEST_BYTES) return true;
-  const hasRoom = hasFreeHeap(MIN_FREE_BYTES + ratio * bytes);
-  return hasRoom || pendingBytes <= NEGLIGIBLE_REQUEST_BYTES;
-}
 
 /** Rejects further work while a crowd of requests leaves the heap nearly exhausted. */
 export class HeapGuard {

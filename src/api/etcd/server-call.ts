@@ -214,7 +214,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     if (endpoint.isStreaming && this.connection.isAnonymous) exchange.addState(ANONYMOUS_MESSAGE_COST_BYTES);
     if (this.connection.socket.destroyed) return;
     if (!endpoint.isStreaming) {
-      if (!this.connection.flow.control.admitBySize(bytes)) throw etcdErrorOf('BUSY');
       if (this.#unaryRequest === undefined) void this.#runUnary(endpoint, message);
       return;
     }

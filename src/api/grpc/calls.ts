@@ -8,7 +8,6 @@ import {
 import { ABANDONED_CALL_BYTES } from '../../memory/abandoned-requests.ts';
 import type { CallFlow } from '../../memory/call-flow.ts';
 import { partsOfLeases } from '../../memory/decoded-parts.ts';
-import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -166,10 +165,7 @@ export function serveUnary(
     if ('fields' in incoming) flow.addParts(incoming.partCount);
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
-  const decode = (): void => {
-    const hasRoom = server.flowControl.admitBySize(call.request.size);
-    start(hasRoom ? call.request.decode(method) : { failure: HEAP_FULL_OF_REQUESTS });
-  };
+  const decode = (): void => start(call.request.decode(method));
   flow.isUrgent = method.op === 'renew';
   if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
   else if (method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES) flow.decodeRenewal(decode);

@@ -17,7 +17,6 @@ import { FREE_BYTES_FOR } from '../../memory/heap-guard.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
-import { SerialQueue } from '../../net/serial-queue.ts';
 import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import type { Address } from '../../wire/address.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -30,9 +29,10 @@ import {
 } from '../../wire/limits.ts';
 import { admittedCalls, GrpcAdmission, rejectCall } from './admission.ts';
 import { type AdmittedCall, IncomingRequest, ServerStreamingCall, serveUnary } from './calls.ts';
+import { Decompressor } from './decompression.ts';
 import { IncomingCall, MAX_MESSAGE_BYTES, type PeerStream } from './peer-stream.ts';
 import { addReflection, HEALTH_SERVICE, HealthService } from './standard-services.ts';
-import { decompressInTurn, guardStreams } from './stream-guard.ts';
+import { guardStreams } from './stream-guard.ts';
 
 /** The methods that are rejected when the connection limit is exceeded, or the heap is short. */
 const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
@@ -51,7 +51,7 @@ export class GrpcServer implements ProtocolListener {
   readonly #health: HealthService;
   /** The admission state of each connection, by the `address:port` that gRPC's `getPeer` returns. */
   readonly #admissions = new Map<string, GrpcAdmission>();
-  readonly #decompressions = new SerialQueue();
+  readonly #decompressor: Decompressor;
   #healthCheckedAt = 0;
   #chunkCount = 0;
   #isShuttingDown = false;
@@ -61,6 +61,7 @@ export class GrpcServer implements ProtocolListener {
   /** `hasPeers`: whether to serve the main port, and the peer transport on it. */
   constructor(server: Frontend, hasPeers: boolean) {
     this.#server = server;
+    this.#decompressor = new Decompressor(server.clock);
     this.#grpc = new Server({
       'grpc.enable_channelz': 0,
       'grpc.max_receive_message_length': MAX_MESSAGE_BYTES,
@@ -110,7 +111,7 @@ export class GrpcServer implements ProtocolListener {
     if (decision === 'disconnect') this.#disconnectClients();
     const rejection = findRejection(path, admission.connection, decision !== 'admit');
     if (rejection !== undefined) return rejectCall(call, rejection, clock);
-    decompressInTurn(call, this.#decompressions);
+    this.#decompressor.takeOver(call);
     return admission.admit(call);
   };
 

@@ -1,11 +1,10 @@
 /* Protects grpc-js from the HTTP/2 streams that it cannot handle. No interceptor runs early enough for that. */
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Readable } from 'node:stream';
-import type { Server, ServerInterceptingCallInterface } from '@grpc/grpc-js';
-import type { SerialQueue } from '../../net/serial-queue.ts';
+import type { Server } from '@grpc/grpc-js';
 
 /** A compression flag, and the size of the message in four bytes. */
-const PREFIX_BYTES = 5;
+export const PREFIX_BYTES = 5;
 
 type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
 
@@ -54,27 +53,6 @@ export function deliverMessagesSingly(stream: Readable): void {
     if (start < chunk.length) stream.unshift(chunk.subarray(start));
   };
   stream.on('data', onData).off('data', receive);
-}
-
-interface DecompressingCall {
-  decompressMessage(message: Buffer, encoding: string): Buffer | Promise<Buffer>;
-  checkCancelled(): boolean;
-}
-
-/**
- * grpc-js decompresses the messages of all calls at once, before anything can charge them, and 11 kB may become 11 MB.
- * This wraps a private method too.
- */
-export function decompressInTurn(call: ServerInterceptingCallInterface, queue: SerialQueue): void {
-  const internals = call as unknown as DecompressingCall;
-  const decompress = internals.decompressMessage;
-  internals.decompressMessage = (message, encoding) => {
-    if (encoding === 'identity') return decompress.call(call, message, encoding);
-    return queue.run(async () => {
-      if (internals.checkCancelled()) throw new Error('the call has ended');
-      return decompress.call(call, message, encoding);
-    });
-  };
 }
 
 class MessageBoundaries {

@@ -2,7 +2,6 @@ import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ConnectionFlow, Share } from '../../memory/connection-flow.ts';
 import { countParts, type DecodedParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
-import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
 import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
@@ -271,10 +270,7 @@ export class Connection extends Receiver implements ConnectionHandler {
       this.#replyImmediately(request.id, failed(TOO_MANY_ABANDONED));
     else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
-    else if (!this.#flow.control.admitBySize(bytes)) {
-      this.#flow.requests.release(bytes);
-      this.#replyImmediately(request.id, failed(HEAP_FULL_OF_REQUESTS));
-    } else {
+    else {
       const partBytes = PART_BYTES * countParts(request);
       if (partBytes > 0) this.#partsShareOf(request).add(partBytes);
       const replyBytes = connection.isAnonymous ? 0 : this.#server.service.estimateReply(request);

@@ -2,7 +2,7 @@ import type { ServiceError } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { crowdMarginOf } from '../../../src/memory/crowd.ts';
-import { admitBySize, HeapGuard } from '../../../src/memory/heap-guard.ts';
+import { HeapGuard } from '../../../src/memory/heap-guard.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
@@ -67,16 +67,6 @@ describe(
       leaveFree(9 * MB);
       expect(KINDS.filter(kind => createGuard(true, 4 * MB).admit(kind))).to.eql(['urgent']);
       expect(KINDS.filter(kind => createGuard(true, 6 * MB).admit(kind))).to.eql([]);
-    });
-
-    it('a large request needs room for its copies only beside other large ones', () => {
-      leaveFree(10 * MB);
-      expect({
-        alone: admitBySize(MB, 0),
-        small: admitBySize(1_000, MB),
-        fitting: admitBySize(MB / 4, MB),
-        tooLarge: admitBySize(MB, MB),
-      }).to.eql({ alone: true, small: true, fitting: true, tooLarge: false });
     });
 
     it('the calls of clients that have yet to log in count as a crowd', () => {
@@ -200,23 +190,6 @@ describe(
       expect(await answersWith(9 * MB)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
       expect(await answersWith(7 * MB)).to.eql(short);
       expect(await answersWith(5 * MB)).to.eql({ ...short, get: 'BUSY' });
-    });
-
-    it('a large write gets BUSY beside the bytes of another, and then holds no memory', async () => {
-      const value = 'v'.repeat(900_000);
-      const other = await LineClient.connect(cluster.address('n1'));
-      crowd.push({ close: () => other.socket.destroy() });
-      other.socket.write(`{"op":"set","key":"other","value":"${value}`);
-      await advance(100);
-      const write = async () => ({
-        line: (await cluster.request('n1', { op: 'set', key: 'k', value })).error?.code,
-        etcd: Reflect.get(await connectEtcd().outcome('Put', { key: 'k', value }), 'error'),
-      });
-      leaveFree(10 * MB);
-      expect(await write()).to.eql({ line: 'BUSY', etcd: 'etcdserver: too many requests' });
-      other.socket.destroy();
-      await advance(100);
-      expect(await write()).to.eql({ line: undefined, etcd: undefined });
     });
 
     it('a stream of renewals is slowed down rather than ended', async () => {

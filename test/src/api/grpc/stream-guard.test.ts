@@ -1,7 +1,6 @@
 import { connect as connectHttp2 } from 'node:http2';
 import { Readable } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
-import { createGunzip, type Gunzip, gzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { deliverMessagesSingly } from '../../../../src/api/grpc/stream-guard.ts';
@@ -73,38 +72,6 @@ describe('native gRPC streams that take memory before they are admitted', () => 
     expect(await sendBytewise()).to.be.at.least(0);
     setRoomMaker(() => false);
     expect(await sendBytewise().finally(() => setRoomMaker(() => true))).to.equal(-1);
-  });
-
-  it('compressed requests are decompressed one at a time, also if some are invalid', async () => {
-    const prototype = Object.getPrototypeOf(createGunzip().destroy());
-    const { end } = prototype;
-    let [runningCount, maxRunningCount] = [0, 0];
-    prototype.end = function (this: Gunzip) {
-      runningCount += 1;
-      maxRunningCount = Math.max(maxRunningCount, runningCount);
-      const onFinished = () => (runningCount -= 1);
-      return Reflect.apply(
-        end,
-        this.prependListener('end', onFinished).prependListener('error', onFinished),
-        [],
-      );
-    };
-    const session = connectHttp2(`http://${node.grpcAddress}`);
-    const calls = Array.from({ length: 20 }, async (_, index) => {
-      const message = framed(
-        index % 5 === 0 ? Buffer.from('not gzip') : gzipSync(stringFields('k', 'v'.repeat(2_000))),
-      );
-      message[0] = 1;
-      return (
-        (await replySize(
-          openCall(session, '/raftline.v1.Kv/Set', { 'grpc-encoding': 'gzip' }).end(message),
-        )) >= 0
-      );
-    });
-    const servedCount = (await Promise.all(calls)).filter(Boolean).length;
-    Reflect.deleteProperty(prototype, 'end');
-    session.destroy();
-    expect({ servedCount, maxRunningCount }).to.eql({ servedCount: 16, maxRunningCount: 1 });
   });
 
   it('a burst of calls to an unknown method disconnects its client only while the heap is exhausted', async () => {
