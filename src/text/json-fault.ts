@@ -21,26 +21,29 @@ const ESCAPE = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
  * lacks a position, and differs between versions of Node.js.
  */
 export function findJsonFault(text: string): JsonFault | undefined {
-  const openBrackets: ('{' | '[')[] = [];
+  // For each open bracket, whether it starts an object. A typed array lies outside the heap, which millions could fill.
+  const isObjectAt = new Uint8Array(text.length + 1);
+  let depth = 0;
   let expected: Expected = 'value';
   let lastCommaIndex = 0;
   for (let position = 0; ; ) {
     while (isSpace(text.charCodeAt(position))) position += 1;
     const unit = text[position];
     const isClosing = unit === '}' || unit === ']';
-    if (unit === undefined) return faultAtEnd(text, openBrackets, expected);
-    if (isClosing && openBrackets.length > 0 && expected !== 'colon') {
-      if (expected === 'name' || (expected === 'value' && openBrackets.at(-1) === '['))
+    const closing = isObjectAt[depth] ? '}' : ']';
+    if (unit === undefined) return faultAtEnd(text, depth > 0 ? closing : undefined, expected);
+    if (isClosing && depth > 0 && expected !== 'colon') {
+      if (expected === 'name' || (expected === 'value' && closing === ']'))
         return { at: lastCommaIndex, reason: 'trailing comma; remove it' };
       if (expected === 'value') return { at: position, reason: 'the value before it is missing' };
-      if (openBrackets.pop() !== (unit === '}' ? '{' : '['))
-        return { at: position, reason: 'this bracket does not match the opening one' };
+      if (unit !== closing) return { at: position, reason: 'this bracket does not match the opening one' };
+      depth -= 1;
       expected = 'comma';
       position += 1;
     } else if (expected === 'comma') {
-      if (unit !== ',' || openBrackets.length === 0)
-        return { at: position, reason: describeMissingComma(text, position, openBrackets.length === 0) };
-      expected = openBrackets.at(-1) === '{' ? 'name' : 'value';
+      if (unit !== ',' || depth === 0)
+        return { at: position, reason: describeMissingComma(text, position, depth === 0) };
+      expected = closing === '}' ? 'name' : 'value';
       lastCommaIndex = position;
       position += 1;
     } else if (expected === 'colon') {
@@ -60,7 +63,8 @@ export function findJsonFault(text: string): JsonFault | undefined {
       const reason = describeUnexpectedCharacter(text, position) ?? 'a name in "double quotes" belongs here';
       return { at: position, reason };
     } else if (unit === '{' || unit === '[') {
-      openBrackets.push(unit);
+      depth += 1;
+      isObjectAt[depth] = Number(unit === '{');
       expected = unit === '{' ? 'first name' : 'first value';
       position += 1;
     } else {
@@ -114,14 +118,10 @@ function matchLengthAt(pattern: RegExp, text: string, position: number): number 
   return pattern.exec(text)?.[0].length ?? 0;
 }
 
-function faultAtEnd(
-  text: string,
-  openBrackets: readonly string[],
-  expected: Expected,
-): JsonFault | undefined {
-  if (openBrackets.length === 0 && expected === 'comma') return undefined;
-  const closing = openBrackets.at(-1) === '{' ? '}' : ']';
-  const missing = openBrackets.length === 0 ? 'a value' : `the closing ${closing}`;
+/** `closing`: the bracket that would close the innermost list or object, if one is open. */
+function faultAtEnd(text: string, closing: string | undefined, expected: Expected): JsonFault | undefined {
+  if (closing === undefined && expected === 'comma') return undefined;
+  const missing = closing === undefined ? 'a value' : `the closing ${closing}`;
   return { at: text.length, reason: `the text ends here, and ${missing} is missing` };
 }
 
