@@ -91,7 +91,16 @@ export function hasLongValue({ value, then }: { value?: string; then?: readonly 
 
 /** The bytes of a value as JSON in UTF-8. */
 export function jsonBytesOf(value: unknown): number {
-  return Buffer.byteLength(JSON.stringify(value));
+  return hasBulkyString(value) ? jsonBytesOfLong(value) : Buffer.byteLength(JSON.stringify(value));
+}
+
+/** Whether a value has a string that should be encoded in pieces. */
+export function hasBulkyString(value: unknown): boolean {
+  if (typeof value === 'string') return value.length > 4 * ENCODE_CHUNK_LENGTH;
+  if (typeof value !== 'object' || value === null) return false;
+  if (Array.isArray(value)) return value.some(hasBulkyString);
+  for (const name in value) if (hasBulkyString(value[name as keyof typeof value])) return true;
+  return false;
 }
 
 /** Like `jsonBytesOf`, but it never holds the whole text. A full heap may have no room for it. */
@@ -123,7 +132,11 @@ export function forEachJsonPiece(value: unknown, write: (piece: string) => void)
     write(isList ? '[' : '{');
     for (const [name, member] of isList ? value.entries() : Object.entries(value as object)) {
       if (member === undefined && !isList) continue;
-      write(isList ? separator : `${separator}${quoteJson(name as string)}:`);
+      write(separator);
+      if (!isList) {
+        forEachJsonPiece(name, write);
+        write(':');
+      }
       forEachJsonPiece(member, write);
       separator = ',';
     }

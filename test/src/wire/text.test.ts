@@ -12,7 +12,7 @@ describe('string helpers', () => {
           .text(['a', '"', '\n', '€', '\u{1f600}', '\ud83d', '\ude00'], 12)
           .repeat(1 + random.below(2_000));
         const value = { op: 'txn', list: [{ value: 'x'.repeat(8_180 + random.below(16)) + tail }, 1] };
-        expect(jsonBytesOfLong(value)).to.equal(jsonBytesOf(value));
+        expect(jsonBytesOfLong(value)).to.equal(Buffer.byteLength(JSON.stringify(value)));
       }
     }));
 
