@@ -1,14 +1,32 @@
+import { encodeJsonLine } from '../memory/off-heap-text.ts';
 import { type SharedReply, sharedReplyOf } from '../memory/shared-reply.ts';
 import type { SplitLine } from '../net/output.ts';
+import { hasBulkyString, maxJsonBytesOf } from '../wire/json.ts';
 import type { RequestId } from '../wire/ops.ts';
 import { encodeReply, type Outcome, type Success } from '../wire/reply.ts';
 
 export type ReplyLine = string | SplitLine;
 
+/** A longer reply may exceed the length of a string. It has to fail then, since no client could read it. */
+const MAX_PIECED_REPLY_BYTES = 268_435_456;
+
 /** Like `encodeReply`, but the replies to identical reads reuse one encoding of everything after `id` and `rev`. */
 export function encodeReplyLine(id: RequestId | undefined, outcome: Outcome): ReplyLine {
   const shared = sharedReplyOf(outcome);
-  return shared === undefined ? encodeReply(id, outcome) : new SharedLine(id, outcome as Success, shared);
+  if (shared !== undefined) return new SharedLine(id, outcome as Success, shared);
+  if (!isEncodedInPieces(outcome)) return encodeReply(id, outcome);
+  const tail = encodeInPieces(id, outcome);
+  return { head: '', tail, toString: () => tail.toString('utf8', 0, tail.length - 1) };
+}
+
+/** A page of short values is small enough as text. A single large value can take 4 MB in each copy of that text. */
+function isEncodedInPieces(outcome: Outcome): boolean {
+  return hasBulkyString(outcome) && maxJsonBytesOf(outcome) <= MAX_PIECED_REPLY_BYTES;
+}
+
+/** The same as `encodeReply`, with the newline. */
+function encodeInPieces(id: RequestId | undefined, { ok, ...fields }: Outcome): Buffer {
+  return encodeJsonLine({ id, ok, ...fields });
 }
 
 class SharedLine implements SplitLine {
@@ -26,7 +44,11 @@ class SharedLine implements SplitLine {
   }
 
   get tail(): Buffer {
-    return this.#shared.encodeOnce('line', () => Buffer.from(`${this.toString().slice(this.head.length)}\n`));
+    return this.#shared.encodeOnce('line', () =>
+      isEncodedInPieces(this.#outcome)
+        ? encodeInPieces(this.#id, this.#outcome).subarray(Buffer.byteLength(this.head))
+        : Buffer.from(`${this.toString().slice(this.head.length)}\n`),
+    );
   }
 
   toString(): string {

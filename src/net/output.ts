@@ -27,7 +27,7 @@ export class FlushThreshold {
   }
 }
 
-/** A line whose `tail`, which includes the newline, is sent to other clients too. */
+/** A line whose `tail`, which includes the newline, is already encoded. It may be sent to other clients too. */
 export interface SplitLine {
   readonly head: string;
   readonly tail: Buffer;

@@ -1,6 +1,9 @@
 import { expect } from 'chai';
+import { encodeReplyLine } from '../../../src/api/reply-line.ts';
 import { decodeUtf8, encodeJsonLine } from '../../../src/memory/off-heap-text.ts';
+import type { SplitLine } from '../../../src/net/output.ts';
 import { forEachJsonPiece } from '../../../src/wire/json.ts';
+import { encodeReply } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 const CHARACTERS = ['a', '"', '\\', '\n', '\u0001', 'é', '€', '\u{1f600}', '\ud83d', '\udc80'];
@@ -43,4 +46,21 @@ describe('long JSON outside the heap', () => {
       const end = bytes.length - 1;
       expect(decodeUtf8(bytes, 1, end) === bytes.toString('utf8', 1, end)).to.equal(true);
     });
+});
+
+describe('a reply with a long string', () => {
+  it('is encoded as bytes, with the text of any other reply', () => {
+    const outcome = {
+      rev: 7,
+      ok: true,
+      key: 'k',
+      value: '€'.padEnd(50_000, '\u0001'),
+      lease: undefined,
+    } as const;
+    for (const id of [undefined, 5, 'é"']) {
+      const line = encodeReplyLine(id, outcome) as SplitLine;
+      expect(`${line.head}${line.tail}` === `${encodeReply(id, outcome)}\n`, `id ${id}`).to.equal(true);
+      expect(line.toString() === encodeReply(id, outcome), `id ${id}`).to.equal(true);
+    }
+  });
 });
