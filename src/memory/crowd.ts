@@ -13,7 +13,7 @@ const ALWAYS_FITTING_VALUE_BYTES = 1_048_576;
 /** The copies of a smaller write fit there too. */
 const MIN_LARGE_WRITE_BYTES = 524_288;
 /** A write is copied into the parts and the whole of its record. */
-export const RECORD_COPIES = 2;
+const RECORD_COPIES = 2;
 const RECORD_MARGIN_BYTES = 2_000_000;
 
 /** What the clients are charged beyond `FEW_CLIENTS_BYTES`. */

@@ -34,6 +34,15 @@ export function valueBytes(value: unknown): number {
   return bytes;
 }
 
+/** The part of `valueBytes` that is text with two bytes for each character. */
+export function twoByteTextBytes(value: unknown): number {
+  if (typeof value === 'string') return TWO_BYTE_CHARACTER.test(value) ? 2 * value.length : 0;
+  if (typeof value !== 'object' || value === null) return 0;
+  let bytes = 0;
+  for (const name in value) bytes += twoByteTextBytes(value[name as keyof typeof value]);
+  return bytes;
+}
+
 /** The heap size of the strings of a value once it is one JSON text. An escape takes up to six characters. */
 export function jsonTextBytes(value: unknown): number {
   let [characters, bytesPerCharacter] = [0, 1];

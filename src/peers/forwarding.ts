@@ -1,6 +1,7 @@
 import { TransientMap } from '../collections/transient-map.ts';
 import { ABANDONED_CALL_BYTES } from '../memory/abandoned-requests.ts';
 import { HEAP_FULL_OF_REQUESTS, HeapGuard } from '../memory/heap-guard.ts';
+import { hasRoomToForwardText } from '../memory/large-requests.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import { workKindOf } from '../net/urgency.ts';
@@ -124,6 +125,10 @@ export class RequestForwarder {
   }
 
   forward(request: Request, responder: Responder, to: NodeAddress, terms: WriteTerms = { term: 0 }): void {
+    if (!hasRoomToForwardText(request, this.#inFlightBytes)) {
+      responder.reply(failed(HEAP_FULL_OF_REQUESTS));
+      return;
+    }
     this.#lastRequestNumber += 1;
     const forwarded = { to, request, responder, terms, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);

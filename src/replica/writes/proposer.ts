@@ -1,6 +1,7 @@
 import { diskFull } from '../../disk/disk-errors.ts';
-import { hasRoomToLog, RECORD_COPIES } from '../../memory/crowd.ts';
-import { admitBySize, HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
+import { hasRoomToLog } from '../../memory/crowd.ts';
+import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
+import { hasRoomToQueueText } from '../../memory/large-requests.ts';
 import { valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
@@ -86,7 +87,7 @@ export class Proposer {
   /** Queues a write for the next Ready cycle, or rejects it. */
   accept(write: WriteInLane): void {
     const size = valueBytes(write.request);
-    const rejection = this.#checkAdmission(write.lane, size);
+    const rejection = this.#checkAdmission(write, size);
     if (rejection === undefined) {
       this.#queue.add(write, size);
       this.#context.scheduleReadyCycle();
@@ -94,13 +95,12 @@ export class Proposer {
   }
 
   /** Why this leader cannot even queue a write; undefined if it can. */
-  #checkAdmission(lane: Lane, size: number): Failure | undefined {
+  #checkAdmission({ request, lane }: WriteInLane, size: number): Failure | undefined {
     const { storage, state, ledger } = this.#context;
     if (storage.isFull) return diskFull("the leader's disk");
     if (!state.hasQuorum) return noQuorum();
     const { bytes } = this.#queue;
-    // Other nodes have admitted their forwarded writes, but each without knowing of the rest.
-    if (!hasRoomToLog(size, ledger) || !admitBySize(size, bytes, RECORD_COPIES)) return HEAP_FULL_OF_REQUESTS;
+    if (!hasRoomToLog(size, ledger) || !hasRoomToQueueText(request, bytes)) return HEAP_FULL_OF_REQUESTS;
     // One write always fits.
     if (bytes === 0 || bytes + size <= this.#maxUncommittedBytes * lane.maxQueueRatio) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');

@@ -1,4 +1,4 @@
-/** etcd calls whose text takes many times its size, on real nodes at their memory ceiling. A node that aborts fails the test. */
+/** Requests whose text takes many times its size, on real nodes at their memory ceiling. A node that aborts fails the test. */
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
@@ -10,6 +10,8 @@ import { txn } from './workloads/workload.ts';
 
 /** One character above U+00FF makes each of the others take two bytes. */
 const textOf = (character: string, length: number): Buffer => Buffer.from('€'.padEnd(length, character));
+
+const LARGE_VALUE = '€'.padEnd(2_000_000, 'v');
 
 const comparing = (values: readonly Buffer[]) => ({
   compare: values.map(value => ({ key: 'k', target: 3, value })),
@@ -35,6 +37,9 @@ long.describe('large text at the memory ceiling of a small heap', function () {
     cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags: ['--etcd', '127.0.0.1:0'] });
     await waitUntilReady(cluster);
     clients = cluster.nodes.map(({ etcdAddress = '' }) => new EtcdClient(etcdAddress));
+    expect(await send('n1', { large: true, op: 'set', key: '/large', value: LARGE_VALUE })).to.include({
+      ok: true,
+    });
     const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
     await fill(number => txn(namesOf(number).map(key => ({ op: 'set', key, value: 'v'.repeat(2_000) }))));
     await fill(number => {
@@ -65,6 +70,29 @@ long.describe('large text at the memory ceiling of a small heap', function () {
     const reply = await new Promise((resolve, reject) => stream?.once('data', resolve).once('error', reject));
     expect(reply).to.include({ created: true, canceled: false });
     stream?.cancel();
+  });
+
+  it('a line with millions of open brackets is rejected as invalid', async () => {
+    const client = await LineClient.connect(cluster.node('n1').address);
+    client.socket.write(`{"large":true,"op":"txn","then":${'['.repeat(4_100_000)}\n`);
+    expect((await client.readReply(TIMEOUT_MS)).error?.code).to.equal('BAD_JSON');
+    client.socket.destroy();
+  });
+
+  it('a schema object of 4 MB is rejected as too long', async () => {
+    const schema = { large: true, description: '€'.padEnd(4_150_000, 'v') };
+    for (let time = 0; time < 3; time += 1)
+      expect((await send('n1', { op: 'set-policy', prefix: '/p/', schema })).error?.code).to.be.oneOf([
+        'BAD_REQUEST',
+        'BUSY',
+      ]);
+  });
+
+  it('a large value is read in full, again and again', async () => {
+    for (let time = 0; time < 20; time += 1) {
+      const { entries } = await send('n1', { op: 'list', prefix: '/large', values: true });
+      expect(entries[0].value === LARGE_VALUE).to.equal(true);
+    }
   });
 
   for (const [kind, value] of [

@@ -1,0 +1,30 @@
+/*
+ * The account `requests` charges the bytes that were received, but one character above U+00FF makes a whole string take
+ * twice as much. It also has room for several large requests however full the heap is. So for writes with much of such
+ * text, the measured heap decides.
+ */
+import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
+import type { Request } from '../wire/ops.ts';
+import { twoByteTextBytes } from './sizes.ts';
+
+/** Less text fills the heap only in a crowd. */
+const MIN_LARGE_TEXT_BYTES = 32_768;
+/** A node receives a write or its entry as a line, and parses that. */
+const TEXT_COPIES = 2;
+/** Beside other writes of at most this size, a write counts as the only one. */
+const NEGLIGIBLE_BYTES = 524_288;
+
+/** Whether the leader may queue a write beside others of `queuedBytes`. May collect garbage to find out. */
+export function hasRoomToQueueText(request: Request, queuedBytes: number): boolean {
+  return queuedBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request, 0);
+}
+
+/** Likewise for a follower, which also gets the writes that are in flight back as entries. */
+export function hasRoomToForwardText(request: Request, inFlightBytes: number): boolean {
+  return inFlightBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request, inFlightBytes);
+}
+
+function hasRoomForText(request: Request, otherBytes: number): boolean {
+  const bytes = twoByteTextBytes(request);
+  return bytes < MIN_LARGE_TEXT_BYTES || hasFreeHeap(MIN_FREE_BYTES + TEXT_COPIES * (bytes + otherBytes));
+}

@@ -1,0 +1,33 @@
+import { expect } from 'chai';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+describe(
+  'concurrent large writes with 10 MB of heap free',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 3 });
+
+    afterEach(() => setRoomMaker(() => true));
+
+    async function codesOf(id: string, count: number, firstCharacter: string): Promise<string[]> {
+      setRoomMaker(bytes => 2 * bytes <= 10_000_000);
+      const request = { op: 'set', key: 'k', value: firstCharacter.padEnd(900_000, 'v') };
+      const replies = await Promise.all(Array.from({ length: count }, () => cluster.request(id, request)));
+      return replies.map(({ error }) => error?.code ?? 'ok').sort();
+    }
+
+    for (const [role, index] of [
+      ['leader', 0],
+      ['follower', 1],
+    ] as const)
+      it(`a ${role} takes one with two-byte text at a time, and any number of others`, async () => {
+        const id = (await cluster.idsFromLeader())[index] ?? '';
+        expect({
+          alone: await codesOf(id, 1, '€'),
+          together: await codesOf(id, 3, '€'),
+          latin: await codesOf(id, 3, 'é'),
+        }).to.eql({ alone: ['ok'], together: ['BUSY', 'BUSY', 'ok'], latin: ['ok', 'ok', 'ok'] });
+      });
+  }),
+);
