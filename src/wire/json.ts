@@ -125,7 +125,7 @@ export function forEachJsonPiece(value: unknown, write: (piece: string) => void)
       write(needsNoEscaping(text) ? text : JSON.stringify(text).slice(1, -1));
     }
     write('"');
-  } else if ('toJSON' in (value as object)) write(JSON.stringify(value));
+  } else if (typeof Reflect.get(value as object, 'toJSON') === 'function') write(JSON.stringify(value));
   else {
     const isList = Array.isArray(value);
     let separator = '';

@@ -30,7 +30,11 @@ describe('long JSON outside the heap', () => {
 
   it('no piece is long, whether the value has one long string or many short ones', () => {
     let maxLength = 0;
-    const value = { long: '\u0001'.repeat(300_000), short: Array(1_000).fill('\u0001'.repeat(300)) };
+    const value = {
+      toJSON: 'data',
+      long: '\u0001'.repeat(300_000),
+      short: Array(1_000).fill('\u0001'.repeat(300)),
+    };
     forEachJsonPiece(value, ({ length }) => {
       maxLength = Math.max(maxLength, length);
     });
