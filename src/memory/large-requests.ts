@@ -16,7 +16,7 @@ const NEGLIGIBLE_BYTES = 524_288;
 
 /** Whether the leader may queue a write beside others of `queuedBytes`. May collect garbage to find out. */
 export function hasRoomToQueueText(request: Request, queuedBytes: number): boolean {
-  return queuedBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request, 0);
+  return queuedBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request);
 }
 
 /** Likewise for a follower, which also gets the writes that are in flight back as entries. */
@@ -24,7 +24,8 @@ export function hasRoomToForwardText(request: Request, inFlightBytes: number): b
   return inFlightBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request, inFlightBytes);
 }
 
-function hasRoomForText(request: Request, otherBytes: number): boolean {
+/** Whether a write may wait beside others of any size. */
+export function hasRoomForText(request: Request, otherBytes = 0): boolean {
   const bytes = twoByteTextBytes(request);
   return bytes < MIN_LARGE_TEXT_BYTES || hasFreeHeap(MIN_FREE_BYTES + TEXT_COPIES * (bytes + otherBytes));
 }

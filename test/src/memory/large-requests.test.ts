@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
-import { simulated } from '../../shared/simulated.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe(
@@ -16,6 +16,17 @@ describe(
       const replies = await Promise.all(Array.from({ length: count }, () => cluster.request(id, request)));
       return replies.map(({ error }) => error?.code ?? 'ok').sort();
     }
+
+    it('only one with two-byte text waits for a leader', async () => {
+      const [leader = '', follower = '', other = ''] = await cluster.idsFromLeader();
+      for (const id of [leader, other]) await cluster.stop(id);
+      await advance(500);
+      const codes = await codesOf(follower, 3, '€');
+      expect(
+        codes.filter(code => code === 'BUSY'),
+        codes.join(),
+      ).to.have.length(2);
+    });
 
     for (const [role, index] of [
       ['leader', 0],
