@@ -8,7 +8,8 @@ let lastDecoded: { readonly entry: EncodedEntry; readonly command: unknown } | u
 
 /**
  * An entry that keeps its record outside the JavaScript heap, and decodes its command on demand. At startup a node loads
- * its whole log since the last snapshot, which can take far more memory than the running node needed.
+ * its whole log since the last snapshot, which can take far more memory than the running node needed. A follower
+ * also keeps large entries with non-Latin text in this form.
  */
 export class EncodedEntry implements Entry {
   readonly index: number;
@@ -19,9 +20,9 @@ export class EncodedEntry implements Entry {
   readonly #offset: number;
   line: string | undefined = undefined;
 
-  /** The checksum of `record` must have been verified. */
-  constructor({ index, term }: Entry, record: string) {
-    const { buffer, byteOffset, length } = Buffer.from(`${record}\n`);
+  /** `record` includes its newline, and its checksum must have been verified. */
+  constructor({ index, term }: Entry, record: Uint8Array) {
+    const { buffer, byteOffset, length } = record;
     this.index = index;
     this.term = term;
     this.size = length - 1;

@@ -24,16 +24,24 @@ export class RecordBuffer {
 
   add(json: string): void {
     const start = this.#size;
-    const maxEnd = start + PREFIX_LENGTH + json.length * MAX_BYTES_PER_CODE_UNIT + 1;
-    if (maxEnd > this.#buffer.length) {
-      const larger = Buffer.allocUnsafeSlow(Math.max(maxEnd, 2 * this.#buffer.length));
-      larger.set(this.bytes);
-      this.#buffer = larger;
-    }
+    this.#growTo(start + PREFIX_LENGTH + json.length * MAX_BYTES_PER_CODE_UNIT + 1);
     const end = start + PREFIX_LENGTH + this.#buffer.write(json, start + PREFIX_LENGTH);
     writeChecksum(this.#buffer, start, end);
     this.#buffer[end] = NEWLINE;
     this.#size = end + 1;
+  }
+
+  /** Adds a whole record, with its checksum and newline. */
+  addEncoded(record: Buffer): void {
+    this.#growTo(this.#size + record.length);
+    this.#size += record.copy(this.#buffer, this.#size);
+  }
+
+  #growTo(size: number): void {
+    if (size <= this.#buffer.length) return;
+    const larger = Buffer.allocUnsafeSlow(Math.max(size, 2 * this.#buffer.length));
+    larger.set(this.bytes);
+    this.#buffer = larger;
   }
 
   clear(): void {

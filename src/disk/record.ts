@@ -105,7 +105,7 @@ export function encodeEntryLine(entry: Entry): string {
  */
 export function encodeProposal(index: number, term: number, command: object): Proposal {
   if (isLongCommand(command)) {
-    const bytes = encodeLongRecord({ index, term, command });
+    const bytes = encodeLongRecord([index, term, command]);
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
   // `set` is the most frequent command, and its fields are mostly strings, which `appendFields` writes faster.
@@ -158,15 +158,17 @@ export function hasLongEntry(entries: readonly Entry[]): boolean {
 
 /** The record of a long entry with its newline. A leader encodes it only once, for all followers and its own log. */
 export function encodeEntryBytes(entry: Entry): Uint8Array {
-  entry.bytes ??= entry.line === undefined ? encodeLongRecord(entry) : Buffer.from(`${entry.line}\n`);
+  const { index, term, line } = entry;
+  entry.bytes ??= line === undefined ? encodeLongRecord([index, term, entry.command]) : bytesOfLine(line);
   entry.line = undefined; // free the string, which is rarely needed again and slows down the GC
   return entry.bytes;
 }
 
 const CHECKSUM_PLACEHOLDER = ' '.repeat(PREFIX_LENGTH);
 
-function encodeLongRecord({ index, term, command }: Omit<Entry, 'size'>): Buffer {
-  const bytes = encodeJsonLine([index, term, command], CHECKSUM_PLACEHOLDER);
+/** A record with its newline. Its text is never on the heap as a whole. */
+export function encodeLongRecord(content: unknown): Buffer {
+  const bytes = encodeJsonLine(content, CHECKSUM_PLACEHOLDER);
   writeChecksum(bytes, 0, bytes.length - 1);
   return bytes;
 }
@@ -185,12 +187,13 @@ export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
   if (bytes !== undefined)
     entry.bytes = bytes.length * 2 < bytes.buffer.byteLength ? Buffer.from(bytes) : bytes;
   else if (line.length < LONG_STRING_LENGTH) entry.line = line;
-  else entry.bytes = bytesOfLine(line, entry.size);
+  else entry.bytes = bytesOfLine(line);
   return entry;
 }
 
 /** Appending the newline to the text would copy it on the heap. */
-function bytesOfLine(line: string, size: number): Buffer {
+export function bytesOfLine(line: string): Buffer {
+  const size = Buffer.byteLength(line);
   const bytes = Buffer.allocUnsafe(size + 1);
   bytes.write(line);
   bytes[size] = NEWLINE;

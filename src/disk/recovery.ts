@@ -8,7 +8,14 @@ import { DataDirectoryError, throwCorruption } from './disk-errors.ts';
 import { EncodedEntry } from './encoded-entry.ts';
 import { type FileSystem, ifExists, withFile } from './file-system.ts';
 import { readVoteFile, type SavedVote } from './journal.ts';
-import { commitFromRecord, entryFromRecord, RecordReader, readRecords, resetFromRecord } from './record.ts';
+import {
+  bytesOfLine,
+  commitFromRecord,
+  entryFromRecord,
+  RecordReader,
+  readRecords,
+  resetFromRecord,
+} from './record.ts';
 import { LogIndex, listSegments, type Segment, segmentPath } from './segmented-log.ts';
 import { listSnapshots, type NamedSnapshot } from './snapshot-files.ts';
 import {
@@ -318,7 +325,7 @@ export class LogReplay {
     if (!this.#keepsCommands) return { ...entry, command: null };
     if (entry.index <= this.#base.index) return entry; // `#append` discards it anyway
     this.#decodedBytesLeft -= DECODED_TO_ENCODED_RATIO * entry.size;
-    return this.#decodedBytesLeft >= 0 ? entry : new EncodedEntry(entry, reader.line);
+    return this.#decodedBytesLeft >= 0 ? entry : new EncodedEntry(entry, bytesOfLine(reader.line));
   }
 
   /** Throws for a command that only a later version can apply. */

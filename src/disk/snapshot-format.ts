@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
-import { makeRoom } from '../document/heap-room.ts';
 import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
-import { TWO_BYTE_DECODING_RATIO } from '../memory/sizes.ts';
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
@@ -10,16 +9,14 @@ import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts
 import { featureLevelOfImage, ImageReader, ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
 import { runToCompletion, type Work } from '../state/work.ts';
-import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
+import { hasBulkyString, LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import { type FileSystem, withFile } from './file-system.ts';
-import { CorruptLineError, decodeRecords, RecordReader } from './record.ts';
+import { CorruptLineError, decodeRecords, encodeLongRecord, RecordReader } from './record.ts';
 import { RecordBuffer } from './record-buffer.ts';
 
 /** Bytes of a file that are read, and parsed, at a time. */
 const READ_BUFFER_BYTES = 262_144;
-/** Garbage is collected before a value of this length is written, if the heap is short. */
-const MIN_COLLECTED_VALUE_LENGTH = 262_144;
 
 /** A snapshot that was read completely, and is valid. */
 interface ParsedSnapshot<State> {
@@ -58,7 +55,8 @@ export class SnapshotSource implements SnapshotStream {
   }
 
   read(isEnough: (bytes: number) => boolean): string {
-    return this.readBytes(isEnough).toString();
+    const bytes = this.readBytes(isEnough);
+    return decodeUtf8(bytes, 0, bytes.length);
   }
 
   /** Like `read`. The bytes are valid until the next call. */
@@ -67,7 +65,8 @@ export class SnapshotSource implements SnapshotStream {
     block.clear();
     if (this.#finalHash !== undefined) return block.bytes;
     for (let content = this.#nextRecord(); content !== undefined; content = this.#nextRecord()) {
-      block.add(stringifyRecord(content));
+      if (hasBulkyString(content)) block.addEncoded(encodeLongRecord(content));
+      else block.add(stringifyRecord(content));
       this.#lineCount += 1;
       if (!isEnough(block.size)) continue;
       this.#hash.update(block.bytes);
@@ -88,12 +87,11 @@ export class SnapshotSource implements SnapshotStream {
   }
 }
 
-/** A key or an event with a long value takes a faster path. The garbage of a few in a row could fill a short heap. */
+/** A key or an event with a long value takes a faster path. */
 function stringifyRecord(content: unknown): string {
   const entry = Array.isArray(content) ? content : (content as { readonly set?: unknown }).set;
   const value = Array.isArray(entry) ? entry[1] : undefined;
   if (typeof value !== 'string' || value.length < LONG_STRING_LENGTH) return JSON.stringify(content);
-  if (value.length >= MIN_COLLECTED_VALUE_LENGTH) makeRoom(TWO_BYTE_DECODING_RATIO * value.length);
   return stringifyLong(content) ?? '';
 }
 

@@ -49,7 +49,8 @@ long.describe('large text at the memory ceiling of a small heap', function () {
   });
 
   afterEach(async () => {
-    expect(cluster.nodes.flatMap(({ stderr }) => stderr).join('\n')).not.to.match(/FATAL|internal error/);
+    for (const output of cluster.nodes.map(({ stderr }) => stderr.join('\n')))
+      expect(/FATAL|internal error/.test(output), output).to.equal(false);
     for (const { id } of cluster.nodes) expect(await send(id, { op: 'ping' })).to.have.property('ok');
   });
 
@@ -99,10 +100,12 @@ long.describe('large text at the memory ceiling of a small heap', function () {
     ['control characters', textOf('\u0001', 160_000)],
     ['two-byte text', textOf('v', 990_000)],
   ] as const)
-    it(`concurrent writes with ${kind} to all nodes abort none`, async () => {
+    it(`concurrent writes with ${kind} to all nodes abort none, even during a snapshot`, async () => {
       const calls = clients.flatMap(client =>
         Array.from({ length: 12 }, () => client.outcome('Txn', comparing([value]))),
       );
-      expect(JSON.stringify(await Promise.all(calls))).not.to.match(/Connection dropped|ECONN/);
+      const snapshots = cluster.nodes.map(({ id }) => send(id, { op: 'snapshot' }));
+      const outcomes = await Promise.all([...calls, ...snapshots]);
+      expect(JSON.stringify(outcomes)).not.to.match(/Connection dropped|ECONN/);
     });
 });

@@ -45,6 +45,15 @@ describe('the peer message codec', () => {
     );
   });
 
+  it('a large entry with non-Latin text stays encoded until its command is needed', () => {
+    const command = { op: 'set', key: 'k', value: '€'.padEnd(200_000, 'v') };
+    const line = encodeRecord([1, 1, command]);
+    const [decoded] = (raftCodec.decode(APPEND, [line]) as AppendEntries).entries as [Entry];
+    expect(decoded).not.to.have.own.property('command');
+    expect(decoded).to.deep.include({ index: 1, term: 1, size: Buffer.byteLength(line), command });
+    expect(encodeEntryBytes(decoded)).to.deep.equal(Buffer.from(`${line}\n`));
+  });
+
   it('fields keep the names of the peer protocol in a frame', () => {
     const request = { op: 'get', key: '/a' } as const;
     const messages = [
