@@ -132,6 +132,7 @@ function receivedFrom(bytes: Buffer, size: number): AppendEntries['entries'] {
   return message?.entries ?? [];
 }
 
-function recordOf(entry: Entry): string {
-  return Buffer.from(encodeEntryBytes({ ...entry })).toString();
+/** The fields are named, since those of an `EncodedEntry` are getters, which a spread would omit. */
+function recordOf({ index, term, command, size, line, bytes }: Entry): string {
+  return Buffer.from(encodeEntryBytes({ index, term, command, size, line, bytes })).toString();
 }
