@@ -129,8 +129,8 @@ export const PROCESS_HEAP: Heap = {
  */
 function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boolean {
   const maxUsedBytes = heapCapacity() - 2 * bytes;
-  if (!isSmall && isEarlyCollectionDue(currentObjectBytes())) collectNow();
   if (isSmall) return makeRoomForObjects(maxUsedBytes - UNUSABLE_SLACK_BYTES, isRequired);
+  if (isEarlyCollectionDue(currentObjectBytes())) collectNow();
   if (isRequired) return !exceedsNow(maxUsedBytes);
   PROCESS_HEAP.exceeds?.(maxUsedBytes);
   return occupiedBytes() <= maxUsedBytes;
