@@ -55,8 +55,7 @@ export class SnapshotSource implements SnapshotStream {
   }
 
   read(isEnough: (bytes: number) => boolean): string {
-    const bytes = this.readBytes(isEnough);
-    return decodeUtf8(bytes, 0, bytes.length);
+    return decodeUtf8(this.readBytes(isEnough));
   }
 
   /** Like `read`. The bytes are valid until the next call. */

@@ -2,7 +2,7 @@
  * Keeps long JSON out of V8's heap. A control character takes six characters as JSON, and a single character above U+00FF
  * makes each of them take two bytes. The text of a 1.5 MB write can therefore take 18 MB, and twice that while it is built.
  */
-import { transcode } from 'node:buffer';
+import { isAscii, transcode } from 'node:buffer';
 import { makeRoom } from '../document/heap-room.ts';
 import { forEachJsonPiece, maxJsonBytesOf } from '../wire/json.ts';
 import { TWO_BYTE_DECODING_RATIO } from './sizes.ts';
@@ -32,11 +32,12 @@ export function encodeJsonLine(value: unknown, prefix = ''): Buffer {
 }
 
 /** Like `bytes.toString('utf8', start, end)`. */
-export function decodeUtf8(bytes: Buffer, start: number, end: number): string {
+export function decodeUtf8(bytes: Buffer, start = 0, end = bytes.length): string {
   // The garbage of a few long lines in a row could fill a short heap.
   if (end - start > CHUNK_LENGTH)
     makeRoom(TWO_BYTE_DECODING_RATIO * Math.min(end - start, MIN_EXTERNAL_STRING_LENGTH));
   if (end - start < MIN_EXTERNAL_STRING_LENGTH) return bytes.toString('utf8', start, end);
+  if (isAscii(bytes.subarray(start, end))) return bytes.toString('latin1', start, end);
   try {
     return transcode(bytes.subarray(start, end), 'utf8', 'utf16le').toString('utf16le');
   } catch {

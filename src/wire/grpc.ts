@@ -295,7 +295,6 @@ function toPairs([name, content]: readonly [string, string], pairs: unknown): Me
 
 function toValue(field: SchemaField, content: unknown): unknown {
   if (field.messageType !== undefined) return toMessage(field.messageType, content as Fields);
-  if (field.type === 'bytes') return Buffer.from(content as string);
   if (typeof content === 'string' && isBinaryKey(content)) throw new BinaryKeyError(content);
   if (field.type !== 'enum') return content;
   return field.enumPrefix + String(content).toUpperCase().replaceAll('-', '_');
@@ -348,7 +347,6 @@ function fromValue(field: SchemaField, content: unknown, isRequest: boolean): un
     return isNull ? null : fields;
   }
   if (type === 'number') return decodeInt64(content);
-  if (type === 'bytes') return (content as Buffer).toString();
   if (type !== 'enum') return content;
   // An enum value that is not in the schema decodes as a number, which request validation rejects later.
   if (typeof content !== 'string') return content;

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import type { Ledger } from '../../memory/ledger.ts';
+import { decodeUtf8, encodeJsonLine } from '../../memory/off-heap-text.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { readWithRoom } from '../../net/shedding.ts';
@@ -115,25 +116,27 @@ export function encodeFrame(frame: Frame): Message {
     const { type, number } = frame.header;
     if (!(error instanceof BinaryKeyError) || (type !== 'forward' && type !== 'forwarded')) throw error;
     // A protobuf string cannot hold a key that is not UTF-8, so such a message travels as JSON.
-    return { [type]: { number, json: JSON.stringify(frame.header) } };
+    return { [type]: { number, json: encodeJsonLine(frame.header) } };
   }
 }
 
-function encodeFields({ header, lines }: Frame): Message {
+function encodeFields(frame: Frame): Message {
+  const { header, bytes } = frame;
   if (header.type === 'forwarded') return { forwarded: encodeForwarded(header) };
+  const lines = bytes?.map(line => line.subarray(0, -1)) ?? frame.lines.map(line => Buffer.from(line));
   return toMessage(PEER_MESSAGE, lines.length === 0 ? header : { ...header, lines });
 }
 
 export function decodeFrame(message: Message): Frame {
   const { json } = (message.forward ?? message.forwarded ?? {}) as Message;
-  if (typeof json === 'string') return { header: { ...JSON.parse(json) }, lines: [] };
-  const { lines, ...header } = fromMessage(PEER_MESSAGE, message);
+  if (Buffer.isBuffer(json)) return { header: { ...JSON.parse(decodeUtf8(json)) }, lines: [] };
+  const { lines = [], ...header } = fromMessage(PEER_MESSAGE, message);
   if (header.type === 'forwarded')
     return { header: decodeForwarded(message.forwarded as Message), lines: [] };
   const decodeError = (message as { readonly [DECODE_ERROR]?: string })[DECODE_ERROR];
   // The error becomes the name of a field, so that validation rejects the request for an unknown field and quotes it.
   if (decodeError !== undefined) header.request = { ...(header.request as Fields), [decodeError]: true };
-  return { header, lines: (lines as string[] | undefined) ?? [] };
+  return { header, lines: (lines as Buffer[]).map(line => decodeUtf8(line)) };
 }
 
 /** Each operation's reply has its own protobuf type. All errors share one type, with their details as JSON. */

@@ -13,99 +13,115 @@ const textOf = (character: string, length: number): Buffer => Buffer.from('€'.
 
 const LARGE_VALUE = '€'.padEnd(2_000_000, 'v');
 
-const comparing = (values: readonly Buffer[]) => ({
-  compare: values.map(value => ({ key: 'k', target: 3, value })),
+const comparing = (values: readonly Buffer[], key = Buffer.from('k')) => ({
+  compare: values.map(value => ({ key, target: 3, value })),
   success: [{ requestDeleteRange: { key: 'none' } }],
 });
 
-long.describe('large text at the memory ceiling of a small heap', function () {
-  this.timeout(3 * TIMEOUT_MS);
-  let cluster: Cluster;
-  let clients: EtcdClient[] = [];
+for (const transport of ['lines', 'grpc'])
+  long.describe(
+    `large text at the memory ceiling of a small heap, with ${transport} between the nodes`,
+    function () {
+      this.timeout(3 * TIMEOUT_MS);
+      let cluster: Cluster;
+      let clients: EtcdClient[] = [];
 
-  const send = (id: string, request: object): Promise<Reply> =>
-    LineClient.request(cluster.node(id).address, { ...request, timeout: TIMEOUT_MS }, TIMEOUT_MS);
+      const send = (id: string, request: object): Promise<Reply> =>
+        LineClient.request(cluster.node(id).address, { ...request, timeout: TIMEOUT_MS }, TIMEOUT_MS);
 
-  async function fill(requestOf: (number: number) => object): Promise<void> {
-    let error: Reply['error'];
-    for (let number = 0; error === undefined; number += 1) ({ error } = await send('n1', requestOf(number)));
-    expect(error.code, error.message).to.equal('NO_SPACE');
-  }
+      async function fill(requestOf: (number: number) => object): Promise<void> {
+        let error: Reply['error'];
+        for (let number = 0; error === undefined; number += 1)
+          ({ error } = await send('n1', requestOf(number)));
+        expect(error.code, error.message).to.equal('NO_SPACE');
+      }
 
-  before(async () => {
-    const nodeFlags = () => ['--max-old-space-size=128'];
-    cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags: ['--etcd', '127.0.0.1:0'] });
-    await waitUntilReady(cluster);
-    clients = cluster.nodes.map(({ etcdAddress = '' }) => new EtcdClient(etcdAddress));
-    expect(await send('n1', { large: true, op: 'set', key: '/large', value: LARGE_VALUE })).to.include({
-      ok: true,
-    });
-    const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
-    await fill(number => txn(namesOf(number).map(key => ({ op: 'set', key, value: 'v'.repeat(2_000) }))));
-    await fill(number => {
-      const [read, write] = ['r', 'w'].map(letter => namesOf(number).map(name => name.padEnd(1_000, letter)));
-      return { op: 'set-role', role: `r${number}`, read, write };
-    });
-  });
+      before(async () => {
+        const nodeFlags = () => ['--max-old-space-size=128'];
+        const flags = ['--etcd', '127.0.0.1:0', '--transport', transport];
+        cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags });
+        await waitUntilReady(cluster);
+        clients = cluster.nodes.map(({ etcdAddress = '' }) => new EtcdClient(etcdAddress));
+        expect(await send('n1', { large: true, op: 'set', key: '/large', value: LARGE_VALUE })).to.include({
+          ok: true,
+        });
+        const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
+        await fill(number => txn(namesOf(number).map(key => ({ op: 'set', key, value: 'v'.repeat(2_000) }))));
+        await fill(number => {
+          const [read, write] = ['r', 'w'].map(letter =>
+            namesOf(number).map(name => name.padEnd(1_000, letter)),
+          );
+          return { op: 'set-role', role: `r${number}`, read, write };
+        });
+      });
 
-  afterEach(async () => {
-    for (const output of cluster.nodes.map(({ stderr }) => stderr.join('\n')))
-      expect(/FATAL|internal error/.test(output), output).to.equal(false);
-    for (const { id } of cluster.nodes) expect(await send(id, { op: 'ping' })).to.have.property('ok');
-  });
+      afterEach(async () => {
+        for (const output of cluster.nodes.map(({ stderr }) => stderr.join('\n')))
+          expect(/FATAL|internal error/.test(output), output).to.equal(false);
+        for (const { id } of cluster.nodes) expect(await send(id, { op: 'ping' })).to.have.property('ok');
+      });
 
-  after(async () => {
-    for (const client of clients) client.close();
-    cluster.killAll();
-    await cluster.stop();
-  });
+      after(async () => {
+        for (const client of clients) client.close();
+        cluster.killAll();
+        await cluster.stop();
+      });
 
-  it('a write whose JSON would take 16 MB of heap is forwarded, logged and replicated', async () => {
-    const request = comparing(Array(4).fill(textOf('\u0001', 340_000)));
-    expect(await clients[1]?.outcome('Txn', request)).to.include({ succeeded: false });
-  });
+      it('a write whose JSON would take 16 MB of heap is forwarded, logged and replicated', async () => {
+        const request = comparing(Array(4).fill(textOf('\u0001', 340_000)));
+        expect(await clients[1]?.outcome('Txn', request)).to.include({ succeeded: false });
+      });
 
-  it('a watch may start at a key of 2 MB', async () => {
-    const createRequest = { key: Buffer.from('é'.padStart(2_000_000, 'v')), rangeEnd: '\xff\xff' };
-    const stream = clients[0]?.stream('Watch', { createRequest });
-    const reply = await new Promise((resolve, reject) => stream?.once('data', resolve).once('error', reject));
-    expect(reply).to.include({ created: true, canceled: false });
-    stream?.cancel();
-  });
+      it('so is such a write with a key that is not UTF-8', async () => {
+        const request = comparing(Array(4).fill(textOf('\u0001', 340_000)), Buffer.of(0xff));
+        for (const client of clients)
+          expect(await client.outcome('Txn', request)).to.include({ succeeded: false });
+      });
 
-  it('a line with millions of open brackets is rejected as invalid', async () => {
-    const client = await LineClient.connect(cluster.node('n1').address);
-    client.socket.write(`{"large":true,"op":"txn","then":${'['.repeat(4_100_000)}\n`);
-    expect((await client.readReply(TIMEOUT_MS)).error?.code).to.equal('BAD_JSON');
-    client.socket.destroy();
-  });
+      it('a watch may start at a key of 2 MB', async () => {
+        const createRequest = { key: Buffer.from('é'.padStart(2_000_000, 'v')), rangeEnd: '\xff\xff' };
+        const stream = clients[0]?.stream('Watch', { createRequest });
+        const reply = await new Promise((resolve, reject) =>
+          stream?.once('data', resolve).once('error', reject),
+        );
+        expect(reply).to.include({ created: true, canceled: false });
+        stream?.cancel();
+      });
 
-  it('a schema object of 4 MB is rejected as too long', async () => {
-    const schema = { large: true, description: '€'.padEnd(4_150_000, 'v') };
-    for (let time = 0; time < 3; time += 1)
-      expect((await send('n1', { op: 'set-policy', prefix: '/p/', schema })).error?.code).to.be.oneOf([
-        'BAD_REQUEST',
-        'BUSY',
-      ]);
-  });
+      it('a line with millions of open brackets is rejected as invalid', async () => {
+        const client = await LineClient.connect(cluster.node('n1').address);
+        client.socket.write(`{"large":true,"op":"txn","then":${'['.repeat(4_100_000)}\n`);
+        expect((await client.readReply(TIMEOUT_MS)).error?.code).to.equal('BAD_JSON');
+        client.socket.destroy();
+      });
 
-  it('a large value is read in full, again and again', async () => {
-    for (let time = 0; time < 20; time += 1) {
-      const { entries } = await send('n1', { op: 'list', prefix: '/large', values: true });
-      expect(entries[0].value === LARGE_VALUE).to.equal(true);
-    }
-  });
+      it('a schema object of 4 MB is rejected as too long', async () => {
+        const schema = { large: true, description: '€'.padEnd(4_150_000, 'v') };
+        for (let time = 0; time < 3; time += 1)
+          expect((await send('n1', { op: 'set-policy', prefix: '/p/', schema })).error?.code).to.be.oneOf([
+            'BAD_REQUEST',
+            'BUSY',
+          ]);
+      });
 
-  for (const [kind, value] of [
-    ['control characters', textOf('\u0001', 160_000)],
-    ['two-byte text', textOf('v', 990_000)],
-  ] as const)
-    it(`concurrent writes with ${kind} to all nodes abort none, even during a snapshot`, async () => {
-      const calls = clients.flatMap(client =>
-        Array.from({ length: 12 }, () => client.outcome('Txn', comparing([value]))),
-      );
-      const snapshots = cluster.nodes.map(({ id }) => send(id, { op: 'snapshot' }));
-      const outcomes = await Promise.all([...calls, ...snapshots]);
-      expect(JSON.stringify(outcomes)).not.to.match(/Connection dropped|ECONN/);
-    });
-});
+      it('a large value is read in full, again and again', async () => {
+        for (let time = 0; time < 20; time += 1) {
+          const { entries } = await send('n1', { op: 'list', prefix: '/large', values: true });
+          expect(entries[0].value === LARGE_VALUE).to.equal(true);
+        }
+      });
+
+      for (const [kind, value] of [
+        ['control characters', textOf('\u0001', 160_000)],
+        ['two-byte text', textOf('v', 990_000)],
+      ] as const)
+        it(`concurrent writes with ${kind} to all nodes abort none, even during a snapshot`, async () => {
+          const calls = clients.flatMap(client =>
+            Array.from({ length: 12 }, () => client.outcome('Txn', comparing([value]))),
+          );
+          const snapshots = cluster.nodes.map(({ id }) => send(id, { op: 'snapshot' }));
+          const outcomes = await Promise.all([...calls, ...snapshots]);
+          expect(JSON.stringify(outcomes)).not.to.match(/Connection dropped|ECONN/);
+        });
+    },
+  );

@@ -7,7 +7,7 @@ import {
   type PeerMessages,
   readMessages,
 } from '../../../src/api/grpc/peer-stream.ts';
-import { encodeRecord } from '../../../src/disk/record.ts';
+import { encodeProposal, encodeRecord } from '../../../src/disk/record.ts';
 import { MESSAGE_FIELDS, type NodeMessage, raftCodec } from '../../../src/peers/codec.ts';
 import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
@@ -113,6 +113,31 @@ describe('peer messages in protobuf', () => {
       key: '/ü\n',
       value: '\u2028',
     });
+  });
+
+  it('a long entry is sent without its record becoming text, which the log would keep', () => {
+    const command = { op: 'set', key: '/a', value: '€'.padEnd(200_000, '\u0001') };
+    const entry = { index: 8, term: 3, ...encodeProposal(8, 3, command) };
+    const arrived = roundTrip({
+      type: 'append',
+      term: 3,
+      prevIndex: 7,
+      prevTerm: 2,
+      entries: [entry],
+      commit: 7,
+    });
+    expect(entry.line === undefined).to.equal(true);
+    expect(arrived).to.have.deep.nested.property('entries[0].command', command);
+  });
+
+  it('a forwarded request with a binary key is sent as bytes, which older nodes read as a string', () => {
+    const request = { op: 'set', key: '/\udcff', value: '€'.padEnd(200_000, '\u0001') };
+    const forward = { type: 'forward', number: 1, timeoutMs: 5, request } as unknown as NodeMessage;
+    const frame = raftCodec.encode(forward);
+    const { json } = encodeFrame(frame).forward as { json: Buffer };
+    expect(json).to.be.instanceOf(Buffer);
+    expect(JSON.parse(json.toString()).request).to.deep.equal(request);
+    expect(roundTrip(forward)).to.deep.include(forward);
   });
 
   it('a forwarded request and its reply survive an encoding round trip', () => {
