@@ -5,7 +5,7 @@
  */
 import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import type { Request } from '../wire/ops.ts';
-import { twoByteTextBytes } from './sizes.ts';
+import { twoByteTextBytes, valueBytes } from './sizes.ts';
 
 /** Less text fills the heap only in a crowd. */
 const MIN_LARGE_TEXT_BYTES = 32_768;
@@ -13,15 +13,26 @@ const MIN_LARGE_TEXT_BYTES = 32_768;
 const TEXT_COPIES = 2;
 /** Beside other writes of at most this size, a write counts as the only one. */
 const NEGLIGIBLE_BYTES = 524_288;
+/** Several writes that together take no more than this fit wherever a single `large` one does. */
+const FEW_WRITES_BYTES = 3_500_000;
 
-/** Whether the leader may queue a write beside others of `queuedBytes`. May collect garbage to find out. */
-export function hasRoomToQueueText(request: Request, queuedBytes: number): boolean {
-  return queuedBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request);
+/**
+ * Whether the leader may queue a write beside others of `pendingBytes`. May collect garbage to find out. `loggedBytes`
+ * is the part that counts records, which may take twice as much on the heap.
+ */
+export function hasRoomToQueueText(request: Request, pendingBytes: number, loggedBytes: number): boolean {
+  if (pendingBytes <= NEGLIGIBLE_BYTES) return true;
+  return areFew(request, pendingBytes + loggedBytes) || hasRoomForText(request);
 }
 
 /** Likewise for a follower, which also gets the writes that are in flight back as entries. */
 export function hasRoomToForwardText(request: Request, inFlightBytes: number): boolean {
-  return inFlightBytes <= NEGLIGIBLE_BYTES || hasRoomForText(request, inFlightBytes);
+  if (inFlightBytes <= NEGLIGIBLE_BYTES) return true;
+  return areFew(request, inFlightBytes) || hasRoomForText(request, inFlightBytes);
+}
+
+function areFew(request: Request, otherBytes: number): boolean {
+  return otherBytes < FEW_WRITES_BYTES && otherBytes + valueBytes(request) <= FEW_WRITES_BYTES;
 }
 
 /** Whether a write may wait beside others of any size. */

@@ -99,8 +99,9 @@ export class Proposer {
     const { storage, state, ledger } = this.#context;
     if (storage.isFull) return diskFull("the leader's disk");
     if (!state.hasQuorum) return noQuorum();
-    const { bytes } = this.#queue;
-    if (!hasRoomToLog(size, ledger) || !hasRoomToQueueText(request, bytes)) return HEAP_FULL_OF_REQUESTS;
+    const { bytes, uncommittedBytes } = this.#queue;
+    if (!hasRoomToLog(size, ledger) || !hasRoomToQueueText(request, bytes, uncommittedBytes))
+      return HEAP_FULL_OF_REQUESTS;
     // One write always fits.
     if (bytes === 0 || bytes + size <= this.#maxUncommittedBytes * lane.maxQueueRatio) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');

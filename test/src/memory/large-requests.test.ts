@@ -10,9 +10,14 @@ describe(
 
     afterEach(() => setRoomMaker(() => true));
 
-    async function codesOf(id: string, count: number, firstCharacter: string): Promise<string[]> {
+    async function codesOf(
+      id: string,
+      count: number,
+      firstCharacter: string,
+      length = 900_000,
+    ): Promise<string[]> {
       setRoomMaker(bytes => 2 * bytes <= 10_000_000);
-      const request = { op: 'set', key: 'k', value: firstCharacter.padEnd(900_000, 'v') };
+      const request = { op: 'set', key: 'k', value: firstCharacter.padEnd(length, 'v') };
       const replies = await Promise.all(Array.from({ length: count }, () => cluster.request(id, request)));
       return replies.map(({ error }) => error?.code ?? 'ok').sort();
     }
@@ -32,13 +37,19 @@ describe(
       ['leader', 0],
       ['follower', 1],
     ] as const)
-      it(`a ${role} takes one with two-byte text at a time, and any number of others`, async () => {
+      it(`a ${role} takes one large write with two-byte text at a time, a few smaller ones, and any number of others`, async () => {
         const id = (await cluster.idsFromLeader())[index] ?? '';
         expect({
           alone: await codesOf(id, 1, '€'),
           together: await codesOf(id, 3, '€'),
+          smaller: await codesOf(id, 4, '€', 400_000),
           latin: await codesOf(id, 3, 'é'),
-        }).to.eql({ alone: ['ok'], together: ['BUSY', 'BUSY', 'ok'], latin: ['ok', 'ok', 'ok'] });
+        }).to.eql({
+          alone: ['ok'],
+          together: ['BUSY', 'BUSY', 'ok'],
+          smaller: ['ok', 'ok', 'ok', 'ok'],
+          latin: ['ok', 'ok', 'ok'],
+        });
       });
   }),
 );
