@@ -1,6 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
-import { decodeUtf8, encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
+import { decodeUtf8 } from '../memory/decode-utf8.ts';
+import { encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
 import {
   appendFields,

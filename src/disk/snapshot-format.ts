@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
+import { decodeUtf8 } from '../memory/decode-utf8.ts';
 import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
-import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';

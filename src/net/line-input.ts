@@ -1,7 +1,7 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
+import { decodeUtf8 } from '../memory/decode-utf8.ts';
 import type { Account } from '../memory/ledger.ts';
-import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { stringBytes } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 

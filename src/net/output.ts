@@ -45,8 +45,8 @@ export class ReplyWriter {
   #buffered = '';
   #charsThisTick = 0;
   /** The unwritten parts of a long line, and the replies queued behind it. */
-  #longLineParts: Iterator<string> | undefined;
-  #repliesAfterLongLine = '';
+  #longLineParts: Iterator<string | Buffer> | undefined;
+  readonly #repliesAfterLongLine: (string | Buffer)[] = [];
 
   /** `flushLater` is called when replies that were held back for a slow client can be written. */
   constructor(socket: Socket, flow: ConnectionFlow, flushThreshold: FlushThreshold, flushLater: () => void) {
@@ -79,8 +79,8 @@ export class ReplyWriter {
    * Adds a long line as parts, which are taken and written only as fast as the client reads. So
    * the line needs little memory and never blocks the event loop. Returns true if the caller must schedule a `flush`.
    */
-  addLongLine(parts: Iterable<string>): boolean {
-    if (this.isInLongLine) return this.add([...parts].join(''));
+  addLongLine(parts: Iterable<string | Buffer>): boolean {
+    if (this.isInLongLine) return this.#addAfterLongLine([...parts, '\n']);
     const isFirst = this.#charsThisTick === 0;
     this.#charsThisTick += 1;
     this.#longLineParts = parts[Symbol.iterator]();
@@ -89,13 +89,8 @@ export class ReplyWriter {
 
   /** Returns true for the first line of this iteration, in which case the caller must schedule a `flush`. */
   add(line: string): boolean {
+    if (this.isInLongLine) return this.#addAfterLongLine([`${line}\n`]);
     const isFirst = this.#charsThisTick === 0;
-    if (this.isInLongLine) {
-      this.#repliesAfterLongLine += line;
-      this.#repliesAfterLongLine += '\n';
-      this.#charsThisTick += line.length + 1;
-      return isFirst;
-    }
     this.#buffered += line;
     this.#buffered += '\n';
     this.#charsThisTick += line.length + 1;
@@ -105,7 +100,7 @@ export class ReplyWriter {
 
   /** Like `add`, but writes at once, with one system call and without copying the tail. */
   addSplitLine(line: SplitLine): boolean {
-    if (this.isInLongLine) return this.add(line.toString());
+    if (this.isInLongLine) return this.#addAfterLongLine([line.head, line.tail]);
     const isFirst = this.#charsThisTick === 0;
     const { head, tail } = line;
     const text = this.#buffered + head;
@@ -117,6 +112,16 @@ export class ReplyWriter {
     this.#socket.write(tail);
     this.#socket.uncork();
     this.#flow.countSocketOutput();
+    return isFirst;
+  }
+
+  /** Bytes are not joined with the text, which would bring them onto the heap. */
+  #addAfterLongLine(parts: readonly (string | Buffer)[]): boolean {
+    const isFirst = this.#charsThisTick === 0;
+    for (const part of parts) {
+      this.#repliesAfterLongLine.push(part);
+      this.#charsThisTick += part.length;
+    }
     return isFirst;
   }
 
@@ -139,8 +144,13 @@ export class ReplyWriter {
       if (this.#socket.writable) this.#send(part);
       if (this.#flow.unreadBytes >= LONG_LINE_BYTES_PER_TICK && this.isInLongLine) return false; // the socket will emit `drain`
     }
-    this.#buffered = this.#repliesAfterLongLine;
-    this.#repliesAfterLongLine = '';
+    for (const part of this.#repliesAfterLongLine.splice(0)) {
+      if (typeof part === 'string') this.#buffered += part;
+      else {
+        this.#write();
+        if (this.#socket.writable) this.#send(part);
+      }
+    }
     this.#write();
     return false;
   }
@@ -155,9 +165,9 @@ export class ReplyWriter {
    * Output that may queue up is converted to a buffer first. A socket would count a string in characters instead of
    * bytes, and would keep both the string and its encoding in memory.
    */
-  #send(text: string): void {
+  #send(text: string | Buffer): void {
     const mayWait = text.length >= MAX_CHARS_PER_TICK || this.#flow.unreadBytes >= MAX_CHARS_PER_TICK;
-    this.#socket.write(mayWait ? Buffer.from(text) : text);
+    this.#socket.write(mayWait && typeof text === 'string' ? Buffer.from(text) : text);
     this.#flow.countSocketOutput();
   }
 }

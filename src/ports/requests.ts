@@ -225,19 +225,22 @@ export interface NotifiedRevision {
   chunks(): Iterable<Fields>;
 }
 
+/** A long JSON text, as strings and as UTF-8. No character is split between two parts. */
+export type JsonParts = Iterable<string | Buffer>;
+
 /** A message that a watch or a backup sends to clients unprompted. It is serialised once for all of them. */
 export class Notification {
   #fields: Fields | (() => Fields);
   #json: string | undefined;
   /** Set if the JSON is long. A protocol must then take it in these parts, as fast as its client reads them. */
-  readonly parts: Iterable<string> | undefined;
+  readonly parts: JsonParts | undefined;
   /** Set for the events of a revision. */
   readonly revision: NotifiedRevision | undefined;
 
   /** If the caller provides `json`, whole or in parts, `fields` may be a function, which is called lazily. */
   constructor(
     fields: Fields | (() => Fields),
-    json?: string | Iterable<string>,
+    json?: string | JsonParts,
     revision?: Notification['revision'],
   ) {
     this.#fields = fields;

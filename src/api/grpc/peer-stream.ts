@@ -1,7 +1,8 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
+import { decodeUtf8 } from '../../memory/decode-utf8.ts';
 import type { Ledger } from '../../memory/ledger.ts';
-import { decodeUtf8, encodeJsonLine } from '../../memory/off-heap-text.ts';
+import { encodeJsonLine } from '../../memory/off-heap-text.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
 import { readWithRoom } from '../../net/shedding.ts';

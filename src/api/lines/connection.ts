@@ -12,7 +12,13 @@ import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
 import { Receiver } from '../../net/receiver.ts';
 import { ALWAYS_SERVED_OPS, isUrgent } from '../../net/urgency.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
-import { type ClientListener, type Identity, type Notification, timeoutOf } from '../../ports/requests.ts';
+import {
+  type ClientListener,
+  type Identity,
+  type JsonParts,
+  type Notification,
+  timeoutOf,
+} from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import {
   LIMITS,
@@ -485,7 +491,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   }
 }
 
-function* enclose(head: string, parts: Iterable<string>, tail: string): Generator<string> {
+function* enclose(head: string, parts: JsonParts, tail: string): Generator<string | Buffer> {
   yield head;
   yield* parts;
   yield tail;

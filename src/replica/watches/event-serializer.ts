@@ -1,8 +1,9 @@
 import { collectIfNearLimit } from '../../memory/floating-garbage.ts';
 import { Account } from '../../memory/ledger.ts';
+import { type EncodedJson, encodeJson } from '../../memory/off-heap-text.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import { type Heap, UNLIMITED_HEAP } from '../../ports/memory.ts';
-import { Notification } from '../../ports/requests.ts';
+import { type JsonParts, Notification } from '../../ports/requests.ts';
 import { fieldsOfAttribution, fieldsOfEvent } from '../../state/change-list.ts';
 import type { Attribution, KeyEvent, Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
@@ -22,7 +23,13 @@ export function bytesOfEvents(events: Revision, withPrev: boolean): number {
   return events.reduce((sum, event) => sum + bytesOfEvent(event, withPrev), 0);
 }
 
-/** The events of a notification from `start` up to but excluding `end`. */
+/** Whether an event fills a part alone. Its JSON could take 12 times its size, so it is kept outside the heap. */
+function isLongEvent({ entry, prev }: KeyEvent, withPrev: boolean): boolean {
+  const prevLength = withPrev && prev !== undefined ? prev.value.length : 0;
+  return (entry?.value.length ?? 0) + prevLength >= THRESHOLDS.notificationPartCharacters;
+}
+
+/** The events of a notification from `start` up to but excluding `end`. Only the last may be a long event. */
 interface Part {
   readonly start: number;
   readonly end: number;
@@ -37,6 +44,10 @@ export class EventSerializer {
   readonly #heap: Heap;
   /** Events as JSON, with and without the previous value. */
   readonly #events = { with: new Map<KeyEvent, string>(), without: new Map<KeyEvent, string>() };
+  readonly #longEvents = {
+    with: new Map<KeyEvent, EncodedJson>(),
+    without: new Map<KeyEvent, EncodedJson>(),
+  };
   #eventBytes = 0;
   #parts = new WeakMap<Part, string>();
 
@@ -61,7 +72,7 @@ export class EventSerializer {
     }
     const bytes = bytesOfEvents(events, withPrev);
     const isLarge = events.length > THRESHOLDS.largeRevisionEvents || bytes > THRESHOLDS.largeRevisionBytes;
-    const toNotification = (json: string | Iterable<string>, characters: number) =>
+    const toNotification = (json: string | JsonParts, characters: number) =>
       new Notification(() => fieldsOf(events), json, { rev, isLarge, bytes, characters, chunks });
 
     const head = `${attribution === undefined ? `"rev":${rev}` : JSON.stringify(header).slice(1, -1)},"events":[`;
@@ -71,8 +82,9 @@ export class EventSerializer {
     for (let start = 0, index = 0; index < events.length; index += 1) {
       json += this.#itemAt(events, index, withPrev);
       const isLastOfMany = index === events.length - 1 && parts.length > 0;
-      if (json.length >= THRESHOLDS.notificationPartCharacters || isLastOfMany) {
-        characters += json.length;
+      const longCharacters = this.#encodeIfLong(events[index] as KeyEvent, withPrev)?.characters ?? 0;
+      if (json.length + longCharacters >= THRESHOLDS.notificationPartCharacters || isLastOfMany) {
+        characters += json.length + longCharacters;
         if (characters > MAX_NOTIFICATION_CHARACTERS) return toNotification([], Number.POSITIVE_INFINITY);
         const part = { start, end: index + 1 };
         parts.push(part);
@@ -85,9 +97,18 @@ export class EventSerializer {
     return toNotification({ [Symbol.iterator]: () => this.#read(head, parts, events, withPrev) }, characters);
   }
 
-  *#read(head: string, parts: readonly Part[], events: Revision, withPrev: boolean): Generator<string> {
+  *#read(
+    head: string,
+    parts: readonly Part[],
+    events: Revision,
+    withPrev: boolean,
+  ): Generator<string | Buffer> {
     yield head;
-    for (const part of parts) yield this.#parts.get(part) ?? this.#serializePart(part, events, withPrev);
+    for (const part of parts) {
+      yield this.#parts.get(part) ?? this.#serializePart(part, events, withPrev);
+      const longEvent = this.#encodeIfLong(events[part.end - 1] as KeyEvent, withPrev);
+      if (longEvent !== undefined) yield longEvent.bytes;
+    }
     yield ']';
   }
 
@@ -103,9 +124,10 @@ export class EventSerializer {
     this.#parts.set(part, json);
   }
 
-  /** An event as an item of a JSON list, with the comma before it. */
+  /** An event as an item of a JSON list, with the comma before it. A long event has only the comma. */
   #itemAt(events: Revision, index: number, withPrev: boolean): string {
     const event = events[index] as KeyEvent;
+    if (isLongEvent(event, withPrev)) return index === 0 ? '' : ',';
     // Do not cache a revision with many events, since it would evict everything else.
     const isCacheable = events.length <= THRESHOLDS.revisionChunkEvents;
     const json = isCacheable
@@ -118,14 +140,29 @@ export class EventSerializer {
     const cache = withPrev ? this.#events.with : this.#events.without;
     let json = cache.get(event);
     if (json !== undefined) return json;
-    if (this.#eventBytes >= THRESHOLDS.eventCacheBytes) this.#clearEvents();
     json = JSON.stringify(fieldsOfEvent(event, withPrev));
-    // The event keeps its previous value alive, even if the JSON omits it.
-    const bytes = Math.max(stringBytes(json) + (event.prev?.value.length ?? 0), MIN_CACHED_EVENT_BYTES);
-    this.#charge(bytes);
-    this.#eventBytes += bytes;
+    this.#chargeEvent(event, stringBytes(json));
     cache.set(event, json);
     return json;
+  }
+
+  #encodeIfLong(event: KeyEvent, withPrev: boolean): EncodedJson | undefined {
+    if (!isLongEvent(event, withPrev)) return undefined;
+    const cache = withPrev ? this.#longEvents.with : this.#longEvents.without;
+    let json = cache.get(event);
+    if (json !== undefined) return json;
+    json = encodeJson(fieldsOfEvent(event, withPrev));
+    this.#chargeEvent(event, json.bytes.length);
+    cache.set(event, json);
+    return json;
+  }
+
+  #chargeEvent({ prev }: KeyEvent, jsonBytes: number): void {
+    if (this.#eventBytes >= THRESHOLDS.eventCacheBytes) this.#clearEvents();
+    // The event keeps its previous value alive, even if the JSON omits it.
+    const bytes = Math.max(jsonBytes + (prev?.value.length ?? 0), MIN_CACHED_EVENT_BYTES);
+    this.#charge(bytes);
+    this.#eventBytes += bytes;
   }
 
   #charge(bytes: number): void {
@@ -136,7 +173,7 @@ export class EventSerializer {
   }
 
   #clearEvents(): void {
-    for (const cache of Object.values(this.#events)) cache.clear();
+    for (const cache of [...Object.values(this.#events), ...Object.values(this.#longEvents)]) cache.clear();
     this.#account.release(this.#eventBytes);
     this.#eventBytes = 0;
   }

@@ -11,6 +11,7 @@ import { txn } from './workloads/workload.ts';
 /** One character above U+00FF makes each of the others take two bytes. */
 const textOf = (character: string, length: number): Buffer => Buffer.from('€'.padEnd(length, character));
 
+const ESCAPED_VALUE = '€'.padEnd(349_000, '\u0001');
 const LARGE_VALUE = '€'.padEnd(2_000_000, 'v');
 
 const comparing = (values: readonly Buffer[], key = Buffer.from('k')) => ({
@@ -45,6 +46,10 @@ for (const transport of ['lines', 'grpc'])
         expect(await send('n1', { large: true, op: 'set', key: '/large', value: LARGE_VALUE })).to.include({
           ok: true,
         });
+        for (let number = 0; number < 7; number += 1) {
+          const request = { large: true, op: 'set', key: `/escaped/${number}`, value: ESCAPED_VALUE };
+          expect(await send('n1', request)).to.include({ ok: true });
+        }
         const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
         await fill(number => txn(namesOf(number).map(key => ({ op: 'set', key, value: 'v'.repeat(2_000) }))));
         await fill(number => {
@@ -123,5 +128,22 @@ for (const transport of ['lines', 'grpc'])
           const outcomes = await Promise.all([...calls, ...snapshots]);
           expect(JSON.stringify(outcomes)).not.to.match(/Connection dropped|ECONN/);
         });
+
+      it('watches receive removed values whose JSON would take 30 MB of heap', async () => {
+        const watchers = await Promise.all(
+          [0, 1, 2, 3].map(() => LineClient.connect(cluster.node('n1').address)),
+        );
+        for (const [index, watcher] of watchers.entries()) {
+          const request = { op: 'watch', prefix: '/escaped/'.slice(0, 9 - index), prev: true };
+          watcher.socket.write(`${JSON.stringify(request)}\n`);
+          expect(await watcher.readReply(TIMEOUT_MS)).to.include({ ok: true });
+        }
+        expect(await send('n1', { op: 'remove', prefix: '/escaped/' })).to.include({ removed: 7 });
+        for (const watcher of watchers) {
+          const { events } = await watcher.readReply(TIMEOUT_MS);
+          expect(events.map(({ prev }: Reply) => prev.value === ESCAPED_VALUE)).to.eql(Array(7).fill(true));
+          watcher.socket.destroy();
+        }
+      });
     },
   );

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { encodeReplyLine } from '../../../src/api/reply-line.ts';
-import { decodeUtf8, encodeJsonLine } from '../../../src/memory/off-heap-text.ts';
+import { decodeUtf8 } from '../../../src/memory/decode-utf8.ts';
+import { encodeJsonLine } from '../../../src/memory/off-heap-text.ts';
 import type { SplitLine } from '../../../src/net/output.ts';
 import { forEachJsonPiece } from '../../../src/wire/json.ts';
 import { encodeReply } from '../../../src/wire/reply.ts';

@@ -57,7 +57,7 @@ describe('the replies of one event-loop iteration', () => {
     output.addLongLine([LINE]);
     output.addSplitLine(SPLIT_LINE);
     output.flush();
-    expect(writes).to.deep.equal([999, 1, 6]);
+    expect(writes).to.deep.equal([999, 1, 2, 4]);
   });
 
   it('every iteration with many replies begins with a small early write', () => {

@@ -65,6 +65,20 @@ describe('the serialisation of watch events', () => {
     ).to.deep.equal([1, 0, 1, 2]);
   });
 
+  it('a long event is encoded outside the heap, once for all notifications', () => {
+    const text = '€😀'.padEnd(70_000, '\u0001');
+    const events = [eventOf(text), eventOf('short'), eventOf('short', text), eventOf('short')];
+    const bytesOf = (parts: Iterable<unknown> = []) => [...parts].filter(part => Buffer.isBuffer(part));
+    for (const withPrev of [false, true]) {
+      const { parts = [], json, fields, revision } = serialize(events, withPrev);
+      expect(`{${json}}` === JSON.stringify(fields)).to.equal(true);
+      expect(revision?.characters).to.be.closeTo(json.length, 1);
+      expect(bytesOf(parts).length).to.equal(withPrev ? 2 : 1);
+      expect([...parts].filter(part => typeof part === 'string').join('').length).to.be.below(1_000);
+      expect(bytesOf(serialize(events.slice(0, 1), withPrev).parts)[0] === bytesOf(parts)[0]).to.equal(true);
+    }
+  });
+
   it('a long notification holds no JSON: a part that the cache has dropped is serialised again', () => {
     const account = new Account(150_000);
     serializer = new EventSerializer(account);
@@ -91,7 +105,7 @@ describe('the serialisation of watch events', () => {
   it('events count in bytes, with their previous values only on request, and are large above 8 MiB', () => {
     const events = [eventOf('x'.repeat(80), 'я'.repeat(80))];
     expect([false, true].map(withPrev => bytesOfEvents(events, withPrev))).to.deep.equal([120, 296]);
-    const isLarge = (length: number) => serialize([eventOf({ length })]).revision?.isLarge;
+    const isLarge = (length: number) => serialize([eventOf('x'.repeat(length))]).revision?.isLarge;
     expect([8_380_000, 8_390_000].map(isLarge)).to.deep.equal([false, true]);
   });
 
@@ -101,7 +115,7 @@ describe('the serialisation of watch events', () => {
         chunk => (chunk.events as unknown[]).length,
       );
     expect(sizesOf(Array(1_030).fill(eventOf('')), false)).to.deep.equal([1_024, 6]);
-    const events = Array(5).fill(eventOf({ length: 262_144 }, { length: 262_144 }));
+    const events = Array(5).fill(eventOf('x'.repeat(262_144), 'x'.repeat(262_144)));
     expect([sizesOf(events, false), sizesOf(events, true)]).to.deep.equal([
       [4, 1],
       [2, 2, 1],
