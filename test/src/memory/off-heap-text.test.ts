@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { encodeReplyLine } from '../../../src/api/reply-line.ts';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { decodeUtf8 } from '../../../src/memory/decode-utf8.ts';
 import { encodeJsonLine } from '../../../src/memory/off-heap-text.ts';
 import type { SplitLine } from '../../../src/net/output.ts';
@@ -67,5 +68,21 @@ describe('a reply with a long string', () => {
       expect(`${line.head}${line.tail}` === `${encodeReply(id, outcome)}\n`, `id ${id}`).to.equal(true);
       expect(line.toString() === encodeReply(id, outcome), `id ${id}`).to.equal(true);
     }
+  });
+});
+
+describe('a long reply of many short strings', () => {
+  afterEach(() => setRoomMaker(() => true));
+
+  it('becomes bytes at once, after garbage has been collected if the heap is short', () => {
+    const requestedBytes: number[] = [];
+    setRoomMaker(bytes => requestedBytes.push(bytes) > 0);
+    const outcomeOf = (count: number) => ({ ok: true, rev: 7, keys: Array(count).fill('€\u0001') }) as const;
+    expect(encodeReplyLine(5, outcomeOf(100))).to.equal(encodeReply(5, outcomeOf(100)));
+    expect(requestedBytes).to.eql([]);
+    const text = encodeReply(5, outcomeOf(10_000));
+    const { head, tail } = encodeReplyLine(5, outcomeOf(10_000)) as SplitLine;
+    expect(`${head}${tail}` === `${text}\n`).to.equal(true);
+    expect(requestedBytes).to.eql([2 * text.length]);
   });
 });
