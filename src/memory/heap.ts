@@ -28,6 +28,7 @@ let bytesAfterCollection = 0;
 let objectBytesAfterCollection = 0;
 let minLiveBytes = 0;
 let isFullHeapAllowed = false;
+let isMarkingIncremental = true;
 
 /**
  * The size of V8's old space, set by `--max-old-space-size` or the container limit. It is the heap limit minus the
@@ -95,6 +96,7 @@ export const PROCESS_HEAP: Heap = {
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
       const bytes = usedBytes();
       minLiveBytes = Math.min(minLiveBytes, bytes);
+      chooseMarking(bytes);
       listener(bytes);
     });
     observer.observe({ entryTypes: ['gc'] });
@@ -152,15 +154,13 @@ function makeRoomForObjects(maxBytes: number, isRequired: boolean): boolean {
  * A burst of requests can fill the last megabytes in that time, so the node collects before V8 would.
  */
 function isEarlyCollectionDue(objectBytes: number): boolean {
+  if (!isMarkingIncremental) return false;
   const capacityBytes = heapCapacity();
   const growthBytes = Math.max(
     EARLY_COLLECTION_RATIO * (capacityBytes - minLiveBytes),
     MIN_COLLECTION_INTERVAL_RATIO * capacityBytes,
   );
-  const maxBytes = Math.max(
-    capacityBytes - EARLY_COLLECTION_BYTES - usualSlackBytes(),
-    minLiveBytes + growthBytes,
-  );
+  const maxBytes = Math.max(nearLimitBytes(), minLiveBytes + growthBytes);
   // The first test is cheaper, but counts the garbage in the young generation.
   return objectBytes > maxBytes && usedBytes() > maxBytes;
 }
@@ -181,6 +181,23 @@ function collectNow(): void {
   bytesAfterCollection = occupiedBytes();
   objectBytesAfterCollection = currentObjectBytes();
   minLiveBytes = objectBytesAfterCollection;
+  chooseMarking(minLiveBytes);
+}
+
+/**
+ * Once the live objects come near the limit, V8's own collections block too, and so keep no garbage. This also protects
+ * code that never asks for room. An operator's choice stays, since V8 sets up its heap by the flag's first value.
+ */
+function chooseMarking(liveBytes: number): void {
+  const isIncremental = liveBytes <= nearLimitBytes();
+  if (isIncremental === isMarkingIncremental) return;
+  if (process.execArgv.some(flag => /incremental.marking$/.test(flag))) return;
+  isMarkingIncremental = isIncremental;
+  setFlagsFromString(isIncremental ? '--incremental-marking' : '--no-incremental-marking');
+}
+
+function nearLimitBytes(): number {
+  return heapCapacity() - EARLY_COLLECTION_BYTES - usualSlackBytes();
 }
 
 /** The flag affects only new contexts. */
