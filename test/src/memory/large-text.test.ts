@@ -14,6 +14,8 @@ const textOf = (character: string, length: number): Buffer => Buffer.from('€'.
 const ESCAPED_VALUE = '€'.padEnd(349_000, '\u0001');
 const LARGE_VALUE = '€'.padEnd(2_000_000, 'v');
 
+const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
+
 const comparing = (values: readonly Buffer[], key = Buffer.from('k')) => ({
   compare: values.map(value => ({ key, target: 3, value })),
   success: [{ requestDeleteRange: { key: 'none' } }],
@@ -37,6 +39,15 @@ for (const transport of ['lines', 'grpc'])
         expect(error.code, error.message).to.equal('NO_SPACE');
       }
 
+      async function fillMetadata(rolePrefix: string): Promise<void> {
+        await fill(number => {
+          const [read, write] = ['r', 'w'].map(letter =>
+            namesOf(number).map(name => name.padEnd(1_000, letter)),
+          );
+          return { op: 'set-role', role: `${rolePrefix}${number}`, read, write };
+        });
+      }
+
       before(async () => {
         const nodeFlags = () => ['--max-old-space-size=128'];
         const flags = ['--etcd', '127.0.0.1:0', '--transport', transport];
@@ -50,14 +61,8 @@ for (const transport of ['lines', 'grpc'])
           const request = { large: true, op: 'set', key: `/escaped/${number}`, value: ESCAPED_VALUE };
           expect(await send('n1', request)).to.include({ ok: true });
         }
-        const namesOf = (number: number) => Array.from({ length: 100 }, (_, index) => `/${number}/${index}`);
         await fill(number => txn(namesOf(number).map(key => ({ op: 'set', key, value: 'v'.repeat(2_000) }))));
-        await fill(number => {
-          const [read, write] = ['r', 'w'].map(letter =>
-            namesOf(number).map(name => name.padEnd(1_000, letter)),
-          );
-          return { op: 'set-role', role: `r${number}`, read, write };
-        });
+        await fillMetadata('first');
       });
 
       afterEach(async () => {
@@ -116,6 +121,26 @@ for (const transport of ['lines', 'grpc'])
         }
       });
 
+      it('watches receive removed values whose JSON would take 30 MB of heap', async () => {
+        const watchers = await Promise.all(
+          [0, 1, 2, 3].map(() => LineClient.connect(cluster.node('n1').address)),
+        );
+        for (const [index, watcher] of watchers.entries()) {
+          const request = { op: 'watch', prefix: '/escaped/'.slice(0, 9 - index), prev: true };
+          watcher.socket.write(`${JSON.stringify(request)}\n`);
+          const { error } = await watcher.readReply(TIMEOUT_MS);
+          expect(error, error?.message).to.equal(undefined);
+        }
+        const { removed, error } = await send('n1', { op: 'remove', prefix: '/escaped/' });
+        expect(removed, error?.message).to.equal(7);
+        for (const watcher of watchers) {
+          const { events } = await watcher.readReply(TIMEOUT_MS);
+          expect(events.map(({ prev }: Reply) => prev.value === ESCAPED_VALUE)).to.eql(Array(7).fill(true));
+          watcher.socket.destroy();
+        }
+        await fillMetadata('later');
+      });
+
       for (const [kind, value] of [
         ['control characters', textOf('\u0001', 160_000)],
         ['two-byte text', textOf('v', 990_000)],
@@ -128,22 +153,5 @@ for (const transport of ['lines', 'grpc'])
           const outcomes = await Promise.all([...calls, ...snapshots]);
           expect(JSON.stringify(outcomes)).not.to.match(/Connection dropped|ECONN/);
         });
-
-      it('watches receive removed values whose JSON would take 30 MB of heap', async () => {
-        const watchers = await Promise.all(
-          [0, 1, 2, 3].map(() => LineClient.connect(cluster.node('n1').address)),
-        );
-        for (const [index, watcher] of watchers.entries()) {
-          const request = { op: 'watch', prefix: '/escaped/'.slice(0, 9 - index), prev: true };
-          watcher.socket.write(`${JSON.stringify(request)}\n`);
-          expect(await watcher.readReply(TIMEOUT_MS)).to.include({ ok: true });
-        }
-        expect(await send('n1', { op: 'remove', prefix: '/escaped/' })).to.include({ removed: 7 });
-        for (const watcher of watchers) {
-          const { events } = await watcher.readReply(TIMEOUT_MS);
-          expect(events.map(({ prev }: Reply) => prev.value === ESCAPED_VALUE)).to.eql(Array(7).fill(true));
-          watcher.socket.destroy();
-        }
-      });
     },
   );
