@@ -15,6 +15,8 @@ const TEXT_COPIES = 2;
 const NEGLIGIBLE_BYTES = 524_288;
 /** Several writes that together take no more than this fit wherever a single `large` one does. */
 const FEW_WRITES_BYTES = 3_500_000;
+/** V8 may abort with nearly this much free, since it cannot fill its pages completely. */
+const UNUSABLE_BYTES = 5_000_000;
 
 /**
  * Whether the leader may queue a write beside others of `pendingBytes`. May collect garbage to find out. `loggedBytes`
@@ -39,4 +41,12 @@ function areFew(request: Request, otherBytes: number): boolean {
 export function hasRoomForText(request: Request, otherBytes = 0): boolean {
   const bytes = twoByteTextBytes(request);
   return bytes < MIN_LARGE_TEXT_BYTES || hasFreeHeap(MIN_FREE_BYTES + TEXT_COPIES * (bytes + otherBytes));
+}
+
+/**
+ * Whether the bytes of an etcd request may become strings, which can take twice as much. Rejecting it after that frees
+ * them only once its promises have settled, and many calls can start before then.
+ */
+export function hasRoomToConvert(bytes: number): boolean {
+  return bytes < MIN_LARGE_TEXT_BYTES || hasFreeHeap(UNUSABLE_BYTES + 2 * bytes);
 }

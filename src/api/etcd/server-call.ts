@@ -1,5 +1,6 @@
 import { requireRoom } from '../../document/heap-room.ts';
 import type { WorkKind } from '../../memory/heap-guard.ts';
+import { hasRoomToConvert } from '../../memory/large-requests.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
@@ -135,6 +136,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#unaryRequest = request;
     if (isTxn(endpoint)) this.#exchange.addParts(countTxnParts(request as TxnRequest));
     try {
+      if (!hasRoomToConvert(this.#exchange.requestBytes)) throw etcdErrorOf('BUSY');
       const reply = await (endpoint.run as UnaryMethod<object, object>)(request, this);
       // Another reply in this tick may have caused the client to be disconnected.
       if (!this.isFinished && !this.connection.socket.destroyed) this.reply(endpoint, reply);
