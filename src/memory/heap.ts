@@ -103,7 +103,10 @@ export const PROCESS_HEAP: Heap = {
     return () => observer.disconnect();
   },
 
-  /** Unlike `gc()`, `measureMemory` marks concurrently, so a heap of gigabytes does not pause the node for seconds. */
+  /**
+   * Unlike `gc()`, `measureMemory` marks concurrently, so a heap of gigabytes does not pause the node for seconds. It
+   * blocks only near the limit (see `chooseMarking`).
+   */
   measure(done) {
     // The first call warns that the function is experimental, which is no concern of an operator.
     const { emitWarning } = process;
@@ -154,7 +157,6 @@ function makeRoomForObjects(maxBytes: number, isRequired: boolean): boolean {
  * A burst of requests can fill the last megabytes in that time, so the node collects before V8 would.
  */
 function isEarlyCollectionDue(objectBytes: number): boolean {
-  if (!isMarkingIncremental) return false;
   const capacityBytes = heapCapacity();
   const growthBytes = Math.max(
     EARLY_COLLECTION_RATIO * (capacityBytes - minLiveBytes),
@@ -186,12 +188,13 @@ function collectNow(): void {
 
 /**
  * Once the live objects come near the limit, V8's own collections block too, and so keep no garbage. This also protects
- * code that never asks for room. An operator's choice stays, since V8 sets up its heap by the flag's first value.
+ * code that never asks for room. In Node.js 20, V8's memory reducer ignores the flag, so early collections remain necessary.
+ * An operator's choice stays, since V8 sets up its heap by the flag's first value.
  */
 function chooseMarking(liveBytes: number): void {
   const isIncremental = liveBytes <= nearLimitBytes();
   if (isIncremental === isMarkingIncremental) return;
-  if (process.execArgv.some(flag => /incremental.marking$/.test(flag))) return;
+  if (process.execArgv.some(flag => /^--?(no.?)?incremental.marking$/.test(flag))) return;
   isMarkingIncremental = isIncremental;
   setFlagsFromString(isIncremental ? '--incremental-marking' : '--no-incremental-marking');
 }
