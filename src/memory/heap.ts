@@ -29,6 +29,7 @@ let objectBytesAfterCollection = 0;
 let minLiveBytes = 0;
 let isFullHeapAllowed = false;
 let isMarkingIncremental = true;
+let concurrentMeasurements = 0;
 
 /**
  * The size of V8's old space, set by `--max-old-space-size` or the container limit. It is the heap limit minus the
@@ -103,16 +104,14 @@ export const PROCESS_HEAP: Heap = {
     return () => observer.disconnect();
   },
 
-  /**
-   * Unlike `gc()`, `measureMemory` marks concurrently, so a heap of gigabytes does not pause the node for seconds. It
-   * blocks only near the limit (see `chooseMarking`).
-   */
   measure(done) {
-    // The first call warns that the function is experimental, which is no concern of an operator.
-    const { emitWarning } = process;
-    process.emitWarning = () => {};
-    void measureMemory({ execution: 'eager' }).then(({ total }) => done(total.jsMemoryRange[1]));
-    process.emitWarning = emitWarning;
+    if (isMarkingIncremental) measureConcurrently(done);
+    else
+      // biome-ignore lint/style/noRestrictedGlobals: a simulated node has a simulated heap.
+      setImmediate(() => {
+        collectNow();
+        done(objectBytesAfterCollection);
+      });
   },
 
   exceeds(bytes) {
@@ -126,6 +125,24 @@ export const PROCESS_HEAP: Heap = {
   exceedsNow,
   slackBytes,
 };
+
+/**
+ * Unlike `gc()`, `measureMemory` marks concurrently, so a heap of gigabytes does not pause the node for seconds. Without
+ * incremental marking it only completes a collection that has begun, and may then never report.
+ */
+function measureConcurrently(done: (usedBytes: number) => void): void {
+  // The first call warns that the function is experimental, which is no concern of an operator.
+  const { emitWarning } = process;
+  process.emitWarning = () => {};
+  concurrentMeasurements += 1;
+  void measureMemory({ execution: 'eager' }).then(({ total }) => {
+    const [, bytes] = total.jsMemoryRange;
+    concurrentMeasurements -= 1;
+    chooseMarking(bytes);
+    done(bytes);
+  });
+  process.emitWarning = emitWarning;
+}
 
 /**
  * Collects garbage if the heap has no room for twice this many bytes. V8 would collect concurrently, which keeps all that
@@ -193,7 +210,7 @@ function collectNow(): void {
  */
 function chooseMarking(liveBytes: number): void {
   const isIncremental = liveBytes <= nearLimitBytes();
-  if (isIncremental === isMarkingIncremental) return;
+  if (isIncremental === isMarkingIncremental || concurrentMeasurements > 0) return;
   if (process.execArgv.some(flag => /^--?(no.?)?incremental.marking$/.test(flag))) return;
   isMarkingIncremental = isIncremental;
   setFlagsFromString(isIncremental ? '--incremental-marking' : '--no-incremental-marking');

@@ -5,7 +5,7 @@ import { long } from '../../shared/long.ts';
 const HEAP_MODULE = new URL('../../../src/memory/heap.js', import.meta.url);
 
 /** Prints, for a nearly full heap and then for a roomy one, whether V8 marks incrementally while garbage is produced. */
-const SCRIPT = `
+const MARKING_SCRIPT = `
   import { constants, PerformanceObserver } from 'node:perf_hooks';
   import { setImmediate } from 'node:timers/promises';
   import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};
@@ -32,11 +32,30 @@ const SCRIPT = `
     console.log(await marksIncrementally(3));
   }`;
 
+/** Measures a nearly full heap while V8 is marking, as its memory reducer may although the flag is off. */
+const MEASURING_SCRIPT = `
+  import { setImmediate } from 'node:timers/promises';
+  import { setFlagsFromString } from 'node:v8';
+  import { measureMemory } from 'node:vm';
+  import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};
+
+  globalThis.live = Array.from({ length: 1_000 }, () => Array.from({ length: 2_600 }, (_, index) => ({ index })));
+  PROCESS_HEAP.exceedsNow(0);
+  setFlagsFromString('--incremental-marking');
+  measureMemory({ execution: 'eager' });
+  await setImmediate();
+  setFlagsFromString('--no-incremental-marking');
+  PROCESS_HEAP.measure(bytes => {
+    console.log(bytes > 100_000_000);
+    process.exit();
+  });
+  setTimeout(() => {}, 5_000);`;
+
 long.describe('garbage collection in a heap of 128 MiB', function () {
   this.timeout(60_000);
 
-  function incrementalPhasesWith(...flags: string[]): string[] {
-    const options = [...flags, '--max-old-space-size=128', '--input-type=module', '-e', SCRIPT];
+  function linesOf(script: string, ...flags: string[]): string[] {
+    const options = [...flags, '--max-old-space-size=128', '--input-type=module', '-e', script];
     const { status, stdout, stderr } = spawnSync(process.execPath, options, {
       encoding: 'utf8',
       timeout: 50_000,
@@ -46,10 +65,14 @@ long.describe('garbage collection in a heap of 128 MiB', function () {
   }
 
   it('marking is incremental, except while the live objects are near the limit', () => {
-    expect(incrementalPhasesWith()).to.eql(['false', 'true']);
+    expect(linesOf(MARKING_SCRIPT)).to.eql(['false', 'true']);
+  });
+
+  it('a measurement near the limit ends, even if a collection had already begun', () => {
+    expect(linesOf(MEASURING_SCRIPT)).to.eql(['true']);
   });
 
   it('a process that was started without incremental marking never gets it', () => {
-    expect(incrementalPhasesWith('--no-incremental-marking')).to.eql(['false', 'false']);
+    expect(linesOf(MARKING_SCRIPT, '--no-incremental-marking')).to.eql(['false', 'false']);
   });
 });
