@@ -106,12 +106,13 @@ export const PROCESS_HEAP: Heap = {
 
   measure(done) {
     if (isMarkingIncremental) measureConcurrently(done);
-    else
+    else {
       // biome-ignore lint/style/noRestrictedGlobals: a simulated node has a simulated heap.
       setImmediate(() => {
         collectNow();
         done(objectBytesAfterCollection);
       });
+    }
   },
 
   exceeds(bytes) {
