@@ -9,6 +9,7 @@ import {
 } from '../../../src/api/grpc/peer-stream.ts';
 import { encodeProposal, encodeRecord } from '../../../src/disk/record.ts';
 import { MESSAGE_FIELDS, type NodeMessage, raftCodec } from '../../../src/peers/codec.ts';
+import type { Entry } from '../../../src/raft/log.ts';
 import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 
@@ -27,6 +28,10 @@ function roundTrip(message: NodeMessage): NodeMessage {
   const { messages = [] } = CONVERSE_METHOD.requestDeserialize(bytes) as PeerMessages;
   const { header, lines } = decodeFrame(messages[0] ?? {});
   return raftCodec.decode(header, lines);
+}
+
+function appendOf(entry: Entry): NodeMessage {
+  return { type: 'append', term: 3, prevIndex: 7, prevTerm: 2, entries: [entry], commit: 7 };
 }
 
 describe('peer messages in protobuf', () => {
@@ -98,15 +103,7 @@ describe('peer messages in protobuf', () => {
   it('log entries are sent as the text of their log records', () => {
     const line = encodeRecord([8, 3, { op: 'set', key: '/ü\n', value: '\u2028' }]);
     const entry = { index: 8, term: 3, command: null, size: line.length, line };
-    const message: NodeMessage = {
-      type: 'append',
-      term: 3,
-      prevIndex: 7,
-      prevTerm: 2,
-      entries: [entry],
-      commit: 7,
-    };
-    const arrived = roundTrip(message);
+    const arrived = roundTrip(appendOf(entry));
     expect(arrived).to.have.nested.property('entries[0].line', line);
     expect(arrived).to.have.deep.nested.property('entries[0].command', {
       op: 'set',
@@ -118,14 +115,7 @@ describe('peer messages in protobuf', () => {
   it('a long entry is sent without its record becoming text, which the log would keep', () => {
     const command = { op: 'set', key: '/a', value: '€'.padEnd(200_000, '\u0001') };
     const entry = { index: 8, term: 3, ...encodeProposal(8, 3, command) };
-    const arrived = roundTrip({
-      type: 'append',
-      term: 3,
-      prevIndex: 7,
-      prevTerm: 2,
-      entries: [entry],
-      commit: 7,
-    });
+    const arrived = roundTrip(appendOf(entry));
     expect(entry.line === undefined).to.equal(true);
     expect(arrived).to.have.deep.nested.property('entries[0].command', command);
   });
