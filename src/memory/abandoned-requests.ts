@@ -75,7 +75,9 @@ export class AbandonedRequests {
 
   get #isMeasurementDue(): boolean {
     if (this.#rejectingSince === undefined) return this.#bytes > this.#ledger.accounts.requests.maxBytes / 2;
-    return this.#now - this.#measuredAt >= MEASUREMENT_INTERVAL_MS;
+    if (this.#now - this.#measuredAt >= MEASUREMENT_INTERVAL_MS) return true;
+    // If another collection has freed the requests, the measurement needs none.
+    return (this.#ledger.heap.occupiedBytes?.() ?? Number.POSITIVE_INFINITY) <= this.#maxUsedBytes;
   }
 
   #measure(): void {

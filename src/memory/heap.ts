@@ -124,6 +124,7 @@ export const PROCESS_HEAP: Heap = {
   },
 
   exceedsNow,
+  occupiedBytes,
   slackBytes,
 };
 

@@ -12,6 +12,8 @@ export interface Heap {
   exceeds?(bytes: number): boolean;
   /** Like `exceeds`, but it never relies on an earlier collection, so the caller has to limit how often it asks. */
   exceedsNow?(bytes: number): boolean;
+  /** The bytes in use, garbage included. The two checks above collect only if this exceeds their limit. */
+  occupiedBytes?(): number;
   /** The unused space in the heap's pages, beyond the usual. Measurements count it as free, but long strings may not fit. */
   slackBytes?(): number;
 }

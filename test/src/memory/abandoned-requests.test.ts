@@ -21,7 +21,9 @@ function createHeap() {
     ...UNLIMITED_HEAP,
     capacityBytes: 128 * MB,
     usedBytes: 128 * MB,
+    garbageBytes: 128 * MB,
     measurements: 0,
+    occupiedBytes: () => heap.usedBytes + heap.garbageBytes,
     exceedsNow(bytes: number) {
       heap.measurements += 1;
       return heap.usedBytes > bytes;
@@ -94,7 +96,15 @@ describe('abandoned requests', () => {
     expect(heap.measurements).to.equal(1);
   });
 
-  it('a rejection stands for half a second', () => {
+  it('a rejection ends as soon as any collection has freed the requests', () => {
+    expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
+    heap.garbageBytes = 0;
+    expect(admittedWith(84 * MB)).to.eql(['urgent']);
+    expect(heap.measurements).to.equal(1);
+    expect(admittedWith(83 * MB)).to.eql(['ordinary', 'urgent']);
+  });
+
+  it('without such a collection, a rejection stands for half a second', () => {
     expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
     expect(admittedWith(0)).to.eql(['urgent']);
     abandoned.sweep(500);
