@@ -1,5 +1,5 @@
 import { makeRoom } from '../document/heap-room.ts';
-import { encodeJsonLine } from '../memory/off-heap-text.ts';
+import { bytesOfLine, encodeJsonLine } from '../memory/off-heap-text.ts';
 import { type SharedReply, sharedReplyOf } from '../memory/shared-reply.ts';
 import type { SplitLine } from '../net/output.ts';
 import { hasBulkyString, maxJsonBytesOf } from '../wire/json.ts';
@@ -24,13 +24,13 @@ export function encodeReplyLine(id: RequestId | undefined, outcome: Outcome): Re
 }
 
 function lineOf(tail: Buffer): SplitLine {
-  return { head: '', tail, toString: () => tail.toString('utf8', 0, tail.length - 1) };
+  return { head: '', tail };
 }
 
 /** With the newline. V8 first copies the text into one piece, and the garbage of a burst of those could fill a short heap. */
 function bytesOf(text: string): Buffer {
   if (text.length >= MIN_LONG_REPLY_LENGTH) makeRoom(MAX_BYTES_PER_CHARACTER * text.length);
-  return Buffer.from(`${text}\n`);
+  return bytesOfLine(text);
 }
 
 /** A page of short values is small enough as text. A single large value can take 4 MB in each copy of that text. */
@@ -60,12 +60,10 @@ class SharedLine implements SplitLine {
   get tail(): Buffer {
     return this.#shared.encodeOnce('line', () => {
       const outcome = this.#outcome;
-      const line = isEncodedInPieces(outcome) ? encodeInPieces(this.#id, outcome) : bytesOf(this.toString());
+      const line = isEncodedInPieces(outcome)
+        ? encodeInPieces(this.#id, outcome)
+        : bytesOf(encodeReply(this.#id, outcome));
       return line.subarray(Buffer.byteLength(this.head));
     });
-  }
-
-  toString(): string {
-    return encodeReply(this.#id, this.#outcome);
   }
 }

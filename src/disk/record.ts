@@ -1,7 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { decodeUtf8 } from '../memory/decode-utf8.ts';
-import { encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
+import { bytesOfLine, encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
 import {
   appendFields,
@@ -190,15 +190,6 @@ export function parseEntry(line: string, bytes?: Buffer): Entry | undefined {
   else if (line.length < LONG_STRING_LENGTH) entry.line = line;
   else entry.bytes = bytesOfLine(line);
   return entry;
-}
-
-/** Appending the newline to the text would copy it on the heap. */
-export function bytesOfLine(line: string): Buffer {
-  const size = Buffer.byteLength(line);
-  const bytes = Buffer.allocUnsafe(size + 1);
-  bytes.write(line);
-  bytes[size] = NEWLINE;
-  return bytes;
 }
 
 function decodeLong(bytes: Buffer): unknown {

@@ -1,3 +1,4 @@
+import { bytesOfLine } from '../memory/off-heap-text.ts';
 import { DECODED_TO_ENCODED_RATIO } from '../memory/sizes.ts';
 import type { Heap } from '../ports/memory.ts';
 import type { Entry, Position } from '../raft/log.ts';
@@ -8,14 +9,7 @@ import { DataDirectoryError, throwCorruption } from './disk-errors.ts';
 import { EncodedEntry } from './encoded-entry.ts';
 import { type FileSystem, ifExists, withFile } from './file-system.ts';
 import { readVoteFile, type SavedVote } from './journal.ts';
-import {
-  bytesOfLine,
-  commitFromRecord,
-  entryFromRecord,
-  RecordReader,
-  readRecords,
-  resetFromRecord,
-} from './record.ts';
+import { commitFromRecord, entryFromRecord, RecordReader, readRecords, resetFromRecord } from './record.ts';
 import { LogIndex, listSegments, type Segment, segmentPath } from './segmented-log.ts';
 import { listSnapshots, type NamedSnapshot } from './snapshot-files.ts';
 import {

@@ -6,6 +6,7 @@ import { forEachJsonPiece, maxJsonBytesOf } from '../wire/json.ts';
 
 /** Text is converted to bytes once this many characters have been collected. */
 const CHUNK_LENGTH = 32_768;
+const NEWLINE = 0x0a;
 
 /** Whether a value may be too long to be built as one JSON text. */
 export function isBulky(value: unknown): boolean {
@@ -16,6 +17,15 @@ export interface EncodedJson {
   readonly bytes: Buffer;
   /** The length of the JSON as a string, without its prefix and suffix. */
   readonly characters: number;
+}
+
+/** Appending the newline to the text would copy it on the heap. */
+export function bytesOfLine(line: string): Buffer {
+  const size = Buffer.byteLength(line);
+  const bytes = Buffer.allocUnsafe(size + 1);
+  bytes.write(line);
+  bytes[size] = NEWLINE;
+  return bytes;
 }
 
 /** The bytes of `prefix`, the value as JSON, and a newline. */

@@ -31,8 +31,6 @@ export class FlushThreshold {
 export interface SplitLine {
   readonly head: string;
   readonly tail: Buffer;
-  /** The whole line, without its newline. */
-  toString(): string;
 }
 
 /** Batches one client's replies into a few socket writes per event-loop iteration. */

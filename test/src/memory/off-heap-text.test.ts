@@ -66,7 +66,6 @@ describe('a reply with a long string', () => {
     for (const id of [undefined, 5, 'é"']) {
       const line = encodeReplyLine(id, outcome) as SplitLine;
       expect(`${line.head}${line.tail}` === `${encodeReply(id, outcome)}\n`, `id ${id}`).to.equal(true);
-      expect(line.toString() === encodeReply(id, outcome), `id ${id}`).to.equal(true);
     }
   });
 });

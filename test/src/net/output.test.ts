@@ -44,7 +44,7 @@ describe('the replies of one event-loop iteration', () => {
     expect([first.writes, second.writes]).to.deep.equal([[9_000, 17_000, 4_000], [15_000]]);
   });
 
-  const SPLIT_LINE = { head: 'ab', tail: Buffer.from('cde\n'), toString: () => 'abcde' };
+  const SPLIT_LINE = { head: 'ab', tail: Buffer.from('cde\n') };
 
   it('a line with a shared tail is written at once, behind the replies before it', () => {
     const { output, writes } = outputOf(new FlushThreshold());
