@@ -67,7 +67,7 @@ export class Log {
     return this.#base;
   }
 
-  /** The last entry, or the base when there is none. */
+  /** The position of the last entry, or the base when there is none. */
   get last(): Position {
     return this.#last;
   }
@@ -106,7 +106,7 @@ export class Log {
         this.#termRuns.push({ firstIndex: entry.index, term: entry.term });
       this.#cache.push(entry);
       this.#cacheBytes += entry.size;
-      this.#last = entry;
+      this.#last = { index: entry.index, term: entry.term }; // The entry itself would outlive its eviction.
     }
   }
 

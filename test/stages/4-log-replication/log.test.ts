@@ -19,6 +19,10 @@ describe('stage 4: the log', () => {
     expect([log.termAt(0), log.termAt(-1), log.termAt(10)]).to.deep.equal([0, undefined, undefined]);
   });
 
+  it('the position of the last entry does not keep its command in memory', () => {
+    expect(new Log({ index: 5, term: 3 }, [entry(6, 3)]).last).to.deep.equal({ index: 6, term: 3 });
+  });
+
   it('a log that starts after a snapshot knows the terms from the snapshot index on', () => {
     const log = new Log({ index: 5, term: 3 }, [entry(6, 3), entry(7, 4)]);
     expect([4, 5, 6, 7, 8].map(index => log.termAt(index))).to.deep.equal([undefined, 3, 3, 4, undefined]);
@@ -33,7 +37,7 @@ describe('stage 4: the log', () => {
       const log = new Log({ index: 0, term: 0 }, entries);
       log.truncate(index);
       const rebuiltLog = new Log({ index: 0, term: 0 }, entries.slice(0, index - 1));
-      expect(log.last).to.include({ index: rebuiltLog.last.index, term: rebuiltLog.last.term });
+      expect(log.last).to.deep.equal(rebuiltLog.last);
       expect(log.cachedBytes).to.equal(rebuiltLog.cachedBytes);
       log.append([entry(index, 8)]);
       expect(log.termAt(index)).to.equal(8);
