@@ -106,6 +106,19 @@ const DECODED_OBJECT_BYTES = 64;
 const [OPENING_BRACE, OPENING_BRACKET, SPACE] = [0x7b, 0x5b, 0x20];
 /** In UTF-8, a character above U+00FF starts with this byte or a higher one. */
 const MIN_TWO_BYTE_LEAD = 0xc4;
+/** These bytes continue a character. */
+const [MIN_CONTINUATION, MAX_CONTINUATION] = [0x80, 0xbf];
+
+/** About the heap size of the string that this UTF-8 becomes. */
+export function decodedTextBytesOf(utf8: Uint8Array): number {
+  let [characters, hasTwoByteText] = [0, false];
+  for (let index = 0; index < utf8.length; index += 1) {
+    const byte = utf8[index] as number;
+    if (byte < MIN_CONTINUATION || byte > MAX_CONTINUATION) characters += 1;
+    if (byte >= MIN_TWO_BYTE_LEAD) hasTwoByteText = true;
+  }
+  return hasTwoByteText ? 2 * characters : characters;
+}
 
 /**
  * About the heap that decoding this JSON or protobuf takes. In JSON an object starts with a bracket, and in protobuf a

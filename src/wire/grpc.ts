@@ -388,6 +388,7 @@ export interface PartCounts {
 export function validateEncoding(
   messageType: MessageType,
   bytes: Buffer,
+  onText?: (utf8: Buffer) => void,
   counts: PartCounts = { messages: 0, scalars: 0 },
 ): PartCounts {
   let offset = 0;
@@ -436,8 +437,9 @@ export function validateEncoding(
         if (field.type === 'string' && !isUtf8(content)) {
           rejectRequest('BAD_ENCODING', `"${field.jsonName}" is not UTF-8`, { field: field.jsonName });
         }
-        if (field.messageType !== undefined) validateEncoding(field.messageType, content, counts);
-        else if (field.type !== 'string' && field.type !== 'bytes') counts.scalars += size; // a packed list
+        if (field.messageType !== undefined) validateEncoding(field.messageType, content, onText, counts);
+        else if (field.type === 'string') onText?.(content);
+        else if (field.type !== 'bytes') counts.scalars += size; // a packed list
         break;
       }
       default:

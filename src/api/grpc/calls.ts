@@ -8,6 +8,7 @@ import {
 import { ABANDONED_CALL_BYTES } from '../../memory/abandoned-requests.ts';
 import type { CallFlow } from '../../memory/call-flow.ts';
 import { partsOfLeases } from '../../memory/decoded-parts.ts';
+import { decodedTextBytesOf } from '../../memory/sizes.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -81,8 +82,18 @@ function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
   const maxBytes = request.byJsonName.has('large') ? LARGE_LIMITS.line : LIMITS.line;
   if (size > maxBytes) return tooLong(maxBytes);
   try {
-    const { messages, scalars } = validateEncoding(request, bytes);
-    ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
+    let textBytes = 0;
+    const countText = (utf8: Buffer): void => {
+      textBytes += decodedTextBytesOf(utf8);
+    };
+    const { messages, scalars } = validateEncoding(
+      request,
+      bytes,
+      size > LIMITS.line ? countText : undefined,
+    );
+    ensureRoomToDecode(
+      Math.max(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars, textBytes),
+    );
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
     const leaseParts = Array.isArray(fields.leases) ? partsOfLeases(fields.leases) : 0;

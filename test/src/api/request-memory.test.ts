@@ -1,7 +1,10 @@
 import { expect } from 'chai';
+import { IncomingRequest } from '../../../src/api/grpc/calls.ts';
 import { parseRequestJson } from '../../../src/api/request-memory.ts';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
+import { toMessage } from '../../../src/wire/grpc.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';
+import { methodOf } from '../../shared/grpc-client.ts';
 
 const STEP = {
   op: 'txn',
@@ -63,6 +66,18 @@ describe('a request with a long value', () => {
       setRoomMaker(bytes => bytes <= 5_000_000);
       expect(parseRequestLine(line, 8, parseRequestJson)).to.have.property('request');
     }
+  });
+
+  it('gets BUSY over gRPC too, by the size of its decoded text', () => {
+    const method = methodOf('Txn');
+    const decode = (value: string) => {
+      const message = toMessage(method.request, { large: true, if: Array(100).fill({ key: 'k', value }) });
+      return new IncomingRequest(method.definition.requestSerialize(message)).decode(method);
+    };
+    setRoomMaker(bytes => bytes <= 5_000_000);
+    expect(decode('€'.padEnd(40_000, 'v'))).to.nested.include({ 'failure.code': 'BUSY' });
+    for (const value of ['é'.padEnd(40_000, 'v'), '€'.repeat(13_000)])
+      expect(decode(value)).to.have.property('fields');
   });
 
   it('lets a full heap collect garbage first, and is parsed even if that frees nothing', () => {
