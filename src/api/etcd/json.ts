@@ -1,7 +1,8 @@
 import { countOf } from '../../document/parse-value.ts';
+import { decodeUtf8 } from '../../memory/decode-utf8.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchange.ts';
-import type { Work } from '../../state/work.ts';
+import { runToCompletion, type Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { unreadyReason } from '../readiness.ts';
@@ -13,8 +14,9 @@ import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromFailure, etcdErrorOf } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
-import { isLargeReply } from './large-replies.ts';
+import { isLargeReply, stepsOf } from './large-replies.ts';
 import { ETCD_VERSION } from './maintenance.ts';
+import type { WatchResponse } from './schema.ts';
 import { ServerCall } from './server-call.ts';
 
 /** The HTTP status for each status code of gRPC; 500 for the others. */
@@ -140,7 +142,7 @@ class JsonCall extends ServerCall {
   protected decode(endpoint: Endpoint, bytes: Buffer, start: number, end: number): object {
     let input: unknown;
     try {
-      const text = bytes.toString('utf8', start, end);
+      const text = decodeUtf8(bytes, start, end);
       input = parseRequestJson(text);
       ensureRoomToDecode(MESSAGE_BYTES * countOf('{', text));
     } catch (error) {
@@ -152,7 +154,7 @@ class JsonCall extends ServerCall {
 
   /** Many clients send a trailing newline, and an empty body is an empty message. */
   protected decodeRest(endpoint: Endpoint, bytes: Buffer): object | undefined {
-    if (bytes.toString().trim() !== '') return this.decode(endpoint, bytes, 0, bytes.length);
+    if (decodeUtf8(bytes).trim() !== '') return this.decode(endpoint, bytes, 0, bytes.length);
     return this.isAwaitingInput ? messageFromJson(endpoint.request, {}) : undefined;
   }
 
@@ -169,7 +171,13 @@ class JsonCall extends ServerCall {
   }
 
   protected write({ reply: type }: Endpoint, message: object, shared?: object): void {
-    this.#writeText(`${JSON.stringify({ result: messageToJson(type, { ...message, ...shared }) })}\n`);
+    const whole: WatchResponse = { ...message, ...shared };
+    if (whole.events !== undefined && isLargeReply(whole)) {
+      // The JSON of all events at once would take many times their size.
+      const { events, ...rest } = whole;
+      const chunks = Array.from(stepsOf(events), step => this.encodeItems('events', step as object[]));
+      runToCompletion(this.sendWithItems(rest, 'events', chunks));
+    } else this.#writeText(`${JSON.stringify({ result: messageToJson(type, whole) })}\n`);
   }
 
   encodeItems(list: string, items: readonly object[]): Buffer {

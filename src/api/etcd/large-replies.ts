@@ -1,17 +1,28 @@
 /* A reply with many keys or long values is built and encoded in steps, so that the node keeps serving other requests. */
 
 import { type Entry, keyValueOf } from './entries.ts';
-import type { DeleteRangeResponse, KeyValues, PutResponse, RangeResponse, TxnResponse } from './schema.ts';
+import type {
+  DeleteRangeResponse,
+  KeyValues,
+  PutResponse,
+  RangeResponse,
+  TxnResponse,
+  WatchResponse,
+} from './schema.ts';
 
 /** The size of a step. Each key also counts `ITEM_COST_BYTES`, so a step has at most 2,048 keys. */
 const BYTES_PER_STEP = 1_048_576;
 const ITEM_COST_BYTES = 512;
 
+/** A key with its value, or an event. */
 interface Item {
   readonly value?: { readonly length: number } | null;
+  readonly kv?: Item;
+  readonly prevKv?: Item;
 }
 
-function costOf({ value }: Item): number {
+function costOf({ value, kv, prevKv }: Item): number {
+  if (kv !== undefined) return costOf(kv) + (prevKv === undefined ? 0 : costOf(prevKv));
   return ITEM_COST_BYTES + (value?.length ?? 0);
 }
 
@@ -31,13 +42,13 @@ function* split<T>(items: readonly T[]): Generator<T[]> {
 
 /** The cost of the keys and other listed items in a reply. Counting stops after one step's worth. */
 function costOfReply(reply: object): number {
-  const { kvs, prevKvs, prevKv, responses } = reply as Partial<
-    RangeResponse & DeleteRangeResponse & PutResponse & TxnResponse
+  const { kvs, prevKvs, prevKv, responses, events } = reply as Partial<
+    RangeResponse & DeleteRangeResponse & PutResponse & TxnResponse & WatchResponse
   >;
   const { keys, leases, users, roles } = reply as Readonly<Record<string, readonly unknown[] | undefined>>;
   let cost = ITEM_COST_BYTES * ((keys ?? leases ?? users ?? roles)?.length ?? 0);
   if (prevKv) cost += costOf(prevKv);
-  const keyValues = kvs ?? prevKvs ?? [];
+  const keyValues = kvs ?? prevKvs ?? events ?? [];
   if ('unconverted' in keyValues) return Number.POSITIVE_INFINITY;
   for (const keyValue of keyValues) {
     cost += costOf(keyValue);

@@ -84,6 +84,14 @@ long.describe(
       expect(methods.call).to.include({ requestBytes: 2, needsLeader: false });
     });
 
+    it('the heap gets room before the bytes of a long request become text', async () => {
+      await open('/v3/kv/range');
+      const requestedBytes: number[] = [];
+      setRoomMaker(bytes => requestedBytes.push(bytes) > 0);
+      await write(`{"limit":1,"comment":"${'€'.repeat(1_000_000)}"}`).finally(() => setRoomMaker(() => true));
+      expect([requestedBytes[0], methods.requests.length]).to.deep.equal([4 * MIB, 1]);
+    });
+
     it('a unary reply is one body with its length, and releases its request', async () => {
       await open('/v3/kv/range', '{}');
       expect(await settled(methods.reply.open({ count: 1 }))).to.equal('200 ended {"count":"1"}');
@@ -243,6 +251,22 @@ long.describe(
       host.service.isAccessControlOn = true;
       await write('{}{}');
       expect(connection.flow.calls.bytes).to.equal(2 * 65_536);
+    });
+
+    it('many events below the size of a large revision are written in pieces, as one line', async () => {
+      await open('/v3/watch');
+      const kv = { key: 'k'.repeat(1_000), modRevision: 2 };
+      const sizes: number[] = [];
+      const write = stream.write.bind(stream);
+      stream.write = bytes => {
+        sizes.push(bytes.length);
+        return write(bytes);
+      };
+      methods.call.send({ watchId: 1 }, { events: Array(3_000).fill({ type: 1, kv, prevKv: kv }) });
+      const json = { key: btoa(kv.key), mod_revision: '2' };
+      const events = Array(3_000).fill({ type: 'DELETE', kv: json, prev_kv: json });
+      expect(stream.text === `${JSON.stringify({ result: { watch_id: '1', events } })}\n`).to.equal(true);
+      expect(Math.max(...sizes)).to.be.below(3 * MIB);
     });
 
     it('encoded chunks of events are joined into one line, and an error within it breaks the response', async () => {
