@@ -3,7 +3,9 @@ import { getHeapSpaceStatistics, getHeapStatistics, type HeapSpaceInfo, setFlags
 import { measureMemory, runInNewContext } from 'node:vm';
 import { Worker } from 'node:worker_threads';
 import { setRoomMaker } from '../document/heap-room.ts';
+import { emitEvent } from '../ports/events.ts';
 import type { Heap } from '../ports/memory.ts';
+import { endOverrun, noticeOverrun, tolerateOverrun } from './heap-overrun.ts';
 
 const MEBIBYTE = 1_048_576;
 /** The largest default young generation among the supported V8 versions. */
@@ -21,6 +23,8 @@ const UNUSABLE_SLACK_BYTES = 1_000_000;
 const EARLY_COLLECTION_BYTES = 32_000_000;
 /** V8 starts one when half of the free heap has been used, at the latest. */
 const EARLY_COLLECTION_RATIO = 1 / 3;
+/** With more free heap than this, no burst of work is expected to exceed the limit. */
+const MAX_BURST_BYTES = 256 * MEBIBYTE;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
@@ -97,7 +101,7 @@ export const PROCESS_HEAP: Heap = {
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
       const bytes = usedBytes();
       minLiveBytes = Math.min(minLiveBytes, bytes);
-      chooseMarking(bytes);
+      adaptTo(bytes);
       listener(bytes);
     });
     observer.observe({ entryTypes: ['gc'] });
@@ -202,7 +206,27 @@ function collectNow(): void {
   bytesAfterCollection = occupiedBytes();
   objectBytesAfterCollection = currentObjectBytes();
   minLiveBytes = objectBytesAfterCollection;
-  chooseMarking(minLiveBytes);
+  adaptTo(minLiveBytes);
+}
+
+/** Called after each full collection. */
+function adaptTo(liveBytes: number): void {
+  chooseMarking(liveBytes);
+  const capacityBytes = heapCapacity();
+  const freeBytes = capacityBytes - liveBytes;
+  // biome-ignore lint/style/noRestrictedGlobals: a simulated node has a simulated heap.
+  if (noticeOverrun()) setImmediate(recoverFromOverrun);
+  if (freeBytes > usualSlackBytes()) endOverrun();
+  if (freeBytes < Math.min(capacityBytes / 2, MAX_BURST_BYTES)) tolerateOverrun();
+}
+
+/** Under its raised limit, V8 would let the garbage grow for a long time. */
+function recoverFromOverrun(): void {
+  const message =
+    `a burst of work has exceeded the heap of ${Math.round(heapCapacity() / MEBIBYTE)} MiB; ` +
+    'if this happens again, raise it with NODE_OPTIONS=--max-old-space-size=MEGABYTES';
+  emitEvent({ event: 'memory', level: 'warn', message });
+  collectNow();
 }
 
 /**

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
+import { strictHeapFlags } from '../../../tools/shared/strict-heap.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
@@ -49,7 +50,7 @@ for (const transport of ['lines', 'grpc'])
       }
 
       before(async () => {
-        const nodeFlags = () => ['--max-old-space-size=128'];
+        const nodeFlags = () => strictHeapFlags(128);
         const flags = ['--etcd', '127.0.0.1:0', '--transport', transport];
         cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags });
         await waitUntilReady(cluster);

@@ -1,0 +1,47 @@
+/*
+ * V8 aborts a process as soon as its live objects exceed the heap limit, even if most of them would be garbage a moment
+ * later. Only a callback in C++ can raise the limit then, and the only harmless one within reach belongs to V8's
+ * debugger. So a node with a well-filled heap enables the debugger, in a session within the process that opens no port.
+ */
+import type { Session } from 'node:inspector';
+import { getHeapStatistics } from 'node:v8';
+
+/** Set while the debugger is enabled. `limitBytes` is the limit before any overrun. */
+let tolerance: { readonly session: Session; readonly limitBytes: number; isRaised: boolean } | undefined;
+let isUnavailable = false;
+
+/** From now on, V8 raises its limit fourfold instead of aborting. */
+export function tolerateOverrun(): void {
+  if (tolerance !== undefined || isUnavailable) return;
+  try {
+    tolerance = { session: enableDebugger(), limitBytes: currentLimitBytes(), isRaised: false };
+  } catch {
+    isUnavailable = true; // Node.js was built without the inspector, or its permission model forbids it.
+  }
+}
+
+/** Returns whether V8 has raised its limit since the last call. */
+export function noticeOverrun(): boolean {
+  if (tolerance === undefined || tolerance.isRaised) return false;
+  tolerance.isRaised = currentLimitBytes() > tolerance.limitBytes;
+  return tolerance.isRaised;
+}
+
+/** Takes back a raised limit, although V8 keeps at least a quarter more than the objects now take. */
+export function endOverrun(): void {
+  if (tolerance?.isRaised !== true) return;
+  tolerance.session.disconnect();
+  tolerance = undefined;
+}
+
+/** At an overrun the debugger also pauses, which Node.js ignores unless a session from outside this thread is attached. */
+function enableDebugger(): Session {
+  const session = new (process.getBuiltinModule('node:inspector').Session)();
+  session.connect();
+  session.post('Debugger.enable');
+  return session;
+}
+
+function currentLimitBytes(): number {
+  return getHeapStatistics().heap_size_limit;
+}
