@@ -24,7 +24,7 @@ const EARLY_COLLECTION_BYTES = 32_000_000;
 /** V8 starts one when half of the free heap has been used, at the latest. */
 const EARLY_COLLECTION_RATIO = 1 / 3;
 /** With more free heap than this, no burst of work is expected to exceed the limit. */
-const MAX_BURST_BYTES = 256 * MEBIBYTE;
+const MAX_BURST_BYTES = 128 * MEBIBYTE;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
