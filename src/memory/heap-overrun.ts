@@ -38,7 +38,8 @@ export function endOverrun(): void {
 function enableDebugger(): Session {
   const session = new (process.getBuiltinModule('node:inspector').Session)();
   session.connect();
-  session.post('Debugger.enable');
+  // By default it would keep the source of every schema that was ever compiled.
+  session.post('Debugger.enable', { maxScriptsCacheSize: 0 });
   return session;
 }
 

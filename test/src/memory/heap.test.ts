@@ -51,6 +51,27 @@ const MEASURING_SCRIPT = `
   });
   setTimeout(() => {}, 5_000);`;
 
+/** Prints whether the debugger of a well-filled heap has the source of generated code, before and after it is collected. */
+const SOURCE_SCRIPT = `
+  import { Session } from 'node:inspector';
+  import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};
+
+  let session, scriptId;
+  const { connect } = Session.prototype;
+  Session.prototype.connect = function () {
+    session = this;
+    connect.call(this);
+  };
+  const printWhetherKept = () => session.post('Debugger.getScriptSource', { scriptId }, error => console.log(!error));
+
+  globalThis.live = Array.from({ length: 32 * 70 }, () => Array(4_096).fill(0));
+  PROCESS_HEAP.exceedsNow(0);
+  session.once('Debugger.scriptParsed', ({ params }) => ({ scriptId } = params));
+  (() => void new Function('return 1'))();
+  printWhetherKept();
+  PROCESS_HEAP.exceedsNow(0);
+  printWhetherKept();`;
+
 long.describe('garbage collection in a heap of 128 MiB', function () {
   this.timeout(60_000);
 
@@ -63,6 +84,10 @@ long.describe('garbage collection in a heap of 128 MiB', function () {
     expect(status, stderr).to.equal(0);
     return stdout.trim().split('\n');
   }
+
+  it('the debugger that tolerates overruns keeps no source of collected code', () => {
+    expect(linesOf(SOURCE_SCRIPT)).to.eql(['true', 'false']);
+  });
 
   it('marking is incremental, except while the live objects are near the limit', () => {
     expect(linesOf(MARKING_SCRIPT)).to.eql(['false', 'true']);
