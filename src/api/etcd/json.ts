@@ -2,14 +2,14 @@ import { countOf } from '../../document/parse-value.ts';
 import { decodeUtf8 } from '../../memory/decode-utf8.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchange.ts';
-import { runToCompletion, type Work } from '../../state/work.ts';
+import type { Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import { unreadyReason } from '../readiness.ts';
 import { ensureRoomToDecode, parseRequestJson } from '../request-memory.ts';
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
-import { MESSAGE_BYTES } from './codec.ts';
+import { MESSAGE_BYTES, type MessageType } from './codec.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromFailure, etcdErrorOf } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
@@ -43,6 +43,7 @@ const httpStatusOf = ({ code }: EtcdError) => HTTP_STATUS[code] ?? 500;
 /** Higher than the limit for gRPC, to allow for the overhead of base64. */
 const MAX_REQUEST_BYTES = 3_145_728;
 const JSON_HEADERS = { 'content-type': 'application/json' };
+const COMMA = Buffer.from(',');
 const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE] = Buffer.from('"\\{}');
 
 /** etcd's JSON gateway over HTTP/1.1 and HTTP/2, with its paths and errors. Some clients support nothing else. */
@@ -95,6 +96,14 @@ export class JsonServer {
 function sendError(exchange: Exchange, error: EtcdError): void {
   const { code, message } = error;
   exchange.respond(httpStatusOf(error), JSON_HEADERS, JSON.stringify({ error: message, code, message }));
+}
+
+/** The line of a stream before and after the items of a list, which must be the last field of the message. */
+function textAroundItems(type: MessageType, message: object, list: string): [head: string, tail: string] {
+  const name = type.fields.find(({ key }) => key === list)?.name ?? list;
+  const text = JSON.stringify({ result: { ...messageToJson(type, { ...message, [list]: [] }), [name]: [] } });
+  const end = text.lastIndexOf(']');
+  return [text.slice(0, end), `${text.slice(end)}\n`];
 }
 
 /**
@@ -172,12 +181,20 @@ class JsonCall extends ServerCall {
 
   protected write({ reply: type }: Endpoint, message: object, shared?: object): void {
     const whole: WatchResponse = { ...message, ...shared };
-    if (whole.events !== undefined && isLargeReply(whole)) {
-      // The JSON of all events at once would take many times their size.
-      const { events, ...rest } = whole;
-      const chunks = Array.from(stepsOf(events), step => this.encodeItems('events', step as object[]));
-      runToCompletion(this.sendWithItems(rest, 'events', chunks));
-    } else this.#writeText(`${JSON.stringify({ result: messageToJson(type, whole) })}\n`);
+    if (whole.events !== undefined && isLargeReply(whole)) this.#writeEvents(type, whole, whole.events);
+    else this.#writeText(`${JSON.stringify({ result: messageToJson(type, whole) })}\n`);
+  }
+
+  /**
+   * As one text, the events would take many times their size on the heap. They are still written at once, since the
+   * Python client etcd3gw parses each HTTP chunk as a message.
+   */
+  #writeEvents(type: MessageType, message: object, events: readonly object[]): void {
+    const [head, tail] = textAroundItems(type, message, 'events');
+    const chunks = Array.from(stepsOf(events), step => this.encodeItems('events', step as object[]));
+    const items = chunks.flatMap(chunk => [COMMA, chunk]).slice(1);
+    this.#begin(200);
+    this.#exchange.write(Buffer.concat([Buffer.from(head), ...items, Buffer.from(tail)]));
   }
 
   encodeItems(list: string, items: readonly object[]): Buffer {
@@ -189,12 +206,8 @@ class JsonCall extends ServerCall {
 
   *sendWithItems(message: object, list: string, chunks: Iterable<Buffer>): Work<void> {
     if (this.isFinished || this.endpoint === undefined) return;
-    const { reply } = this.endpoint;
-    const name = reply.fields.find(({ key }) => key === list)?.name ?? list;
-    // The list is the last field, so its encoded chunks are spliced in between the empty brackets.
-    const text = JSON.stringify({ result: { ...messageToJson(reply, message), [name]: [] } });
-    const end = text.lastIndexOf(']');
-    this.#writeText(text.slice(0, end));
+    const [head, tail] = textAroundItems(this.endpoint.reply, message, list);
+    this.#writeText(head);
     this.#output = 'inside a message';
     let isFirst = true;
     for (const chunk of chunks) {
@@ -207,7 +220,7 @@ class JsonCall extends ServerCall {
       if (this.isFinished) return;
     }
     this.#output = 'between messages';
-    this.#writeText(`${text.slice(end)}\n`);
+    this.#writeText(tail);
   }
 
   /** Sends the HTTP status and headers, unless they were already sent. */

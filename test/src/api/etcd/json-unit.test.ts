@@ -253,20 +253,21 @@ long.describe(
       expect(connection.flow.calls.bytes).to.equal(2 * 65_536);
     });
 
-    it('many events below the size of a large revision are written in pieces, as one line', async () => {
+    it('many events below the size of a large revision are encoded in pieces, and written at once', async () => {
       await open('/v3/watch');
       const kv = { key: 'k'.repeat(1_000), modRevision: 2 };
-      const sizes: number[] = [];
-      const write = stream.write.bind(stream);
-      stream.write = bytes => {
-        sizes.push(bytes.length);
-        return write(bytes);
+      const [counts, writes]: [number[], string[]] = [[], []];
+      const encodeItems = methods.call.encodeItems.bind(methods.call);
+      methods.call.encodeItems = (list: string, items: object[]) => {
+        counts.push(items.length);
+        return encodeItems(list, items);
       };
+      stream.write = bytes => void writes.push(bytes.toString());
       methods.call.send({ watchId: 1 }, { events: Array(3_000).fill({ type: 1, kv, prevKv: kv }) });
       const json = { key: btoa(kv.key), mod_revision: '2' };
       const events = Array(3_000).fill({ type: 'DELETE', kv: json, prev_kv: json });
-      expect(stream.text === `${JSON.stringify({ result: { watch_id: '1', events } })}\n`).to.equal(true);
-      expect(Math.max(...sizes)).to.be.below(3 * MIB);
+      expect(writes[0] === `${JSON.stringify({ result: { watch_id: '1', events } })}\n`).to.equal(true);
+      expect([counts, writes.length]).to.deep.equal([[1_024, 1_024, 952], 1]);
     });
 
     it('encoded chunks of events are joined into one line, and an error within it breaks the response', async () => {
