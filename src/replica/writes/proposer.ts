@@ -123,8 +123,8 @@ export class Proposer {
     for (const gate of this.#gates) gate.startBatch?.(batch);
     this.#queue.drain(write => this.#passGates(write, batch));
     // The encoded entries already contain their indexes, so append them before replying: a reply could trigger another
-    // append.
-    if (batch.proposals.length > 0) core.propose(batch.proposals);
+    // append. Gates keep the list until the next batch, so it must not keep the entries in memory.
+    if (batch.proposals.length > 0) core.propose(batch.proposals.splice(0));
     for (const write of batch.accepted) this.logged.add(write);
     for (const [responder, outcome] of batch.replies) responder.reply(outcome);
   }

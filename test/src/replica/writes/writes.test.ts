@@ -7,6 +7,7 @@ import { ClusterTime } from '../../../../src/replica/leases/cluster-time.ts';
 import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
 import { Applier } from '../../../../src/replica/writes/applier.ts';
+import { Lookahead } from '../../../../src/replica/writes/lookahead.ts';
 import { Writes } from '../../../../src/replica/writes/writes.ts';
 import { type Command, OutdatedVersionError } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
@@ -615,5 +616,19 @@ describe('writes at a follower', () => {
     const held = pipelined('/b');
     node.writes.shutDown();
     expect(held.result).to.equal('SHUTTING_DOWN');
+  });
+});
+
+describe('a batch that has been appended', () => {
+  const { startBatch } = Lookahead.prototype;
+  afterEach(() => Object.assign(Lookahead.prototype, { startBatch }));
+
+  it('does not stay in memory with the gates', () => {
+    const batches: (readonly unknown[])[] = [];
+    Lookahead.prototype.startBatch = batch => void batches.push(batch);
+    const node = new WritingNode();
+    const { index } = node.context.state.log.last;
+    node.propose(set('/a'));
+    expect([node.context.state.log.last.index, batches]).to.eql([index + 1, [[]]]);
   });
 });
