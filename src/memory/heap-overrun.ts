@@ -8,7 +8,8 @@ import { getHeapStatistics } from 'node:v8';
 
 /** Set while the debugger is enabled. `limitBytes` is the limit before any overrun. */
 let tolerance: { readonly session: Session; readonly limitBytes: number; isRaised: boolean } | undefined;
-let isUnavailable = false;
+/** V8 calls only one callback at its limit, and an operator may want that of Node.js, which writes a heap snapshot. */
+let isUnavailable = /--heapsnapshot.near.heap.limit/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
 
 /** From now on, V8 raises its limit fourfold instead of aborting. */
 export function tolerateOverrun(): void {

@@ -72,6 +72,17 @@ const SOURCE_SCRIPT = `
   PROCESS_HEAP.exceedsNow(0);
   printWhetherKept();`;
 
+/** Prints whether a well-filled heap enables the debugger. */
+const DEBUGGER_SCRIPT = `
+  import { Session } from 'node:inspector';
+  import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};
+
+  let isEnabled = false;
+  Session.prototype.post = () => (isEnabled = true);
+  globalThis.live = Array.from({ length: 32 * 70 }, () => Array(4_096).fill(0));
+  PROCESS_HEAP.exceedsNow(0);
+  console.log(isEnabled);`;
+
 long.describe('garbage collection in a heap of 128 MiB', function () {
   this.timeout(60_000);
 
@@ -87,6 +98,11 @@ long.describe('garbage collection in a heap of 128 MiB', function () {
 
   it('the debugger that tolerates overruns keeps no source of collected code', () => {
     expect(linesOf(SOURCE_SCRIPT)).to.eql(['true', 'false']);
+  });
+
+  it('that debugger stays off if it would prevent a heap snapshot at the limit', () => {
+    expect(linesOf(DEBUGGER_SCRIPT)).to.eql(['true']);
+    expect(linesOf(DEBUGGER_SCRIPT, '--heapsnapshot-near-heap-limit=1')).to.eql(['false']);
   });
 
   it('marking is incremental, except while the live objects are near the limit', () => {
