@@ -35,7 +35,8 @@ for (const { number, make } of RAFT_STAGES) {
       const node = number < 6 ? start('n1') : start('n1').lead();
       const configuration = { ...configurationWithVoters(['n1', 'n2', 'n3']), origin: 'abc' };
       node.raft.membership.proposeChange(configuration, false);
-      expect(node.state.log.last).to.deep.include({ command: configuration, size: 256 });
+      const { index } = node.state.log.last;
+      expect(node.state.log.range(index, index)[0]).to.deep.include({ command: configuration, size: 256 });
     });
 
     if (number < 6) {
