@@ -68,7 +68,7 @@ describe('a request with a long value', () => {
     }
   });
 
-  it('gets BUSY over gRPC too, by the size of its decoded text', () => {
+  it('gets BUSY over gRPC if its decoded text does not fit', () => {
     const method = methodOf('Txn');
     const decode = (value: string) => {
       const message = toMessage(method.request, { large: true, if: Array(100).fill({ key: 'k', value }) });

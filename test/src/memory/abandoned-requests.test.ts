@@ -104,7 +104,7 @@ describe('abandoned requests', () => {
     expect(admittedWith(83 * MB)).to.eql(['ordinary', 'urgent']);
   });
 
-  it('without such a collection, a rejection stands for half a second', () => {
+  it('a rejection stands for half a second if no collection frees the requests', () => {
     expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
     expect(admittedWith(0)).to.eql(['urgent']);
     abandoned.sweep(500);

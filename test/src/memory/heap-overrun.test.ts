@@ -58,7 +58,7 @@ long.describe('a burst of work that exceeds a heap of 128 MiB', function () {
 
   for (const [situation, burstMebibytes, flags] of [
     ['if it exceeds four times the limit', 600, ['--max-old-space-size=128']],
-    ['in the other tests', 80, strictHeapFlags(128)],
+    ['if it was started with the strict heap of the memory tests', 80, strictHeapFlags(128)],
   ] as const)
     it(`still aborts the node ${situation}`, async () => {
       await start(burstMebibytes, flags);

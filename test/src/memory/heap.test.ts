@@ -100,7 +100,7 @@ long.describe('garbage collection in a heap of 128 MiB', function () {
     expect(linesOf(SOURCE_SCRIPT)).to.eql(['true', 'false']);
   });
 
-  it('that debugger stays off if it would prevent a heap snapshot at the limit', () => {
+  it('a well-filled heap enables the debugger, unless Node.js is to write a heap snapshot at the limit', () => {
     expect(linesOf(DEBUGGER_SCRIPT)).to.eql(['true']);
     expect(linesOf(DEBUGGER_SCRIPT, '--heapsnapshot-near-heap-limit=1')).to.eql(['false']);
   });
