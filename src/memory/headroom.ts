@@ -220,7 +220,10 @@ export class Headroom {
 
   /** How much data can still be added; negative above the limits. The history and watches yield, so they count as free. */
   get freeBytes(): number {
-    return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
+    // The debugger starts only as the heap fills, and must not displace data that would have fitted without it.
+    const maxStateBytes =
+      FULL_MEMORY_RATIO * this.#capacityBytes + (this.#ledger.heap.debuggerBytes?.() ?? 0);
+    return Math.min(maxStateBytes - this.#stateBytes, this.reservableBytes);
   }
 
   /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */

@@ -6,6 +6,9 @@
 import type { Session } from 'node:inspector';
 import { getHeapStatistics } from 'node:v8';
 
+/** What the debugger adds to the heap, mostly an index of each script's lines: 0.7 MB, or 1.8 MB with gRPC loaded. */
+const MAX_DEBUGGER_BYTES = 2_000_000;
+
 /** Set while the debugger is enabled. `limitBytes` is the limit before any overrun. */
 let tolerance: { readonly session: Session; readonly limitBytes: number; isRaised: boolean } | undefined;
 /** V8 calls only one callback at its limit, and an operator may want that of Node.js, which writes a heap snapshot. */
@@ -19,6 +22,10 @@ export function tolerateOverrun(): void {
   } catch {
     isUnavailable = true; // Node.js was built without the inspector, or its permission model forbids it.
   }
+}
+
+export function debuggerBytes(): number {
+  return tolerance === undefined ? 0 : MAX_DEBUGGER_BYTES;
 }
 
 /** Returns whether V8 has raised its limit since the last call. */

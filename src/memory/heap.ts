@@ -5,7 +5,7 @@ import { Worker } from 'node:worker_threads';
 import { setRoomMaker } from '../document/heap-room.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { Heap } from '../ports/memory.ts';
-import { endOverrun, noticeOverrun, tolerateOverrun } from './heap-overrun.ts';
+import { debuggerBytes, endOverrun, noticeOverrun, tolerateOverrun } from './heap-overrun.ts';
 
 const MEBIBYTE = 1_048_576;
 /** The largest default young generation among the supported V8 versions. */
@@ -130,6 +130,7 @@ export const PROCESS_HEAP: Heap = {
   exceedsNow,
   occupiedBytes,
   slackBytes,
+  debuggerBytes,
 };
 
 /**

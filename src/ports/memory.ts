@@ -16,6 +16,8 @@ export interface Heap {
   occupiedBytes?(): number;
   /** The unused space in the heap's pages, beyond the usual. Measurements count it as free, but long strings may not fit. */
   slackBytes?(): number;
+  /** The most that the protection against an overrun of the limit takes now. Measurements include it. */
+  debuggerBytes?(): number;
 }
 
 /** A heap without a limit, as for a simulated node. It never needs to be measured. */

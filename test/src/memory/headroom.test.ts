@@ -65,6 +65,20 @@ describe('the memory that a node has left', () => {
     expect(memory.isFull).to.equal(false);
   });
 
+  it('the heap that the debugger takes leaves as much room for data as before', () => {
+    heap.hold({ keys: 643 });
+    Object.assign(heap, { debuggerBytes: () => 2 * MB });
+    heap.report(651);
+    expect(memory).to.include({ isFull: false, freeBytes: 1 * MB });
+  });
+
+  it('the heap that the debugger takes still counts against the reserve for removals', () => {
+    heap.hold({ keys: 600, removals: 273 });
+    Object.assign(heap, { debuggerBytes: () => 2 * MB });
+    heap.report(608);
+    expect(memory).to.include({ isFull: true, freeBytes: -1 * MB });
+  });
+
   it('a measurement discounts the strings that sessions share', () => {
     heap.hold({ sessions: 900 });
     heap.report(20);
