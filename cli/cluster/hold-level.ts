@@ -1,6 +1,8 @@
 import { ClientError, connect } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
 import { formatAddress } from '../../src/wire/address.ts';
+import type { Status } from '../../src/wire/status.ts';
+import { VERSION } from '../../src/wire/version.ts';
 import {
   type CommandContext,
   commandGroup,
@@ -79,8 +81,9 @@ async function sendToOtherNodes(
 ): Promise<{ level: number } | undefined> {
   const { timeout } = invocation.flags;
   const options = { failFast: true, session: false, ...(typeof timeout === 'number' && { timeout }) };
+  const status = await context.client.status();
   const unreachable: string[] = [];
-  for (const address of await otherAddresses(invocation, context)) {
+  for (const address of otherAddresses(status, invocation, context)) {
     await using client = connect(address, options);
     try {
       return await sendRequest({ ...context, client, isJson: false }, 'hold-level', { on: isOn });
@@ -93,13 +96,21 @@ async function sendToOtherNodes(
     printError(
       `hold-level: warning: ${unreachable.join(', ')} did not reply. If an upgraded node is there, run this command on its machine`,
     );
+  // The rejection of an older node advises a restore, which would lose writes for nothing.
+  else if (isOn && status.version !== VERSION)
+    printError(
+      'hold-level: warning: no member supports a higher feature level. If no node is upgraded yet, upgrade one first. A rollback to a version that a member still runs needs no restore',
+    );
   return undefined;
 }
 
 /** The configured addresses come first, since those of the members may only be reachable inside their own network. */
-async function otherAddresses(invocation: Invocation, { client }: CommandContext): Promise<Set<string>> {
+function otherAddresses(
+  { node, members }: Status,
+  invocation: Invocation,
+  { client }: CommandContext,
+): Set<string> {
   const { addresses, isGrpc } = targetsOf(invocation);
-  const { node, members } = await client.status();
   const others = new Set([
     ...(isGrpc ? [] : addresses.map(formatAddress)),
     ...members.filter(({ id }) => id !== node).map(({ address }) => address),

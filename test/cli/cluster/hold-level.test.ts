@@ -36,12 +36,18 @@ describe(
       expect(JSON.parse(out)).to.include({ ok: true, level: OLD_LEVEL });
     });
 
+    it("a warning corrects an older node's advice to restore a backup if every member rejects the hold", async () => {
+      const { status, err } = await holdThroughOldNode('BAD_REQUEST', []);
+      expect(status).to.equal(2);
+      expect(err).to.include('upgrade one first').and.include('needs no restore');
+    });
+
     it('a warning names the members that could not be asked', async () => {
       const address = cluster.address('n1');
       await cluster.stop('n1');
       const { status, err } = await holdThroughOldNode('BAD_REQUEST', [{ id: 'n1', address }]);
       expect(status).to.equal(2);
-      expect(err).to.include(`${address} did not reply`);
+      expect(err).to.include(`${address} did not reply`).and.not.include('needs no restore');
     });
   }),
 );
