@@ -135,7 +135,7 @@ export async function parseSettings(
     );
   if (respelledLists.length > 0)
     options.warn(
-      `an unquoted True or False in a list is stored as a boolean, where 0.6.0 stored a string; put it in quotes, or write it in lower case: ${formatTruncatedList(respelledLists)}`,
+      `an unquoted True or False in a list is stored as a boolean, where 0.6.0 stored a string; put it in quotes for a string, or write it in lower case for a boolean: ${formatTruncatedList(respelledLists)}`,
     );
   for (const misfit of misfits) options.onMisfit?.(misfit);
   if (omittedNulls.length > 0)
