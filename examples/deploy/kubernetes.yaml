@@ -26,7 +26,7 @@
 #
 # To restore a backup, delete all pods and THEIR DATA, and start idle pods on new volumes. Restore the same file into each
 # of them, and start the nodes. REV is a revision of the cluster that you replace, such as its last raftline_revision
-# metric. It keeps fencing tokens increasing (docs/guides/backup-and-restore.md):
+# metric, so note it first. It keeps fencing tokens increasing (docs/guides/backup-and-restore.md):
 #
 #   raftline backup --check all.ndjson.gz
 #   kubectl scale statefulset/raftline --replicas 0
@@ -37,6 +37,8 @@
 #   for id in raftline-0 raftline-1 raftline-2; do kubectl exec --stdin $id -- raftline restore - --data /data --id $id --nodes $nodes --above-rev REV < all.ndjson.gz; done
 #   kubectl delete statefulset/raftline --cascade=foreground
 #   kubectl apply --filename examples/deploy/kubernetes.yaml
+#
+# Wait until `raftline status` shows all members. Never restore a node again once it has started: it could vote twice.
 
 # Where the nodes find each other, ready or not.
 apiVersion: v1
