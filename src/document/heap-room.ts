@@ -6,10 +6,17 @@ type RoomMaker = (bytes: number, isRequired: boolean, isSmall?: boolean) => bool
 export const MIN_FREE_BYTES = 8_000_000;
 
 let roomMaker: RoomMaker = () => true;
+let overrunCheck = (): boolean => false;
 
 /** Only a node calls this. Elsewhere there is always room. */
-export function setRoomMaker(maker: RoomMaker): void {
+export function setRoomMaker(maker: RoomMaker, isOverrunTolerated = (): boolean => false): void {
   roomMaker = maker;
+  overrunCheck = isOverrunTolerated;
+}
+
+/** Whether the node would survive work that exceeds its heap limit for a moment. */
+export function mayOverrunHeap(): boolean {
+  return overrunCheck();
 }
 
 /**

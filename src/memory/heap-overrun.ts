@@ -24,8 +24,12 @@ export function tolerateOverrun(): void {
   }
 }
 
+export function isOverrunTolerated(): boolean {
+  return tolerance !== undefined;
+}
+
 export function debuggerBytes(): number {
-  return tolerance === undefined ? 0 : MAX_DEBUGGER_BYTES;
+  return isOverrunTolerated() ? MAX_DEBUGGER_BYTES : 0;
 }
 
 /** Returns whether V8 has raised its limit since the last call. */

@@ -5,7 +5,13 @@ import { Worker } from 'node:worker_threads';
 import { setRoomMaker } from '../document/heap-room.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { Heap } from '../ports/memory.ts';
-import { debuggerBytes, endOverrun, noticeOverrun, tolerateOverrun } from './heap-overrun.ts';
+import {
+  debuggerBytes,
+  endOverrun,
+  isOverrunTolerated,
+  noticeOverrun,
+  tolerateOverrun,
+} from './heap-overrun.ts';
 
 const MEBIBYTE = 1_048_576;
 /** The largest default young generation among the supported V8 versions. */
@@ -95,7 +101,7 @@ export const PROCESS_HEAP: Heap = {
 
   observe(listener) {
     allowFullHeap();
-    setRoomMaker(makeRoomFor);
+    setRoomMaker(makeRoomFor, isOverrunTolerated);
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;

@@ -3,7 +3,7 @@
  * twice as much. It also has room for several large requests however full the heap is. So for writes with much of such
  * text, the measured heap decides.
  */
-import { hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
+import { hasFreeHeap, MIN_FREE_BYTES, mayOverrunHeap } from '../document/heap-room.ts';
 import type { Request } from '../wire/ops.ts';
 import { twoByteTextBytes, valueBytes } from './sizes.ts';
 
@@ -40,7 +40,7 @@ function areFew(request: Request, otherBytes: number): boolean {
 /** Whether a write may wait beside others of any size. */
 export function hasRoomForText(request: Request, otherBytes = 0): boolean {
   const bytes = twoByteTextBytes(request);
-  return bytes < MIN_LARGE_TEXT_BYTES || hasFreeHeap(MIN_FREE_BYTES + TEXT_COPIES * (bytes + otherBytes));
+  return bytes < MIN_LARGE_TEXT_BYTES || hasRoomAtWorst(MIN_FREE_BYTES + TEXT_COPIES * (bytes + otherBytes));
 }
 
 /**
@@ -48,5 +48,13 @@ export function hasRoomForText(request: Request, otherBytes = 0): boolean {
  * them only once its promises have settled, and many calls can start before then.
  */
 export function hasRoomToConvert(bytes: number): boolean {
-  return bytes < MIN_LARGE_TEXT_BYTES || hasFreeHeap(UNUSABLE_BYTES + 2 * bytes);
+  return bytes < MIN_LARGE_TEXT_BYTES || hasRoomAtWorst(UNUSABLE_BYTES + 2 * bytes);
+}
+
+/**
+ * The copies of a write rarely all exist at once, so an estimate of the worst case rejects writes that would fit. A node
+ * that would survive the worst case therefore rejects a write only if its heap is already exhausted.
+ */
+function hasRoomAtWorst(bytes: number): boolean {
+  return hasFreeHeap(bytes) || (mayOverrunHeap() && hasFreeHeap(UNUSABLE_BYTES));
 }

@@ -22,9 +22,14 @@ const comparing = (values: readonly Buffer[], key = Buffer.from('k')) => ({
   success: [{ requestDeleteRange: { key: 'none' } }],
 });
 
-for (const transport of ['lines', 'grpc'])
+for (const [transport, overrun, heapFlags] of [
+  ['lines', 'fatal', strictHeapFlags(128)],
+  ['grpc', 'fatal', strictHeapFlags(128)],
+  // Such a node admits more concurrent writes.
+  ['lines', 'tolerated', ['--max-old-space-size=128']],
+] as const)
   long.describe(
-    `large text at the memory ceiling of a small heap, with ${transport} between the nodes`,
+    `large text at the memory ceiling of a small heap, with ${transport} between the nodes and ${overrun} overruns`,
     function () {
       this.timeout(3 * TIMEOUT_MS);
       let cluster: Cluster;
@@ -50,7 +55,7 @@ for (const transport of ['lines', 'grpc'])
       }
 
       before(async () => {
-        const nodeFlags = () => strictHeapFlags(128);
+        const nodeFlags = () => [...heapFlags];
         const flags = ['--etcd', '127.0.0.1:0', '--transport', transport];
         cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags });
         await waitUntilReady(cluster);
