@@ -1,8 +1,9 @@
 import type { RE2JS } from 're2js';
 import { requireRoom } from '../document/heap-room.ts';
 import { library } from './libraries.ts';
+import { NativePattern } from './native-pattern.ts';
 import { expandedAtomsOf } from './pattern-size.ts';
-import { MAX_WORK_PER_OPERATION, type Meter, TooExpensiveError } from './work.ts';
+import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
 /** RE2 takes too long to compile a longer pattern, and too much memory for a larger program. */
 const MAX_LINEAR_LENGTH = 512;
@@ -10,8 +11,6 @@ const MAX_PROGRAM_SIZE = 5_000;
 /** Compiling is the only way to learn the size. It takes this much memory per atom, and too long for more atoms. */
 const COMPILATION_BYTES_PER_ATOM = 800;
 const MAX_EXPANDED_ATOMS = 250_000;
-/** No timeout interrupts V8 while it compiles, which takes up to a second at this depth, and 20 at five times as much. */
-const MAX_NATIVE_DEPTH = 500;
 const WORK_PER_COMPILATION = 5_000;
 /** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
 const PROGRAM_BYTES = 5_000;
@@ -39,31 +38,21 @@ const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
  */
 export class Pattern {
   readonly source: string;
-  readonly #native: RegExp;
-  readonly #isTooDeep: boolean;
+  readonly #native: NativePattern;
   /** Null if RE2 cannot match the pattern; undefined unless it is compiled. */
   #linear: RE2JS | null | undefined;
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
     this.source = source;
-    this.#isTooDeep = source.length > MAX_NATIVE_DEPTH && depthOf(source) > MAX_NATIVE_DEPTH;
-    try {
-      this.#native = new RegExp(source, 'u');
-    } catch {
-      // Many schemas have escapes such as `\_`, which the Unicode mode forbids.
-      this.#native = new RegExp(source);
-    }
+    this.#native = new NativePattern(source);
   }
 
-  /** Throws a `TooExpensiveError`. */
+  /** Throws a `TooExpensiveError` or a `NoRoomError`. */
   test(text: string, meter: Meter): boolean {
     if (this.#linear === undefined) this.#linear = this.#compile(meter);
     const work = (this.#linear?.programSize() ?? Number.POSITIVE_INFINITY) * (text.length + 1);
-    if (this.#linear === null || work > MAX_WORK_PER_OPERATION) {
-      if (this.#isTooDeep) throw new TooExpensiveError();
-      return meter.runWithTimeout(() => this.#native.test(text));
-    }
+    if (this.#linear === null || work > MAX_WORK_PER_OPERATION) return this.#native.test(text, meter);
     meter.charge(work);
     // Use a matcher, since RE2JS's own `test` would retain a cache of automaton states.
     return this.#linear.matcher(text).find();
@@ -95,17 +84,6 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
   } catch {
     return undefined;
   }
-}
-
-/** An upper bound for how deeply repeated groups are nested. Other groups compile quickly. */
-function depthOf(source: string): number {
-  let [depth, maxDepth] = [0, 0];
-  for (const character of source.replace(/\\.|\[(?:\\.|[^\]\\])*\]/gs, '')) {
-    if (character === '(') depth += 1;
-    else if (character === ')') depth -= 1;
-    maxDepth = Math.max(maxDepth, depth);
-  }
-  return Math.min(maxDepth, source.match(/\)[*+?{]/g)?.length ?? 0);
 }
 
 function translate(source: string): string {
