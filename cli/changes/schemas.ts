@@ -2,7 +2,7 @@
 import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
-import { whyNotLegacy } from '../../src/schema/legacy-subset.ts';
+import { whyNotLegacy } from '../../src/schema/legacy-admission.ts';
 import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { StandardSchema } from '../../src/schema/standard-schema.ts';
 import { runToCompletion } from '../../src/state/work.ts';

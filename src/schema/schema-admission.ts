@@ -2,7 +2,7 @@
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';
 import { escapeInvisible, isLongerThan, truncateText } from '../wire/text.ts';
-import { whyNotLegacy } from './legacy-subset.ts';
+import { whyNotLegacy } from './legacy-admission.ts';
 import { checkSchemaText } from './schema-text.ts';
 import type { Validation } from './work.ts';
 
