@@ -1,22 +1,23 @@
 /* Lets code that also runs in clients and web pages ask a node for room on its heap. A process has one heap. */
 
 type RoomMaker = (bytes: number, isRequired: boolean, isSmall?: boolean) => boolean;
+type OverrunAllower = (bytes: number) => boolean;
 
 /** A node with less free heap than this takes on no more work that its accounts cannot bound. */
 export const MIN_FREE_BYTES = 8_000_000;
 
 let roomMaker: RoomMaker = () => true;
-let overrunCheck = (): boolean => false;
+let overrunAllower: OverrunAllower = () => false;
 
 /** Only a node calls this. Elsewhere there is always room. */
-export function setRoomMaker(maker: RoomMaker, isOverrunTolerated = (): boolean => false): void {
+export function setRoomMaker(maker: RoomMaker, allower: OverrunAllower = () => false): void {
   roomMaker = maker;
-  overrunCheck = isOverrunTolerated;
+  overrunAllower = allower;
 }
 
-/** Whether the node would survive work that exceeds its heap limit for a moment. */
-export function mayOverrunHeap(): boolean {
-  return overrunCheck();
+/** For work that may exceed the heap limit by this much at worst. Returns whether the node is now prepared to survive that. */
+export function allowOverrun(bytes: number): boolean {
+  return overrunAllower(bytes);
 }
 
 /**

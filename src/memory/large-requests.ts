@@ -3,7 +3,7 @@
  * twice as much. It also has room for several large requests however full the heap is. So for writes with much of such
  * text, the measured heap decides.
  */
-import { hasFreeHeap, MIN_FREE_BYTES, mayOverrunHeap } from '../document/heap-room.ts';
+import { allowOverrun, hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import type { Request } from '../wire/ops.ts';
 import { twoByteTextBytes, valueBytes } from './sizes.ts';
 
@@ -56,5 +56,5 @@ export function hasRoomToConvert(bytes: number): boolean {
  * that would survive the worst case therefore rejects a write only if its heap is already exhausted.
  */
 function hasRoomAtWorst(bytes: number): boolean {
-  return hasFreeHeap(bytes) || (mayOverrunHeap() && hasFreeHeap(UNUSABLE_BYTES));
+  return hasFreeHeap(bytes) || (allowOverrun(bytes) && hasFreeHeap(UNUSABLE_BYTES));
 }

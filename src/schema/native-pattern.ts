@@ -2,22 +2,23 @@
  * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it is
  * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match checks both first.
  */
-import { makeRoom, requireRoom } from '../document/heap-room.ts';
+import { allowOverrun, makeRoom } from '../document/heap-room.ts';
 import { NoRoomError } from '../document/load-guard.ts';
 import { type Meter, TooExpensiveError } from './work.ts';
 
-/** Compiling repeated groups takes up to a second at this depth, and 20 at five times as much. */
+/** Compiling repeated capturing groups takes up to a second at this depth, and 20 at five times as much. */
 const MAX_REPEATED_DEPTH = 500;
-/** The most stack that Node.js 20 takes for a nested group, and for a pattern of the maximum length, as measured. */
-const STACK_BYTES_PER_GROUP = 700;
-const MAX_STACK_BYTES = 800_000;
+/** Two bounds for the stack that Node.js 20 takes, as measured: by the depth, and by the characters and repetitions. */
+const STACK_BYTES_PER_LEVEL = 700;
+const STACK_BYTES_PER_CHARACTER = 95;
+const STACK_BYTES_PER_REPETITION = 150;
 const STACK_BYTES_PER_ARGUMENT = 8;
 /** The most code for a property such as `\p{L}`, and for a dot or a negated class, which also match surrogate pairs. */
 const PROPERTY_CODE_BYTES = 27_000;
 const WILDCARD_CODE_BYTES = 6_000;
 /** V8 unrolls repetitions into at most this many copies. */
 const MAX_UNROLLED_COPIES = 6;
-/** The estimate is usually far too high, and a node with less free heap than this tolerates an overrun. */
+/** The estimate is usually far too high, so a smaller one rejects nothing. */
 const MIN_CHECKED_CODE_BYTES = 16_000_000;
 
 /**
@@ -33,12 +34,19 @@ export class NativePattern {
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
-    const depth = depthOf(source);
+    const skeleton = skeletonOf(source);
+    const depth = depthOf(skeleton);
+    const repeatedDepth = Math.min(depth, countMatches(skeleton, /\)[*+?{]/g));
+    const captures = countMatches(skeleton, /\((?!\?<?[:=!])/g);
     this.#source = source;
     this.#flags = flagsOf(source);
-    this.#isTooDeep = Math.min(depth, countMatches(source, /\)[*+?{]/g)) > MAX_REPEATED_DEPTH;
-    this.#stackBytes = Math.min(STACK_BYTES_PER_GROUP * depth, MAX_STACK_BYTES);
-    this.#codeBytes = this.#flags === 'u' ? unicodeCodeBytesOf(source) : 0;
+    this.#isTooDeep = repeatedDepth * Math.min(repeatedDepth, captures) > MAX_REPEATED_DEPTH ** 2;
+    this.#stackBytes = Math.min(
+      STACK_BYTES_PER_LEVEL * depth,
+      STACK_BYTES_PER_CHARACTER * skeleton.replaceAll('(?:', '(').length +
+        STACK_BYTES_PER_REPETITION * repeatedDepth,
+    );
+    this.#codeBytes = this.#flags === 'u' ? unicodeCodeBytesOf(source, skeleton) : 0;
   }
 
   /** Throws a `TooExpensiveError` or a `NoRoomError`. */
@@ -60,10 +68,17 @@ function flagsOf(source: string): string {
   }
 }
 
+/** Replaces each escape and class by one character: a dot if it may match surrogate pairs, and otherwise a letter. */
+function skeletonOf(source: string): string {
+  return source.replace(/\\.|\[(?:\\.|[^\]\\])*\]/gs, part =>
+    /^\[\^|\\[DSW]|\\u[{dD]|[\ud800-\udfff]/.test(part) ? '.' : 'a',
+  );
+}
+
 /** How deeply groups are nested. */
-function depthOf(source: string): number {
+function depthOf(skeleton: string): number {
   let [depth, maxDepth] = [0, 0];
-  for (const character of source.replace(/\\.|\[(?:\\.|[^\]\\])*\]/gs, '')) {
+  for (const character of skeleton) {
     if (character === '(') depth += 1;
     else if (character === ')') depth -= 1;
     maxDepth = Math.max(maxDepth, depth);
@@ -72,12 +87,10 @@ function depthOf(source: string): number {
 }
 
 /** An upper bound for the code of the parts that can take thousands of times their length. */
-function unicodeCodeBytesOf(source: string): number {
-  const text = source.replace(/\\[^pPDSW]/g, '');
+function unicodeCodeBytesOf(source: string, skeleton: string): number {
   const bytes =
-    PROPERTY_CODE_BYTES * countMatches(text, /\\p/gi) +
-    WILDCARD_CODE_BYTES * countMatches(text, /\.|\[\^|\\[DSW]/g);
-  return /\+|\{\d/.test(text) ? MAX_UNROLLED_COPIES * bytes : bytes;
+    PROPERTY_CODE_BYTES * countMatches(source, /\\p/gi) + WILDCARD_CODE_BYTES * countMatches(skeleton, /\./g);
+  return /\+|\{\d/.test(skeleton) ? MAX_UNROLLED_COPIES * bytes : bytes;
 }
 
 function countMatches(text: string, expression: RegExp): number {
@@ -94,8 +107,8 @@ function hasFreeStack(bytes: number): boolean {
 }
 
 function hasRoomForCode(bytes: number): boolean {
-  // Both calls ask for twice their argument. Only a second collection frees the cached code of earlier matches.
-  return makeRoom(bytes / 2) || bytes < MIN_CHECKED_CODE_BYTES || requireRoom(bytes / 2);
+  // `makeRoom` asks for twice its argument. Its collections also free the cached code of earlier matches.
+  return makeRoom(bytes / 2) || bytes < MIN_CHECKED_CODE_BYTES || allowOverrun(bytes);
 }
 
 /** V8 needs little code for a string that it stores with one byte per character. Only Latin-1 text stays equal. */

@@ -39,11 +39,17 @@ long.describe("a pattern that needs JavaScript's own engine, in a heap of 64 MiB
     expect(output).to.equal('TooExpensiveError true');
   });
 
-  it('a pattern whose code might not fit still matches Latin-1 text, and rejects other text', () => {
+  it('a pattern whose code might exceed twice the heap still matches Latin-1 text, and rejects other text', () => {
     const output = outputOf(String.raw`
-      const pattern = new Pattern('\\p{L}{3}'.repeat(500));
-      console.log(outcomeOf(pattern, 'é'.repeat(1_500)), outcomeOf(pattern, 'ж'));`);
+      const pattern = new Pattern('\\p{L}{3}'.repeat(900));
+      console.log(outcomeOf(pattern, 'é'.repeat(2_700)), outcomeOf(pattern, 'ж'));`);
     expect(output).to.equal('true NoRoomError');
+  });
+
+  it('a pattern whose code only might exceed the heap matches any text', () => {
+    const output = outputOf(String.raw`
+      console.log(outcomeOf(new Pattern('^' + '\\p{Zs}'.repeat(600) + '.+'), ' '.repeat(600) + 'ж'));`);
+    expect(output).to.equal('true');
   });
 
   it('patterns whose code would together exceed the heap all match', () => {

@@ -35,7 +35,19 @@ describe('the pattern of a schema', () => {
     const test = (source: string) => () => new Pattern(source).test('x€', meter());
     expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
     expect(test(`${'(?:'.repeat(600)}a+${')'.repeat(600)}`)).not.to.throw();
+    expect(test(`${'(?:a'.repeat(600)}${')?'.repeat(600)}`)).not.to.throw();
     expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
+  });
+
+  it('literal dots need no room on the heap', () => {
+    const pattern = new Pattern(`^(?:${'1[.]0\\.1|'.repeat(600)}ж+)$`);
+    const meter = Object.assign(new Meter(), { runWithTimeout: (run: () => boolean) => run() });
+    setRoomMaker(() => false);
+    try {
+      expect(pattern.test('ж', meter)).to.equal(true);
+    } finally {
+      setRoomMaker(() => true);
+    }
   });
 
   it('the estimate is never far below the size of the program', () => {
