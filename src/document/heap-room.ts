@@ -15,7 +15,7 @@ export function setRoomMaker(maker: RoomMaker, allower: OverrunAllower = () => f
   overrunAllower = allower;
 }
 
-/** For work that may exceed the heap limit by this much at worst. Returns whether the node is now prepared to survive that. */
+/** Prepares the node to exceed its heap limit, unless this many bytes fit. Returns whether it would survive an overrun. */
 export function allowOverrun(bytes: number): boolean {
   return overrunAllower(bytes);
 }

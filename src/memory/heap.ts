@@ -31,8 +31,6 @@ const EARLY_COLLECTION_BYTES = 32_000_000;
 const EARLY_COLLECTION_RATIO = 1 / 3;
 /** With more free heap than this, no burst of work is expected to exceed the limit. */
 const MAX_BURST_BYTES = 128 * MEBIBYTE;
-/** V8 raises its limit by three times the heap. Work may count on this many, which leaves one for everything else. */
-const MAX_OVERRUN_RATIO = 2;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
@@ -103,7 +101,7 @@ export const PROCESS_HEAP: Heap = {
 
   observe(listener) {
     allowFullHeap();
-    setRoomMaker(makeRoomFor, allowOverrunBy);
+    setRoomMaker(makeRoomFor, allowOverrunFor);
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
@@ -173,9 +171,8 @@ function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boole
   return occupiedBytes() <= maxUsedBytes;
 }
 
-function allowOverrunBy(bytes: number): boolean {
-  if (bytes > MAX_OVERRUN_RATIO * heapCapacity()) return false;
-  tolerateOverrun();
+function allowOverrunFor(bytes: number): boolean {
+  if (occupiedBytes() + bytes + usualSlackBytes() > heapCapacity()) tolerateOverrun();
   return isOverrunTolerated();
 }
 

@@ -1,61 +1,50 @@
 /*
  * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it is
- * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match checks both first.
+ * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match prepares for both.
  */
-import { allowOverrun, makeRoom } from '../document/heap-room.ts';
-import { NoRoomError } from '../document/load-guard.ts';
+import { allowOverrun, hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import { type Meter, TooExpensiveError } from './work.ts';
 
-/** Compiling repeated capturing groups takes up to a second at this depth, and 20 at five times as much. */
-const MAX_REPEATED_DEPTH = 500;
+/** Compiling this many takes seconds, and up to 80 MB. */
+const MAX_CAPTURE_RESETS = 500_000;
+/** The most code, as measured, is for a dot or a `\p{L}` that V8 unrolls six times. Most patterns take a thousandth. */
+const MAX_CODE_BYTES_PER_CHARACTER = 36_000;
 /** Two bounds for the stack that Node.js 20 takes, as measured: by the depth, and by the characters and repetitions. */
 const STACK_BYTES_PER_LEVEL = 700;
 const STACK_BYTES_PER_CHARACTER = 95;
 const STACK_BYTES_PER_REPETITION = 150;
 const STACK_BYTES_PER_ARGUMENT = 8;
-/** The most code for a property such as `\p{L}`, and for a dot or a negated class, which also match surrogate pairs. */
-const PROPERTY_CODE_BYTES = 27_000;
-const WILDCARD_CODE_BYTES = 6_000;
-/** V8 unrolls repetitions into at most this many copies. */
-const MAX_UNROLLED_COPIES = 6;
-/** The estimate is usually far too high, so a smaller one rejects nothing. */
-const MIN_CHECKED_CODE_BYTES = 16_000_000;
 
-/**
- * Matches with JavaScript's own engine, under a timeout. It keeps no `RegExp`, whose code no account would cover. V8
- * caches that code by its source, until it has been unused for two full garbage collections.
- */
+const ESCAPE_OR_CLASS = /\\.|\[(?:\\.|[^\]\\])*\]/gs;
+/** The start of a group that captures nothing, the end of a repeated group, or any other parenthesis or bar. */
+const TOKEN = /\(\?<?[:=!]|\)[*+?{]|[()|]/g;
+
+/** Only the measured heap shows how much code these hold, so all are dropped when it is short. */
+let expressions = new WeakMap<NativePattern, RegExp>();
+
+/** Matches with JavaScript's own engine, under a timeout. */
 export class NativePattern {
   readonly #source: string;
   readonly #flags: string;
-  readonly #isTooDeep: boolean;
-  readonly #stackBytes: number;
-  readonly #codeBytes: number;
+  #cost: CompilationCost | undefined;
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
-    const skeleton = skeletonOf(source);
-    const depth = depthOf(skeleton);
-    const repeatedDepth = Math.min(depth, countMatches(skeleton, /\)[*+?{]/g));
-    const captures = countMatches(skeleton, /\((?!\?<?[:=!])/g);
     this.#source = source;
     this.#flags = flagsOf(source);
-    this.#isTooDeep = repeatedDepth * Math.min(repeatedDepth, captures) > MAX_REPEATED_DEPTH ** 2;
-    this.#stackBytes = Math.min(
-      STACK_BYTES_PER_LEVEL * depth,
-      STACK_BYTES_PER_CHARACTER * skeleton.replaceAll('(?:', '(').length +
-        STACK_BYTES_PER_REPETITION * repeatedDepth,
-    );
-    this.#codeBytes = this.#flags === 'u' ? unicodeCodeBytesOf(source, skeleton) : 0;
   }
 
-  /** Throws a `TooExpensiveError` or a `NoRoomError`. */
+  /** Throws a `TooExpensiveError`. */
   test(text: string, meter: Meter): boolean {
-    if (this.#isTooDeep || !hasFreeStack(this.#stackBytes)) throw new TooExpensiveError();
-    const subject = hasRoomForCode(this.#codeBytes) ? text : asOneByteText(text);
-    if (subject !== text) throw new NoRoomError('schema');
-    const expression = new RegExp(this.#source, this.#flags);
-    return meter.runWithTimeout(() => expression.test(subject));
+    this.#cost ??= compilationCostOf(this.#source);
+    const { captureResets, stackBytes } = this.#cost;
+    if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) throw new TooExpensiveError();
+    if (!hasFreeHeap(MIN_FREE_BYTES)) expressions = new WeakMap();
+    // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
+    allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);
+    const expression = expressions.get(this) ?? new RegExp(this.#source, this.#flags);
+    expressions.set(this, expression);
+    return meter.runWithTimeout(() => expression.test(text));
   }
 }
 
@@ -68,33 +57,32 @@ function flagsOf(source: string): string {
   }
 }
 
-/** Replaces each escape and class by one character: a dot if it may match surrogate pairs, and otherwise a letter. */
-function skeletonOf(source: string): string {
-  return source.replace(/\\.|\[(?:\\.|[^\]\\])*\]/gs, part =>
-    /^\[\^|\\[DSW]|\\u[{dD]|[\ud800-\udfff]/.test(part) ? '.' : 'a',
-  );
+interface CompilationCost {
+  /** Each alternative of a repeated group has code that resets each capture within that group. */
+  readonly captureResets: number;
+  readonly stackBytes: number;
 }
 
-/** How deeply groups are nested. */
-function depthOf(skeleton: string): number {
-  let [depth, maxDepth] = [0, 0];
-  for (const character of skeleton) {
-    if (character === '(') depth += 1;
-    else if (character === ')') depth -= 1;
-    maxDepth = Math.max(maxDepth, depth);
+function compilationCostOf(source: string): CompilationCost {
+  const skeleton = source.replace(ESCAPE_OR_CLASS, 'a');
+  const groupStarts: { captures: number; alternatives: number }[] = [];
+  let [captures, alternatives, repetitions, depth, captureResets] = [0, 0, 0, 0, 0];
+  for (const [token] of skeleton.matchAll(TOKEN)) {
+    if (token.startsWith('(')) depth = Math.max(depth, groupStarts.push({ captures, alternatives }));
+    if (token === '(') captures += 1;
+    if (token === '|') alternatives += 1;
+    const start = token.startsWith(')') ? groupStarts.pop() : undefined;
+    if (start === undefined || token === ')') continue;
+    repetitions += 1;
+    captureResets += (captures - start.captures) * (alternatives - start.alternatives + 1);
+    alternatives = start.alternatives;
   }
-  return maxDepth;
-}
-
-/** An upper bound for the code of the parts that can take thousands of times their length. */
-function unicodeCodeBytesOf(source: string, skeleton: string): number {
-  const bytes =
-    PROPERTY_CODE_BYTES * countMatches(source, /\\p/gi) + WILDCARD_CODE_BYTES * countMatches(skeleton, /\./g);
-  return /\+|\{\d/.test(skeleton) ? MAX_UNROLLED_COPIES * bytes : bytes;
-}
-
-function countMatches(text: string, expression: RegExp): number {
-  return text.match(expression)?.length ?? 0;
+  const stackBytes = Math.min(
+    STACK_BYTES_PER_LEVEL * depth,
+    STACK_BYTES_PER_CHARACTER * skeleton.replaceAll('(?:', '(').length +
+      STACK_BYTES_PER_REPETITION * Math.min(depth, repetitions),
+  );
+  return { captureResets, stackBytes };
 }
 
 /** The arguments of a call are put on the stack, and an overflow there is an ordinary exception. */
@@ -104,14 +92,4 @@ function hasFreeStack(bytes: number): boolean {
   } catch {
     return false;
   }
-}
-
-function hasRoomForCode(bytes: number): boolean {
-  // `makeRoom` asks for twice its argument. Its collections also free the cached code of earlier matches.
-  return makeRoom(bytes / 2) || bytes < MIN_CHECKED_CODE_BYTES || allowOverrun(bytes);
-}
-
-/** V8 needs little code for a string that it stores with one byte per character. Only Latin-1 text stays equal. */
-function asOneByteText(text: string): string {
-  return Buffer.from(text, 'latin1').toString('latin1');
 }

@@ -48,7 +48,7 @@ export class Pattern {
     this.#native = new NativePattern(source);
   }
 
-  /** Throws a `TooExpensiveError` or a `NoRoomError`. */
+  /** Throws a `TooExpensiveError`. */
   test(text: string, meter: Meter): boolean {
     if (this.#linear === undefined) this.#linear = this.#compile(meter);
     const work = (this.#linear?.programSize() ?? Number.POSITIVE_INFINITY) * (text.length + 1);

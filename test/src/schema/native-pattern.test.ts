@@ -39,17 +39,26 @@ long.describe("a pattern that needs JavaScript's own engine, in a heap of 64 MiB
     expect(output).to.equal('TooExpensiveError true');
   });
 
-  it('a pattern whose code might exceed twice the heap still matches Latin-1 text, and rejects other text', () => {
+  it('a pattern whose code exceeds the free heap matches', () => {
     const output = outputOf(String.raw`
-      const pattern = new Pattern('\\p{L}{3}'.repeat(900));
-      console.log(outcomeOf(pattern, 'é'.repeat(2_700)), outcomeOf(pattern, 'ж'));`);
-    expect(output).to.equal('true NoRoomError');
+      globalThis.held = Array.from({ length: 32 * 22 }, () => Array(4_096).fill(0));
+      const pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_600) + '){3}');
+      console.log(outcomeOf(pattern, 'ж'.repeat(4_800)));
+      PROCESS_HEAP.exceedsNow(0);`);
+    expect(output).to.equal('true');
   });
 
-  it('a pattern whose code only might exceed the heap matches any text', () => {
-    const output = outputOf(String.raw`
-      console.log(outcomeOf(new Pattern('^' + '\\p{Zs}'.repeat(600) + '.+'), ' '.repeat(600) + 'ж'));`);
-    expect(output).to.equal('true');
+  it('a pattern is compiled only once while the heap has room', () => {
+    const output = outputOf(`
+      const pattern = new Pattern('(?=a)a');
+      const used = new Set();
+      const { test } = RegExp.prototype;
+      RegExp.prototype.test = function (text) {
+        if (text === 'abc') used.add(this);
+        return test.call(this, text);
+      };
+      console.log(outcomeOf(pattern, 'abc'), outcomeOf(pattern, 'abc'), used.size);`);
+    expect(output).to.equal('true true 1');
   });
 
   it('patterns whose code would together exceed the heap all match', () => {

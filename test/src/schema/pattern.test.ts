@@ -29,17 +29,19 @@ describe('the pattern of a schema', () => {
     expect(expandedAtomsOf(source)).to.be.at.least(RE2JS.compile(source).programSize());
   });
 
-  it('a pattern that is nested too deeply to compile in time is too expensive', () => {
-    // The depth alone must decide, whatever the speed of the machine.
+  it('a pattern that repeats too many captures to compile in time is too expensive', () => {
+    // The pattern alone must decide, whatever the speed of the machine.
     const meter = () => Object.assign(new Meter(), { runWithTimeout: () => true });
     const test = (source: string) => () => new Pattern(source).test('x€', meter());
     expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
+    expect(test(`${'(?:'.repeat(400)}${'()'.repeat(3_000)}a${')*'.repeat(400)}`)).to.throw(TooExpensiveError);
+    expect(test(`(?:${'(a)|'.repeat(2_000)}b)*`)).to.throw(TooExpensiveError);
     expect(test(`${'(?:'.repeat(600)}a+${')'.repeat(600)}`)).not.to.throw();
     expect(test(`${'(?:a'.repeat(600)}${')?'.repeat(600)}`)).not.to.throw();
     expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
   });
 
-  it('literal dots need no room on the heap', () => {
+  it('a long pattern matches even if the heap is short', () => {
     const pattern = new Pattern(`^(?:${'1[.]0\\.1|'.repeat(600)}ж+)$`);
     const meter = Object.assign(new Meter(), { runWithTimeout: (run: () => boolean) => run() });
     setRoomMaker(() => false);
