@@ -5,7 +5,7 @@
 import { allowOverrun, hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
 import { type Meter, TooExpensiveError } from './work.ts';
 
-/** Compiling this many takes seconds, and up to 80 MB. */
+/** Compiling this many can take seconds, and up to 80 MB. */
 const MAX_CAPTURE_RESETS = 500_000;
 /** The most code, as measured, is for a dot or a `\p{L}` that V8 unrolls six times. Most patterns take a thousandth. */
 const MAX_CODE_BYTES_PER_CHARACTER = 36_000;
@@ -16,6 +16,8 @@ const STACK_BYTES_PER_REPETITION = 150;
 const STACK_BYTES_PER_ARGUMENT = 8;
 
 const ESCAPE_OR_CLASS = /\\.|\[(?:\\.|[^\]\\])*\]/gs;
+/** Also matches escapes and classes, so as to skip the parentheses in them. */
+const CAPTURE_START = new RegExp(String.raw`${ESCAPE_OR_CLASS.source}|\((?:\?<[^=!>]+>|(?!\?))`, 'gs');
 /** The start of a group that captures nothing, the end of a repeated group, or any other parenthesis or bar. */
 const TOKEN = /\(\?<?[:=!]|\)[*+?{]|[()|]/g;
 
@@ -26,7 +28,7 @@ let expressions = new WeakMap<NativePattern, RegExp>();
 export class NativePattern {
   readonly #source: string;
   readonly #flags: string;
-  #cost: CompilationCost | undefined;
+  #compilation: Compilation | undefined;
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
@@ -36,13 +38,13 @@ export class NativePattern {
 
   /** Throws a `TooExpensiveError`. */
   test(text: string, meter: Meter): boolean {
-    this.#cost ??= compilationCostOf(this.#source);
-    const { captureResets, stackBytes } = this.#cost;
+    this.#compilation ??= planCompilation(this.#source);
+    const { source, captureResets, stackBytes } = this.#compilation;
     if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) throw new TooExpensiveError();
     if (!hasFreeHeap(MIN_FREE_BYTES)) expressions = new WeakMap();
     // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
     allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);
-    const expression = expressions.get(this) ?? new RegExp(this.#source, this.#flags);
+    const expression = expressions.get(this) ?? new RegExp(source, this.#flags);
     expressions.set(this, expression);
     return meter.runWithTimeout(() => expression.test(text));
   }
@@ -57,13 +59,23 @@ function flagsOf(source: string): string {
   }
 }
 
-interface CompilationCost {
-  /** Each alternative of a repeated group has code that resets each capture within that group. */
+/** What V8 is to compile, and what that costs. */
+interface Compilation {
+  readonly source: string;
+  /** At worst, each alternative in a repeated group has code that resets each capture within that group. */
   readonly captureResets: number;
   readonly stackBytes: number;
 }
 
-function compilationCostOf(source: string): CompilationCost {
+/** Only a backreference can tell whether a group captures. But V8 unrolls other groups, so a few captures save code. */
+function planCompilation(source: string): Compilation {
+  const unchanged = compilationOf(source);
+  if (unchanged.captureResets <= MAX_CAPTURE_RESETS) return unchanged;
+  if (source.match(ESCAPE_OR_CLASS)?.some(part => /^\\[1-9k]/.test(part))) return unchanged;
+  return compilationOf(source.replace(CAPTURE_START, part => (part.startsWith('(') ? '(?:' : part)));
+}
+
+function compilationOf(source: string): Compilation {
   const skeleton = source.replace(ESCAPE_OR_CLASS, 'a');
   const groupStarts: { captures: number; alternatives: number }[] = [];
   let [captures, alternatives, repetitions, depth, captureResets] = [0, 0, 0, 0, 0];
@@ -75,14 +87,13 @@ function compilationCostOf(source: string): CompilationCost {
     if (start === undefined || token === ')') continue;
     repetitions += 1;
     captureResets += (captures - start.captures) * (alternatives - start.alternatives + 1);
-    alternatives = start.alternatives;
   }
   const stackBytes = Math.min(
     STACK_BYTES_PER_LEVEL * depth,
     STACK_BYTES_PER_CHARACTER * skeleton.replaceAll('(?:', '(').length +
       STACK_BYTES_PER_REPETITION * Math.min(depth, repetitions),
   );
-  return { captureResets, stackBytes };
+  return { source, captureResets, stackBytes };
 }
 
 /** The arguments of a call are put on the stack, and an overflow there is an ordinary exception. */

@@ -34,11 +34,24 @@ describe('the pattern of a schema', () => {
     const meter = () => Object.assign(new Meter(), { runWithTimeout: () => true });
     const test = (source: string) => () => new Pattern(source).test('x€', meter());
     expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
-    expect(test(`${'(?:'.repeat(400)}${'()'.repeat(3_000)}a${')*'.repeat(400)}`)).to.throw(TooExpensiveError);
-    expect(test(`(?:${'(a)|'.repeat(2_000)}b)*`)).to.throw(TooExpensiveError);
+    expect(test(`${'(?:'.repeat(400)}${'()'.repeat(3_000)}\\1${')*'.repeat(400)}`)).to.throw(
+      TooExpensiveError,
+    );
+    expect(test(`(?:${'(a)|'.repeat(2_000)}\\1)*`)).to.throw(TooExpensiveError);
+    expect(test(`(?:(?:${'.|'.repeat(2_000)})?${'()'.repeat(1_000)}\\1)*`)).to.throw(TooExpensiveError);
     expect(test(`${'(?:'.repeat(600)}a+${')'.repeat(600)}`)).not.to.throw();
     expect(test(`${'(?:a'.repeat(600)}${')?'.repeat(600)}`)).not.to.throw();
     expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
+  });
+
+  it('a pattern without backreferences may repeat very many captures', () => {
+    const words = Array.from({ length: 800 }, (_, index) => `(x${index})`).join('|');
+    const pattern = new Pattern(String.raw`^(?:,(?:${words}|(?<name>[(]\()(?<!a>)(?=,)))*$`);
+    const meter = Object.assign(new Meter(), { runWithTimeout: (run: () => boolean) => run() });
+    const matching = [',x1,x799', ',x800', ',((,x0', ',?(,x0', ',(('].filter(text =>
+      pattern.test(text, meter),
+    );
+    expect(matching).to.eql([',x1,x799', ',((,x0']);
   });
 
   it('a long pattern matches even if the heap is short', () => {
