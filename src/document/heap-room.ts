@@ -1,23 +1,33 @@
 /* Lets code that also runs in clients and web pages ask a node for room on its heap. A process has one heap. */
 
 type RoomMaker = (bytes: number, isRequired: boolean, isSmall?: boolean) => boolean;
-type OverrunAllower = (bytes: number) => boolean;
+
+/** A node's answers to the functions of the same names below. */
+interface HeapLimits {
+  allowOverrun?(bytes: number): boolean;
+  hasRoomForCode?(): boolean;
+}
 
 /** A node with less free heap than this takes on no more work that its accounts cannot bound. */
 export const MIN_FREE_BYTES = 8_000_000;
 
 let roomMaker: RoomMaker = () => true;
-let overrunAllower: OverrunAllower = () => false;
+let heapLimits: HeapLimits = {};
 
 /** Only a node calls this. Elsewhere there is always room. */
-export function setRoomMaker(maker: RoomMaker, allower: OverrunAllower = () => false): void {
+export function setRoomMaker(maker: RoomMaker, limits: HeapLimits = {}): void {
   roomMaker = maker;
-  overrunAllower = allower;
+  heapLimits = limits;
 }
 
 /** Prepares the node to exceed its heap limit, unless this many bytes fit. Returns whether it would survive an overrun. */
 export function allowOverrun(bytes: number): boolean {
-  return overrunAllower(bytes);
+  return heapLimits.allowOverrun?.(bytes) ?? false;
+}
+
+/** Whether compiled code may be kept. It has a limit of its own within the heap. */
+export function hasRoomForCode(): boolean {
+  return hasFreeHeap(MIN_FREE_BYTES) && (heapLimits.hasRoomForCode?.() ?? true);
 }
 
 /**

@@ -31,6 +31,8 @@ const EARLY_COLLECTION_BYTES = 32_000_000;
 const EARLY_COLLECTION_RATIO = 1 / 3;
 /** With more free heap than this, no burst of work is expected to exceed the limit. */
 const MAX_BURST_BYTES = 128 * MEBIBYTE;
+/** V8 keeps machine code in an address range that does not grow with the heap, and aborts when that range is full. */
+const MAX_CODE_BYTES = 64 * MEBIBYTE;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
@@ -101,7 +103,7 @@ export const PROCESS_HEAP: Heap = {
 
   observe(listener) {
     allowFullHeap();
-    setRoomMaker(makeRoomFor, allowOverrunFor);
+    setRoomMaker(makeRoomFor, { allowOverrun, hasRoomForCode });
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
@@ -171,7 +173,12 @@ function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boole
   return occupiedBytes() <= maxUsedBytes;
 }
 
-function allowOverrunFor(bytes: number): boolean {
+function hasRoomForCode(): boolean {
+  const spaces = oldSpaces().filter(({ space_name }) => space_name.startsWith('code_'));
+  return spaces.reduce((sum, { space_used_size }) => sum + space_used_size, 0) <= MAX_CODE_BYTES;
+}
+
+function allowOverrun(bytes: number): boolean {
   if (occupiedBytes() + bytes + usualSlackBytes() > heapCapacity()) tolerateOverrun();
   return isOverrunTolerated();
 }

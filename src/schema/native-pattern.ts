@@ -2,7 +2,7 @@
  * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it is
  * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match prepares for both.
  */
-import { allowOverrun, hasFreeHeap, MIN_FREE_BYTES } from '../document/heap-room.ts';
+import { allowOverrun, hasRoomForCode } from '../document/heap-room.ts';
 import { type Meter, TooExpensiveError } from './work.ts';
 
 /** Compiling this many can take seconds, and up to 80 MB. */
@@ -21,7 +21,7 @@ const CAPTURE_START = new RegExp(String.raw`${ESCAPE_OR_CLASS.source}|\((?:\?<[^
 /** The start of a group that captures nothing, the end of a repeated group, or any other parenthesis or bar. */
 const TOKEN = /\(\?<?[:=!]|\)[*+?{]|[()|]/g;
 
-/** Only the measured heap shows how much code these hold, so all are dropped when it is short. */
+/** Only the measured heap shows how much code these hold, so all are dropped when it has no room for more. */
 let expressions = new WeakMap<NativePattern, RegExp>();
 
 /** Matches with JavaScript's own engine, under a timeout. */
@@ -41,7 +41,7 @@ export class NativePattern {
     this.#compilation ??= planCompilation(this.#source);
     const { source, captureResets, stackBytes } = this.#compilation;
     if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) throw new TooExpensiveError();
-    if (!hasFreeHeap(MIN_FREE_BYTES)) expressions = new WeakMap();
+    if (!hasRoomForCode()) expressions = new WeakMap();
     // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
     allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);
     const expression = expressions.get(this) ?? new RegExp(source, this.#flags);

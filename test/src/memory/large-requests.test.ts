@@ -9,10 +9,7 @@ describe(
     const cluster = TestCluster.forEachTest({ nodes: 3 });
 
     const leaveFree = (freeBytes: number, isOverrunTolerated = false) =>
-      setRoomMaker(
-        bytes => 2 * bytes <= freeBytes,
-        () => isOverrunTolerated,
-      );
+      setRoomMaker(bytes => 2 * bytes <= freeBytes, { allowOverrun: () => isOverrunTolerated });
 
     afterEach(() => setRoomMaker(() => true));
 

@@ -19,11 +19,11 @@ const PRELUDE = `
     }
   }`;
 
-long.describe("a pattern that needs JavaScript's own engine, in a heap of 64 MiB", function () {
+long.describe("a pattern that needs JavaScript's own engine", function () {
   this.timeout(120_000);
 
-  function outputOf(script: string): string {
-    const options = ['--max-old-space-size=64', '--input-type=module', '-e', PRELUDE + script];
+  function outputOf(script: string, heapMebibytes = 64): string {
+    const options = [`--max-old-space-size=${heapMebibytes}`, '--input-type=module', '-e', PRELUDE + script];
     const { status, stdout, stderr } = spawnSync(process.execPath, options, {
       encoding: 'utf8',
       timeout: 110_000,
@@ -59,6 +59,13 @@ long.describe("a pattern that needs JavaScript's own engine, in a heap of 64 MiB
       };
       console.log(outcomeOf(pattern, 'abc'), outcomeOf(pattern, 'abc'), used.size);`);
     expect(output).to.equal('true true 1');
+  });
+
+  it("patterns whose code would together exceed V8's code range all match in a large heap", () => {
+    const script = String.raw`
+      const patterns = Array.from({ length: 650 }, (_, index) => new Pattern('\\p{L}'.repeat(120) + '|' + index));
+      console.log(patterns.every(pattern => outcomeOf(pattern, 'ж'.repeat(1_001)) === true));`;
+    expect(outputOf(script, 4_096)).to.equal('true');
   });
 
   it('patterns whose code would together exceed the heap all match', () => {
