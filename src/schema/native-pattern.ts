@@ -16,8 +16,8 @@ const STACK_BYTES_PER_REPETITION = 150;
 const STACK_BYTES_PER_ARGUMENT = 8;
 
 const ESCAPE_OR_CLASS = /\\.|\[(?:\\.|[^\]\\])*\]/gs;
-/** Also matches escapes and classes, so as to skip the parentheses in them. */
-const CAPTURE_START = new RegExp(String.raw`${ESCAPE_OR_CLASS.source}|\((?:\?<[^=!>]+>|(?!\?))`, 'gs');
+const CAPTURE_START = /\((?:\?<[^=!>]+>|(?!\?))/;
+const UNROLLED_GROUP_END = /\)(?=[+{])/;
 /** The start of a group that captures nothing, the end of a repeated group, or any other parenthesis or bar. */
 const TOKEN = /\(\?<?[:=!]|\)[*+?{]|[()|]/g;
 
@@ -41,12 +41,15 @@ export class NativePattern {
     this.#compilation ??= planCompilation(this.#source);
     const { source, captureResets, stackBytes } = this.#compilation;
     if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) throw new TooExpensiveError();
-    if (!hasRoomForCode()) expressions = new WeakMap();
     // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
     allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);
     const expression = expressions.get(this) ?? new RegExp(source, this.#flags);
     expressions.set(this, expression);
-    return meter.runWithTimeout(() => expression.test(text));
+    try {
+      return meter.runWithTimeout(() => expression.test(text));
+    } finally {
+      if (!hasRoomForCode()) expressions = new WeakMap();
+    }
   }
 }
 
@@ -67,12 +70,21 @@ interface Compilation {
   readonly stackBytes: number;
 }
 
-/** Only a backreference can tell whether a group captures. But V8 unrolls other groups, so a few captures save code. */
+/** Removes the captures of a pattern that repeats too many. Only a backreference can tell the difference. */
 function planCompilation(source: string): Compilation {
   const unchanged = compilationOf(source);
   if (unchanged.captureResets <= MAX_CAPTURE_RESETS) return unchanged;
   if (source.match(ESCAPE_OR_CLASS)?.some(part => /^\\[1-9k]/.test(part))) return unchanged;
-  return compilationOf(source.replace(CAPTURE_START, part => (part.startsWith('(') ? '(?:' : part)));
+  const withoutCaptures = replaceSyntax(source, CAPTURE_START, '(?:');
+  // One empty capture keeps V8 from unrolling a group, which would multiply its code.
+  const compact = compilationOf(replaceSyntax(withoutCaptures, UNROLLED_GROUP_END, '())'));
+  return compact.captureResets <= MAX_CAPTURE_RESETS ? compact : compilationOf(withoutCaptures);
+}
+
+/** Replaces each match that is outside escapes and classes. */
+function replaceSyntax(source: string, syntax: RegExp, replacement: string): string {
+  const expression = new RegExp(`(${ESCAPE_OR_CLASS.source})|${syntax.source}`, 'gs');
+  return source.replace(expression, (_, skipped: string | undefined) => skipped ?? replacement);
 }
 
 function compilationOf(source: string): Compilation {

@@ -39,13 +39,21 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('TooExpensiveError true');
   });
 
-  it('a pattern whose code exceeds the free heap matches', () => {
+  it('a pattern whose captures are removed is not unrolled', () => {
+    const output = outputOf(`
+      const pattern = new Pattern('^(?:,(?:' + '(a)|'.repeat(710) + 'b))*$|((' + '.'.repeat(2_500) + '){3}){2}');
+      console.log(outcomeOf(pattern, ',a,b'), outcomeOf(pattern, 'ж'));`);
+    expect(output).to.equal('true false');
+  });
+
+  it('a pattern whose code exceeds the free heap matches, and keeps no code', () => {
     const output = outputOf(String.raw`
       globalThis.held = Array.from({ length: 32 * 22 }, () => Array(4_096).fill(0));
-      const pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_600) + '){3}');
-      console.log(outcomeOf(pattern, 'ж'.repeat(4_800)));
-      PROCESS_HEAP.exceedsNow(0);`);
-    expect(output).to.equal('true');
+      globalThis.pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_600) + '){3}');
+      const outcome = outcomeOf(pattern, 'ж'.repeat(4_800));
+      for (let count = 0; count < 2; count += 1) PROCESS_HEAP.exceedsNow(0);
+      console.log(outcome, PROCESS_HEAP.exceedsNow(45_000_000));`);
+    expect(output).to.equal('true false');
   });
 
   it('a pattern is compiled only once while the heap has room', () => {
