@@ -36,6 +36,8 @@ export function debuggerBytes(): number {
 export function noticeOverrun(): boolean {
   if (tolerance === undefined || tolerance.isRaised) return false;
   tolerance.isRaised = currentLimitBytes() > tolerance.limitBytes;
+  // The debugger has paused at the limit, and would keep every variable that was then on the stack.
+  if (tolerance.isRaised) tolerance.session.post('Runtime.releaseObjectGroup', { objectGroup: 'backtrace' });
   return tolerance.isRaised;
 }
 

@@ -83,6 +83,19 @@ const DEBUGGER_SCRIPT = `
   PROCESS_HEAP.exceedsNow(0);
   console.log(isEnabled);`;
 
+/** Exceeds the heap with data in a local variable, and prints whether that data outlives its function. */
+const OVERRUN_SCRIPT = `
+  import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};
+
+  globalThis.live = Array.from({ length: 32 * 70 }, () => Array(4_096).fill(0));
+  PROCESS_HEAP.exceedsNow(0);
+  (() => {
+    const burst = [];
+    while (burst.length < 32 * 120) burst.push(Array(4_096).fill(0));
+  })();
+  PROCESS_HEAP.exceedsNow(0);
+  setImmediate(() => console.log(PROCESS_HEAP.exceedsNow(100_000_000)));`;
+
 long.describe('garbage collection in a heap of 128 MiB', function () {
   this.timeout(60_000);
 
@@ -98,6 +111,10 @@ long.describe('garbage collection in a heap of 128 MiB', function () {
 
   it('the debugger that tolerates overruns keeps no source of collected code', () => {
     expect(linesOf(SOURCE_SCRIPT)).to.eql(['true', 'false']);
+  });
+
+  it('the debugger keeps no variables of the work that overran the heap', () => {
+    expect(linesOf(OVERRUN_SCRIPT)).to.eql(['false']);
   });
 
   it('a well-filled heap enables the debugger, unless Node.js is to write a heap snapshot at the limit', () => {
