@@ -19,12 +19,8 @@ import {
 } from '@peculiar/x509';
 import { makeDirectory } from '../../src/disk/file-system.ts';
 import { nodeDnsName } from '../../src/files/certificate-names.ts';
-import {
-  describeInvalidPeriod,
-  type NamedFile,
-  parseCertificates,
-  parsePrivateKey,
-} from '../../src/files/pem.ts';
+import { describeInvalidPeriod } from '../../src/files/certificate-validity.ts';
+import { type NamedFile, parseCertificates, parsePrivateKey } from '../../src/files/pem.ts';
 import { isSystemError } from '../../src/files/system-errors.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';

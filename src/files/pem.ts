@@ -89,27 +89,6 @@ export function toPem(certificates: readonly X509Certificate[]): string {
   return certificates.map(candidate => candidate.toString()).join('');
 }
 
-/** Builds the chain from the first certificate up to a trusted self-signed root; undefined if there is none. */
-export function trustChain(
-  chain: readonly X509Certificate[],
-  intermediates: readonly X509Certificate[],
-  authorities: readonly X509Certificate[],
-): readonly X509Certificate[] | undefined {
-  const last = chain.at(-1);
-  // A CA may have renewed its certificate with the same key. Prefer the one that expires last.
-  const issuers = [...authorities, ...intermediates].sort(
-    (a, b) => certificateExpiry(b) - certificateExpiry(a),
-  );
-  for (const issuer of issuers) {
-    if (last === undefined || chain.includes(issuer) || !isSignedBy(last, issuer)) continue;
-    const extended = [...chain, issuer];
-    if (authorities.includes(issuer) && isSignedBy(issuer, issuer)) return extended;
-    const fullChain = trustChain(extended, intermediates, authorities);
-    if (fullChain !== undefined) return fullChain;
-  }
-  return undefined;
-}
-
 /**
  * Creates a TLS context. Throws BAD_REQUEST with the file name if OpenSSL rejects the certificate, for example for a
  * short key.
@@ -122,33 +101,6 @@ export function secureContext(options: SecureContextOptions, certName: string): 
     const problem = `OpenSSL rejects it (${reason ?? message})`;
     return rejectFile(certName, `${problem}; create a new one with raftline certs`);
   }
-}
-
-export function isSignedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
-  return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
-}
-
-/** The current time, for checking the validity period of certificates. */
-export function validationTime(): number {
-  // biome-ignore lint/plugin: OpenSSL checks them against the real date, whatever the platform
-  return Date.now();
-}
-
-/** Why a certificate is not valid now, as text that follows its name; undefined if it is valid. */
-export function describeInvalidPeriod(certificate: X509Certificate): string | undefined {
-  const validFromMs = Date.parse(certificate.validFrom);
-  if (certificateExpiry(certificate) < validationTime())
-    return `expired on ${formatDay(certificateExpiry(certificate))}`;
-  return validFromMs > validationTime() ? `is not valid before ${formatDay(validFromMs)}` : undefined;
-}
-
-export function certificateExpiry({ validTo }: X509Certificate): number {
-  return Date.parse(validTo);
-}
-
-/** Formats a timestamp as a date, such as 2030-12-31. */
-export function formatDay(time: number): string {
-  return new Date(time).toISOString().slice(0, 10);
 }
 
 /** `reason` says what is wrong with the file, and what to do. */

@@ -7,14 +7,16 @@ import {
   describeInvalidPeriod,
   formatDay,
   isSignedBy,
+  trustChain,
+  validationTime,
+} from '../files/certificate-validity.ts';
+import {
   type NamedFile,
   parseCertificates,
   parseKeyPair,
   rejectFile,
   secureContext,
   toPem,
-  trustChain,
-  validationTime,
 } from '../files/pem.ts';
 import { logger } from '../ports/events.ts';
 import { type Failure, failure } from '../wire/errors.ts';

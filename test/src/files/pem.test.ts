@@ -1,12 +1,7 @@
 import { createPrivateKey } from 'node:crypto';
 import { expect } from 'chai';
-import {
-  describeInvalidPeriod,
-  parseCertificates,
-  parseKeyPair,
-  parsePrivateKey,
-  trustChain,
-} from '../../../src/files/pem.ts';
+import { describeInvalidPeriod, trustChain } from '../../../src/files/certificate-validity.ts';
+import { parseCertificates, parseKeyPair, parsePrivateKey } from '../../../src/files/pem.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
 
 type IssuedCertificate = Awaited<ReturnType<typeof issueCertificate>>;
