@@ -17,7 +17,8 @@ const STACK_BYTES_PER_ARGUMENT = 8;
 
 const ESCAPE_OR_CLASS = /\\.|\[(?:\\.|[^\]\\])*\]/gs;
 const CAPTURE_START = /\((?:\?<[^=!>]+>|(?!\?))/;
-const UNROLLED_GROUP_END = /\)(?=[+{])/;
+/** The ends of the groups that V8 may unroll: all of them, and all but the short ones. */
+const UNROLLED_GROUP_ENDS = [/\)(?=[+{])/, /(?<!\([^()]{0,32})\)(?=[+{])/];
 /** The start of a group that captures nothing, the end of a repeated group, or any other parenthesis or bar. */
 const TOKEN = /\(\?<?[:=!]|\)[*+?{]|[()|]/g;
 
@@ -77,8 +78,10 @@ function planCompilation(source: string): Compilation {
   if (source.match(ESCAPE_OR_CLASS)?.some(part => /^\\[1-9k]/.test(part))) return unchanged;
   const withoutCaptures = replaceSyntax(source, CAPTURE_START, '(?:');
   // One empty capture keeps V8 from unrolling a group, which would multiply its code.
-  const compact = compilationOf(replaceSyntax(withoutCaptures, UNROLLED_GROUP_END, '())'));
-  return compact.captureResets <= MAX_CAPTURE_RESETS ? compact : compilationOf(withoutCaptures);
+  const compact = UNROLLED_GROUP_ENDS.map(end => compilationOf(replaceSyntax(withoutCaptures, end, '())')));
+  return (
+    compact.find(({ captureResets }) => captureResets <= MAX_CAPTURE_RESETS) ?? compilationOf(withoutCaptures)
+  );
 }
 
 /** Replaces each match that is outside escapes and classes. */

@@ -41,9 +41,11 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
 
   it('a pattern whose captures are removed is not unrolled', () => {
     const output = outputOf(`
-      const pattern = new Pattern('^(?:,(?:' + '(a)|'.repeat(710) + 'b))*$|((' + '.'.repeat(2_500) + '){3}){2}');
-      console.log(outcomeOf(pattern, ',a,b'), outcomeOf(pattern, 'ж'));`);
-    expect(output).to.equal('true false');
+      for (const choice of ['(a)|', '(a)+|']) {
+        const pattern = new Pattern('^(?:,(?:' + choice.repeat(710) + 'b))*$|((' + '.'.repeat(2_500) + '){3}){2}');
+        console.log(outcomeOf(pattern, ',a,b'), outcomeOf(pattern, 'ж'));
+      }`);
+    expect(output).to.equal('true false\ntrue false');
   });
 
   it('a pattern whose code exceeds the free heap matches, and keeps no code', () => {
