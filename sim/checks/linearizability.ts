@@ -114,7 +114,19 @@ class Search {
       deadline = Math.min(deadline, operation.returned);
     }
     const readOnly = required.find(index => this.#isMatchingRead(index));
-    return readOnly === undefined ? [...this.#withLowestRevision(required), ...optional] : [readOnly];
+    if (readOnly !== undefined) return [readOnly];
+    return [...this.#withOneRemoval(this.#withLowestRevision(required)), ...optional];
+  }
+
+  /**
+   * Successful unconditional removals can swap places, so only the one that returned first has to be tried. Otherwise
+   * the search would try every subset of those that an outage has held up.
+   */
+  #withOneRemoval(required: readonly number[]): readonly number[] {
+    const [, ...later] = required
+      .filter(index => isPlainRemoval(this.#operation(index)))
+      .sort((a, b) => this.#operation(a).returned - this.#operation(b).returned);
+    return required.filter(index => !later.includes(index));
   }
 
   /**
@@ -227,6 +239,10 @@ function observedRevision({ result }: Operation): number | undefined {
 
 function isRequired({ result }: Operation): boolean {
   return result.kind !== 'unknown';
+}
+
+function isPlainRemoval({ action, result }: Operation): boolean {
+  return action.op === 'remove' && action.if === undefined && result.kind === 'ok' && result.removed === 1;
 }
 
 function isReadOnly({ action, result }: Operation): boolean {

@@ -239,6 +239,16 @@ describe('the linearizability checker', () => {
     expect(verdict).to.include({ ok: false, isUndecided: false });
   });
 
+  it('many simultaneous removals are decided without trying each subset of them', () => {
+    const pairs = Array.from({ length: 20 }, (_, index) => [
+      op(1, 100, ...create(`v${index}`, { kind: 'ok', mod: index + 1 })),
+      op(1, index === 0 ? 50 : 100, ...remove(1)),
+    ]).flat();
+    const verdictWith = (read: Operation) => checkLinearizable([...pairs, read], { steps: 1_000 });
+    expect(verdictWith(op(60, 61, ...get('v1', 2)))).to.include({ ok: true });
+    expect(verdictWith(op(60, 61, ...get('v0', 1)))).to.include({ ok: false, isUndecided: false });
+  });
+
   long.it('the checker agrees with a brute-force search on thousands of small histories', () => {
     const random = new Random(7);
     const found = { good: 0, bad: 0 };
