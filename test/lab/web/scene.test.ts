@@ -5,7 +5,8 @@ import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../../../lab/web/usual-rules.ts';
-import { type Clock, PacedClock } from '../../../src/ports/clock.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
+import { PacedClock } from '../../../src/ports/paced-clock.ts';
 import { long } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
