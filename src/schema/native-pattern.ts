@@ -3,7 +3,8 @@
  * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match prepares for both.
  */
 import { allowOverrun, hasRoomForCode } from '../document/heap-room.ts';
-import { type Meter, TooExpensiveError } from './work.ts';
+import { matchInChildProcess } from './isolated-match.ts';
+import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
 /** Compiling this many can take seconds, and up to 80 MB. */
 const MAX_CAPTURE_RESETS = 500_000;
@@ -14,11 +15,12 @@ const STACK_BYTES_PER_LEVEL = 700;
 const STACK_BYTES_PER_CHARACTER = 95;
 const STACK_BYTES_PER_REPETITION = 150;
 const STACK_BYTES_PER_ARGUMENT = 8;
+const WORK_PER_CHILD_PROCESS = 100_000;
 
 const ESCAPE_OR_CLASS = /\\.|\[(?:\\.|[^\]\\])*\]/gs;
 const CAPTURE_START = /\((?:\?<[^=!>]+>|(?!\?))/;
-/** The ends of the groups that V8 may unroll: all of them, and all but the short ones. */
-const UNROLLED_GROUP_ENDS = [/\)(?=[+{])/, /(?<!\([^()]{0,32})\)(?=[+{])/];
+/** Matches the empty text. V8 does not optimize a pattern of over 20 KiB: it neither unrolls groups nor copies code. */
+const PADDING = `(?:){${'0'.repeat(20 * 1_024)}}`;
 /** The start of a group that captures nothing, the end of a repeated group, or any other parenthesis or bar. */
 const TOKEN = /\(\?<?[:=!]|\)[*+?{]|[()|]/g;
 
@@ -41,7 +43,10 @@ export class NativePattern {
   test(text: string, meter: Meter): boolean {
     this.#compilation ??= planCompilation(this.#source);
     const { source, captureResets, stackBytes } = this.#compilation;
-    if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) throw new TooExpensiveError();
+    if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) {
+      meter.charge(Math.min(WORK_PER_CHILD_PROCESS + captureResets, MAX_WORK_PER_OPERATION));
+      return matchInChildProcess(source, this.#flags, text);
+    }
     // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
     allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);
     const expression = expressions.get(this) ?? new RegExp(source, this.#flags);
@@ -66,31 +71,25 @@ function flagsOf(source: string): string {
 /** What V8 is to compile, and what that costs. */
 interface Compilation {
   readonly source: string;
-  /** At worst, each alternative in a repeated group has code that resets each capture within that group. */
+  /** A repeated group has code that resets each capture in it. Optimizing can copy that code into each alternative. */
   readonly captureResets: number;
   readonly stackBytes: number;
 }
 
-/** Removes the captures of a pattern that repeats too many. Only a backreference can tell the difference. */
+/** Rewrites a pattern that repeats too many captures into an equivalent one with less code. */
 function planCompilation(source: string): Compilation {
-  const unchanged = compilationOf(source);
+  const unchanged = compilationOf(source, { isOptimized: true });
   if (unchanged.captureResets <= MAX_CAPTURE_RESETS) return unchanged;
-  if (source.match(ESCAPE_OR_CLASS)?.some(part => /^\\[1-9k]/.test(part))) return unchanged;
-  const withoutCaptures = replaceSyntax(source, CAPTURE_START, '(?:');
-  // One empty capture keeps V8 from unrolling a group, which would multiply its code.
-  const compact = UNROLLED_GROUP_ENDS.map(end => compilationOf(replaceSyntax(withoutCaptures, end, '())')));
-  return (
-    compact.find(({ captureResets }) => captureResets <= MAX_CAPTURE_RESETS) ?? compilationOf(withoutCaptures)
-  );
+  const hasBackreference = source.match(ESCAPE_OR_CLASS)?.some(part => /^\\[1-9k]/.test(part));
+  return compilationOf(hasBackreference ? source : withoutCaptures(source), { isOptimized: false });
 }
 
-/** Replaces each match that is outside escapes and classes. */
-function replaceSyntax(source: string, syntax: RegExp, replacement: string): string {
-  const expression = new RegExp(`(${ESCAPE_OR_CLASS.source})|${syntax.source}`, 'gs');
-  return source.replace(expression, (_, skipped: string | undefined) => skipped ?? replacement);
+function withoutCaptures(source: string): string {
+  const expression = new RegExp(`(${ESCAPE_OR_CLASS.source})|${CAPTURE_START.source}`, 'gs');
+  return source.replace(expression, (_, skipped: string | undefined) => skipped ?? '(?:');
 }
 
-function compilationOf(source: string): Compilation {
+function compilationOf(source: string, { isOptimized }: { isOptimized: boolean }): Compilation {
   const skeleton = source.replace(ESCAPE_OR_CLASS, 'a');
   const groupStarts: { captures: number; alternatives: number }[] = [];
   let [captures, alternatives, repetitions, depth, captureResets] = [0, 0, 0, 0, 0];
@@ -101,14 +100,15 @@ function compilationOf(source: string): Compilation {
     const start = token.startsWith(')') ? groupStarts.pop() : undefined;
     if (start === undefined || token === ')') continue;
     repetitions += 1;
-    captureResets += (captures - start.captures) * (alternatives - start.alternatives + 1);
+    const copies = isOptimized ? alternatives - start.alternatives + 1 : 1;
+    captureResets += (captures - start.captures) * copies;
   }
   const stackBytes = Math.min(
     STACK_BYTES_PER_LEVEL * depth,
     STACK_BYTES_PER_CHARACTER * skeleton.replaceAll('(?:', '(').length +
       STACK_BYTES_PER_REPETITION * Math.min(depth, repetitions),
   );
-  return { source, captureResets, stackBytes };
+  return { source: isOptimized ? source : source + PADDING, captureResets, stackBytes };
 }
 
 /** The arguments of a call are put on the stack, and an overflow there is an ordinary exception. */

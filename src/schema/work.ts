@@ -28,7 +28,7 @@ const UNITS_PER_MS = 10_000;
  * The timeouts of successive attempts. A short one can expire just because the machine is busy, so only the last is
  * final.
  */
-const TIMEOUTS_MS = [1, 10, 100];
+export const TIMEOUTS_MS: readonly number[] = [1, 10, 100];
 /** The cost of starting and stopping the thread that enforces a timeout. */
 const WORK_PER_TIMEOUT = 2_000;
 

@@ -32,20 +32,46 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     return stdout.trim();
   }
 
-  it('deeply nested groups match on a shallow stack, and are too expensive on a deep one', () => {
+  it('deeply nested groups match however little of the stack is free', () => {
     const output = outputOf(`
       const test = () => outcomeOf(new Pattern('(a'.repeat(1_500) + ')'.repeat(1_500)), 'a'.repeat(1_500));
       console.log(Reflect.apply(test, undefined, Array(100_000)), test());`);
-    expect(output).to.equal('TooExpensiveError true');
+    expect(output).to.equal('true true');
+  });
+
+  it('the deepest pattern gives the verdicts of JavaScript', () => {
+    const output = outputOf(String.raw`
+      const pattern = new Pattern('^' + '('.repeat(2_700) + 'ж\ud800' + ')?'.repeat(2_700) + '$');
+      console.log(outcomeOf(pattern, 'ж\ud800'), outcomeOf(pattern, 'ж\ufffd'));`);
+    expect(output).to.equal('true false');
+  });
+
+  it('a pattern with a backreference may nest a thousand repeated captures', () => {
+    const output = outputOf(String.raw`
+      const pattern = new Pattern('^' + '('.repeat(1_010) + 'a' + ')?'.repeat(1_010) + '\\1$');
+      console.log(outcomeOf(pattern, 'aa'), outcomeOf(pattern, 'ab'));`);
+    expect(output).to.equal('true false');
+  });
+
+  it('a match that backtracks without end in a child process is too expensive', () => {
+    const output = outputOf(`
+      console.log(outcomeOf(new Pattern('^' + '('.repeat(2_700) + 'a' + ')*'.repeat(2_700) + '$'), 'a'.repeat(50) + 'b'));`);
+    expect(output).to.equal('TooExpensiveError');
+  });
+
+  it('a pattern that V8 cannot compile is too expensive', () => {
+    const output = outputOf(String.raw`
+      console.log(outcomeOf(new Pattern('('.repeat(2_700) + 'a' + ')?'.repeat(2_700) + '\\1'), 'a'));`);
+    expect(output).to.equal('TooExpensiveError');
   });
 
   it('a pattern whose captures are removed is not unrolled', () => {
     const output = outputOf(`
-      for (const choice of ['(a)|', '(a)+|']) {
+      for (const choice of ['(a)|', '(a)+|', '((a))+|']) {
         const pattern = new Pattern('^(?:,(?:' + choice.repeat(710) + 'b))*$|((' + '.'.repeat(2_500) + '){3}){2}');
         console.log(outcomeOf(pattern, ',a,b'), outcomeOf(pattern, 'ж'));
       }`);
-    expect(output).to.equal('true false\ntrue false');
+    expect(output).to.equal('true false\ntrue false\ntrue false');
   });
 
   it('a pattern whose code exceeds the free heap matches, and keeps no code', () => {

@@ -4,7 +4,7 @@ import { Rng } from '../../../sim/core/rng.ts';
 import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { compileLinear, Pattern } from '../../../src/schema/pattern.ts';
 import { expandedAtomsOf } from '../../../src/schema/pattern-size.ts';
-import { Meter, TooExpensiveError } from '../../../src/schema/work.ts';
+import { Meter } from '../../../src/schema/work.ts';
 
 describe('the pattern of a schema', () => {
   it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
@@ -29,19 +29,21 @@ describe('the pattern of a schema', () => {
     expect(expandedAtomsOf(source)).to.be.at.least(RE2JS.compile(source).programSize());
   });
 
-  it('a pattern that repeats too many captures to compile in time is too expensive', () => {
-    // The pattern alone must decide, whatever the speed of the machine.
-    const meter = () => Object.assign(new Meter(), { runWithTimeout: () => true });
-    const test = (source: string) => () => new Pattern(source).test('x€', meter());
-    expect(test(`${'('.repeat(2_700)}a${')*'.repeat(2_700)}`)).to.throw(TooExpensiveError);
-    expect(test(`${'(?:'.repeat(400)}${'()'.repeat(3_000)}\\1${')*'.repeat(400)}`)).to.throw(
-      TooExpensiveError,
-    );
-    expect(test(`(?:${'(a)|'.repeat(2_000)}\\1)*`)).to.throw(TooExpensiveError);
-    expect(test(`(?:(?:${'.|'.repeat(2_000)})?${'()'.repeat(1_000)}\\1)*`)).to.throw(TooExpensiveError);
-    expect(test(`${'(?:'.repeat(600)}a+${')'.repeat(600)}`)).not.to.throw();
-    expect(test(`${'(?:a'.repeat(600)}${')?'.repeat(600)}`)).not.to.throw();
-    expect(test('(a)?[(]?\\(?'.repeat(600))).not.to.throw();
+  it('a pattern with a backreference may repeat a choice of very many captures', () => {
+    const pattern = new Pattern(String.raw`^(\d)(?:${'(a)|'.repeat(2_000)}€)*\1$`);
+    const meter = Object.assign(new Meter(), { runWithTimeout: (run: () => boolean) => run() });
+    expect(['1a€1', '1€2', '22'].filter(text => pattern.test(text, meter))).to.eql(['1a€1', '22']);
+  });
+
+  it('hundreds of groups need no child process', () => {
+    const meter = Object.assign(new Meter(), { runWithTimeout: () => 'in process' });
+    for (const source of [
+      `${'(?:'.repeat(600)}a+${')'.repeat(600)}`,
+      `${'(?:a'.repeat(600)}${')?'.repeat(600)}`,
+      '(a)?[(]?\\(?'.repeat(600),
+      `(?:(?:${'.|'.repeat(2_000)})?${'()'.repeat(1_000)}\\1)*`,
+    ])
+      expect(new Pattern(source).test('x€', meter)).to.equal('in process');
   });
 
   it('a pattern without backreferences may repeat very many captures', () => {

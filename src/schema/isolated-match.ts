@@ -1,0 +1,32 @@
+import { TIMEOUTS_MS, TooExpensiveError } from './work.ts';
+
+/** A compilation that takes longer than this also produces more code than V8 can hold. */
+const PROCESS_TIMEOUT_MS = 20_000;
+/** Enough for the deepest pattern, and half of a main thread's usual stack. */
+const STACK_KIBIBYTES = 4_096;
+
+const SCRIPT = `
+  const { source, flags, text, timeouts } = JSON.parse(fs.readFileSync(0, 'utf8'));
+  const context = vm.createContext({ expression: new RegExp(source, flags), text });
+  for (const timeout of timeouts) {
+    try {
+      console.log(String(vm.runInContext('expression.test(text)', context, { timeout })));
+      break;
+    } catch {}
+  }`;
+
+/** Matches in a child process, where V8 may abort without harm. Blocks meanwhile. Throws a `TooExpensiveError`. */
+export function matchInChildProcess(source: string, flags: string, text: string): boolean {
+  // The web page imports this module, and has no `child_process`.
+  const { spawnSync } = process.getBuiltinModule('node:child_process');
+  const options = [`--stack-size=${STACK_KIBIBYTES}`, '--no-regexp-tier-up', '--eval', SCRIPT];
+  const { status, stdout } = spawnSync(process.execPath, options, {
+    input: JSON.stringify({ source, flags, text, timeouts: TIMEOUTS_MS }),
+    env: { ...process.env, NODE_OPTIONS: '' },
+    encoding: 'utf8',
+    timeout: PROCESS_TIMEOUT_MS,
+    killSignal: 'SIGKILL',
+  });
+  if (status !== 0 || stdout === '') throw new TooExpensiveError();
+  return stdout.trim() === 'true';
+}
