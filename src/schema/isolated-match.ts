@@ -1,6 +1,6 @@
 import { TIMEOUTS_MS, TooExpensiveError } from './work.ts';
 
-/** A compilation that takes longer than this also produces more code than V8 can hold. */
+/** In about this time, V8 produces as much code as it can hold. */
 const PROCESS_TIMEOUT_MS = 20_000;
 /** Enough for the deepest pattern, and half of a main thread's usual stack. */
 const STACK_KIBIBYTES = 4_096;
@@ -20,13 +20,15 @@ export function matchInChildProcess(source: string, flags: string, text: string)
   // The web page imports this module, and has no `child_process`.
   const { spawnSync } = process.getBuiltinModule('node:child_process');
   const options = [`--stack-size=${STACK_KIBIBYTES}`, '--no-regexp-tier-up', '--eval', SCRIPT];
-  const { status, stdout } = spawnSync(process.execPath, options, {
+  const { status, signal, stdout, error } = spawnSync(process.execPath, options, {
     input: JSON.stringify({ source, flags, text, timeouts: TIMEOUTS_MS }),
     env: { ...process.env, NODE_OPTIONS: '' },
     encoding: 'utf8',
     timeout: PROCESS_TIMEOUT_MS,
     killSignal: 'SIGKILL',
   });
+  // A process that could not start says nothing about the pattern.
+  if (error !== undefined && signal === null) throw error;
   if (status !== 0 || stdout === '') throw new TooExpensiveError();
   return stdout.trim() === 'true';
 }

@@ -48,7 +48,7 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
 
   it('a pattern with a backreference may nest a thousand repeated captures', () => {
     const output = outputOf(String.raw`
-      const pattern = new Pattern('^' + '('.repeat(1_010) + 'a' + ')?'.repeat(1_010) + '\\1$');
+      const pattern = new Pattern('^' + '('.repeat(1_010) + 'a' + ')?'.repeat(1_010) + '\\1010$');
       console.log(outcomeOf(pattern, 'aa'), outcomeOf(pattern, 'ab'));`);
     expect(output).to.equal('true false');
   });
@@ -61,7 +61,7 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
 
   it('a pattern that V8 cannot compile is too expensive', () => {
     const output = outputOf(String.raw`
-      console.log(outcomeOf(new Pattern('('.repeat(2_700) + 'a' + ')?'.repeat(2_700) + '\\1'), 'a'));`);
+      console.log(outcomeOf(new Pattern('('.repeat(2_700) + 'a' + ')?'.repeat(2_700) + '\\2700'), 'a'));`);
     expect(output).to.equal('TooExpensiveError');
   });
 
