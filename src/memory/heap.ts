@@ -2,7 +2,7 @@ import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, type HeapSpaceInfo, setFlagsFromString } from 'node:v8';
 import { measureMemory, runInNewContext } from 'node:vm';
 import { Worker } from 'node:worker_threads';
-import { setRoomMaker } from '../document/heap-room.ts';
+import { hasFreeHeap, setRoomMaker } from '../document/heap-room.ts';
 import { emitEvent } from '../ports/events.ts';
 import type { Heap } from '../ports/memory.ts';
 import {
@@ -33,6 +33,9 @@ const EARLY_COLLECTION_RATIO = 1 / 3;
 const MAX_BURST_BYTES = 128 * MEBIBYTE;
 /** V8 keeps machine code in an address range that does not grow with the heap, and aborts when that range is full. */
 const MAX_CODE_BYTES = 64 * MEBIBYTE;
+/** More code than a node has of its own is kept only below this fraction of the heap. Removals need the rest. */
+const CODE_CACHE_RATIO = 0.75;
+const OWN_CODE_BYTES = 8 * MEBIBYTE;
 
 let capacity: number | undefined;
 let collectGarbage: (() => void) | undefined;
@@ -174,8 +177,9 @@ function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boole
 }
 
 function hasRoomForCode(): boolean {
-  const spaces = oldSpaces().filter(({ space_name }) => space_name.startsWith('code_'));
-  return spaces.reduce((sum, { space_used_size }) => sum + space_used_size, 0) <= MAX_CODE_BYTES;
+  const codeBytes = usedBytes(oldSpaces().filter(({ space_name }) => space_name.startsWith('code_')));
+  if (codeBytes > MAX_CODE_BYTES) return false;
+  return codeBytes <= OWN_CODE_BYTES || hasFreeHeap((1 - CODE_CACHE_RATIO) * heapCapacity());
 }
 
 function allowOverrun(bytes: number): boolean {
@@ -278,8 +282,8 @@ function allowFullHeap(): void {
 }
 
 /** The heap in use. It excludes the young generation, which refills with garbage before a collection is reported. */
-function usedBytes(): number {
-  return oldSpaces().reduce((sum, { space_used_size }) => sum + space_used_size, 0);
+function usedBytes(spaces: readonly HeapSpaceInfo[] = oldSpaces()): number {
+  return spaces.reduce((sum, { space_used_size }) => sum + space_used_size, 0);
 }
 
 function slackBytes(): number {

@@ -84,6 +84,16 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('true false');
   });
 
+  it('large code is not kept in the heap that a full node needs for removals', () => {
+    const script = String.raw`
+      globalThis.held = Array.from({ length: 32 * 78 }, () => Array(4_096).fill(0));
+      globalThis.pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_000) + '){3}');
+      const outcome = outcomeOf(pattern, 'ж'.repeat(3_000));
+      for (let count = 0; count < 2; count += 1) PROCESS_HEAP.exceedsNow(0);
+      console.log(outcome, PROCESS_HEAP.exceedsNow(101_000_000));`;
+    expect(outputOf(script, 128)).to.equal('true false');
+  });
+
   it('a pattern is compiled only once while the heap has room', () => {
     const output = outputOf(`
       const pattern = new Pattern('(?=a)a');
