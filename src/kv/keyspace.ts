@@ -5,8 +5,8 @@
  * same revision. Nothing here reads a clock or does I/O: two copies that apply the same writes stay equal.
  */
 import type { LeaseId } from '../wire/fields.ts';
-import { KeyOrder } from '../wire/key-order.ts';
 import { BTree, type Tree } from './b-tree.ts';
+import { KeyOrder } from './key-order.ts';
 import type { KeyRange } from './key-range.ts';
 
 export interface Entry {

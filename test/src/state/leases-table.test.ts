@@ -1,7 +1,7 @@
 import { expect } from 'chai';
+import { KeyOrder } from '../../../src/kv/key-order.ts';
 import { Leases } from '../../../src/state/leases.ts';
 import { QuotaUsage } from '../../../src/state/quota-usage.ts';
-import { KeyOrder } from '../../../src/wire/key-order.ts';
 
 const newTable = (source?: Leases) => new Leases(new KeyOrder(), new QuotaUsage(), source);
 const idsOf = (leases: Leases) => [...leases.entries()].map(({ id }) => id);

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { byCodePoint, KeyOrder, prefixEnd } from '../../../src/wire/key-order.ts';
+import { KeyOrder } from '../../../src/kv/key-order.ts';
+import { byCodePoint, prefixEnd } from '../../../src/wire/key-order.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
 import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
 
