@@ -5,12 +5,8 @@ import { READERS, read } from '../../src/config/read.ts';
 import type { ReadFinding } from '../../src/config/read-findings.ts';
 import type { Layer } from '../../src/config/read-layer.ts';
 import { allMembers, type Member, secretsOf } from '../../src/config/read-member.ts';
-import {
-  findReplacedItems,
-  type Property,
-  propertiesOf,
-  splitIntoDocuments,
-} from '../../src/config/read-properties.ts';
+import type { Property } from '../../src/config/read-properties.ts';
+import { findReplacedItems, propertiesOf, splitIntoDocuments } from '../../src/config/rendered-properties.ts';
 import { Literal, unlessTooComplex } from '../../src/document/tree.ts';
 import { escapeControls } from '../../src/wire/text.ts';
 import { printProperties } from '../files/formats/properties-printer.ts';

@@ -3,7 +3,6 @@
  * the same name, such as `server.port` and `server: {port}`. So a later layer also overrides by name here.
  */
 import { type ConfigNode, DocumentError, Literal } from '../document/tree.ts';
-import type { ReadFinding } from './read-findings.ts';
 import { type Member, membersOf } from './read-member.ts';
 import type { StoredValue } from './read-place.ts';
 
@@ -27,56 +26,13 @@ const INDEXED_NAME = /^[\w.-]*(?:\[[^\]]*\][\w.-]*)+$/;
 /** Brackets, or the text between dots and brackets. */
 const ELEMENT = /\[[^\]]*\]|[^.[]+/g;
 const LIST_INDEX = /^\[(?:0|[1-9]\d*)\]$/;
-/** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
-const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
-
-/** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
-export function propertiesOf(document: Member): Property[] {
-  const all = listProperties(document);
-  const overridden = findOverridden(all, exactIdOf);
-  return all.filter(property => !overridden.has(property));
-}
-
-/** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */
-export function findReplacedItems(document: Member, properties: readonly Property[]): ReadFinding[] {
-  const [items, members] = [new Set<string>(), new Set<string>()];
-  for (const { name, source } of properties) {
-    const [member, item] = ITEM_MEMBER.exec(name) ?? [];
-    // A list that is stored as one value is plainly meant as a whole.
-    if (member === undefined || source.layer.index === 0 || !source.key.includes(']')) continue;
-    items.add(item as string);
-    members.add(member);
-  }
-  if (items.size === 0) return [];
-  const keys = [...findOverridden(listProperties(document), exactIdOf)].flatMap(({ name }) => {
-    const [member = '', item = ''] = ITEM_MEMBER.exec(name) ?? [];
-    return items.has(item) && !members.has(member) ? member : [];
-  });
-  return keys.length === 0 ? [] : [{ code: 'replaced-item', keys: [...new Set(keys)] }];
-}
-
-/**
- * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their values,
- * and the later one goes into a second document of the file, which Spring applies over the first.
- */
-export function splitIntoDocuments(properties: readonly Property[]): Property[][] {
-  const overridden = findOverridden(properties, relaxedIdOf);
-  const outermostIdOf = ({ name }: Property) => relaxedIdOf(listsOf(name)[0]?.name ?? name);
-  const ids = new Set([...overridden].map(outermostIdOf));
-  const overrides = (property: Property) => !overridden.has(property) && ids.has(outermostIdOf(property));
-  // A second document would not share the conditions under which Spring uses the first.
-  const isConditional = properties.some(({ name }) => name.startsWith('spring.config.activate.'));
-  if (ids.size === 0 || isConditional) return [[...properties]];
-  const documents = [properties.filter(property => !overrides(property)), properties.filter(overrides)];
-  return documents.filter(({ length }) => length > 0);
-}
 
 /** The properties that a later layer overrides for Spring, from another path. */
 export function overriddenProperties(document: Member): Property[] {
   return [...findOverridden(listProperties(document), relaxedIdOf)];
 }
 
-function listProperties(document: Member): Property[] {
+export function listProperties(document: Member): Property[] {
   const all: ListedProperty[] = [];
   for (const [name, member] of membersOf(document)) addProperties(all, [name], member, false);
   const namesByLayer: Set<string>[] = [];
@@ -103,7 +59,7 @@ function listProperties(document: Member): Property[] {
 }
 
 /** `idOf` gives the same text for all names that stand for the same property. */
-function findOverridden(all: readonly Property[], idOf: (name: string) => string): Set<Property> {
+export function findOverridden(all: readonly Property[], idOf: (name: string) => string): Set<Property> {
   const layerOf = ({ source }: Property) => source.layer.index;
   const firstLayer = all.reduce((first, each) => Math.min(first, layerOf(each)), Number.POSITIVE_INFINITY);
   /** For each name, the last layer that has it as a value, or has its item 0. The first layer overrides nothing. */
@@ -211,19 +167,15 @@ function literalSuffixOf(step: string | number): string {
   return PLAIN_NAME.test(step) ? `.${step}` : `[${step}]`;
 }
 
-function exactIdOf(name: string): string {
-  return name;
-}
-
 /** Outside brackets, Spring ignores case, dashes and underscores. */
-function relaxedIdOf(name: string): string {
+export function relaxedIdOf(name: string): string {
   const idOf = (element: string) =>
     element.startsWith('[') ? element : `[${element.toLowerCase().replace(/[-_]/g, '')}]`;
   return (name.match(ELEMENT) ?? []).map(idOf).join('');
 }
 
 /** The lists that a property is in, from the outermost. */
-function listsOf(name: string): { readonly name: string; readonly index: number }[] {
+export function listsOf(name: string): { readonly name: string; readonly index: number }[] {
   return [...name.matchAll(ELEMENT)].flatMap(({ 0: element, index: start }) => {
     const index = indexOf(element);
     return index === undefined ? [] : { name: name.slice(0, start), index };

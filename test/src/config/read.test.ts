@@ -4,7 +4,7 @@ import { layerOf, READERS, type ReadOptions, read } from '../../../src/config/re
 import type { Layer } from '../../../src/config/read-layer.ts';
 import { allMembers, secretsOf, treeOfMembers } from '../../../src/config/read-member.ts';
 import { overlappingKeysOf } from '../../../src/config/read-overlaps.ts';
-import { propertiesOf } from '../../../src/config/read-properties.ts';
+import { propertiesOf } from '../../../src/config/rendered-properties.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { formatOutline, OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { type ConfigMap, type ConfigNode, Literal, treeOf } from '../../../src/document/tree.ts';

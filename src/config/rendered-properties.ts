@@ -1,0 +1,52 @@
+/* Chooses the properties of a rendered file, so that Spring binds it as it would bind the layers. */
+import type { ReadFinding } from './read-findings.ts';
+import type { Member } from './read-member.ts';
+import { findOverridden, listProperties, listsOf, type Property, relaxedIdOf } from './read-properties.ts';
+
+/** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
+const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
+
+/** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
+export function propertiesOf(document: Member): Property[] {
+  const all = listProperties(document);
+  const overridden = findOverridden(all, exactIdOf);
+  return all.filter(property => !overridden.has(property));
+}
+
+/** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */
+export function findReplacedItems(document: Member, properties: readonly Property[]): ReadFinding[] {
+  const [items, members] = [new Set<string>(), new Set<string>()];
+  for (const { name, source } of properties) {
+    const [member, item] = ITEM_MEMBER.exec(name) ?? [];
+    // A list that is stored as one value is plainly meant as a whole.
+    if (member === undefined || source.layer.index === 0 || !source.key.includes(']')) continue;
+    items.add(item as string);
+    members.add(member);
+  }
+  if (items.size === 0) return [];
+  const keys = [...findOverridden(listProperties(document), exactIdOf)].flatMap(({ name }) => {
+    const [member = '', item = ''] = ITEM_MEMBER.exec(name) ?? [];
+    return items.has(item) && !members.has(member) ? member : [];
+  });
+  return keys.length === 0 ? [] : [{ code: 'replaced-item', keys: [...new Set(keys)] }];
+}
+
+/**
+ * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their values,
+ * and the later one goes into a second document of the file, which Spring applies over the first.
+ */
+export function splitIntoDocuments(properties: readonly Property[]): Property[][] {
+  const overridden = findOverridden(properties, relaxedIdOf);
+  const outermostIdOf = ({ name }: Property) => relaxedIdOf(listsOf(name)[0]?.name ?? name);
+  const ids = new Set([...overridden].map(outermostIdOf));
+  const overrides = (property: Property) => !overridden.has(property) && ids.has(outermostIdOf(property));
+  // A second document would not share the conditions under which Spring uses the first.
+  const isConditional = properties.some(({ name }) => name.startsWith('spring.config.activate.'));
+  if (ids.size === 0 || isConditional) return [[...properties]];
+  const documents = [properties.filter(property => !overrides(property)), properties.filter(overrides)];
+  return documents.filter(({ length }) => length > 0);
+}
+
+function exactIdOf(name: string): string {
+  return name;
+}
