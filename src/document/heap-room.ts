@@ -6,6 +6,7 @@ type RoomMaker = (bytes: number, isRequired: boolean, isSmall?: boolean) => bool
 interface HeapLimits {
   allowOverrun?(bytes: number): boolean;
   hasRoomForCode?(): boolean;
+  freeHeapBytes?(): number;
 }
 
 /** A node with less free heap than this takes on no more work that its accounts cannot bound. */
@@ -23,6 +24,11 @@ export function setRoomMaker(maker: RoomMaker, limits: HeapLimits = {}): void {
 /** Prepares the node to exceed its heap limit, unless this many bytes fit. Returns whether it would survive an overrun. */
 export function allowOverrun(bytes: number): boolean {
   return heapLimits.allowOverrun?.(bytes) ?? false;
+}
+
+/** The heap that is known to be free without a collection. It is zero outside a node. */
+export function freeHeapBytes(): number {
+  return heapLimits.freeHeapBytes?.() ?? 0;
 }
 
 /** Whether compiled code may be kept. It has a limit of its own within the heap. */

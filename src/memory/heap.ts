@@ -106,7 +106,7 @@ export const PROCESS_HEAP: Heap = {
 
   observe(listener) {
     allowFullHeap();
-    setRoomMaker(makeRoomFor, { allowOverrun, hasRoomForCode });
+    setRoomMaker(makeRoomFor, { allowOverrun, hasRoomForCode, freeHeapBytes });
     const observer = new PerformanceObserver(list => {
       const collections = list.getEntries() as unknown as { detail: { kind: number } }[];
       if (!collections.some(({ detail }) => detail.kind === GC_KIND_MAJOR)) return;
@@ -174,6 +174,10 @@ function makeRoomFor(bytes: number, isRequired: boolean, isSmall = false): boole
   if (isRequired) return !exceedsNow(maxUsedBytes);
   PROCESS_HEAP.exceeds?.(maxUsedBytes);
   return occupiedBytes() <= maxUsedBytes;
+}
+
+function freeHeapBytes(): number {
+  return heapCapacity() - occupiedBytes();
 }
 
 function hasRoomForCode(): boolean {

@@ -1,6 +1,7 @@
 /* Reads the outlines of a store, of which there may be any number, in a bounded part of the heap. */
 import { partitionPoint } from '../collections/partition-point.ts';
 import { TextList } from '../collections/text-list.ts';
+import { freeHeapBytes } from '../document/heap-room.ts';
 import {
   type Member,
   type Outline,
@@ -14,7 +15,9 @@ import type { Meter } from './work.ts';
 
 /** What an entry of the cache takes besides its texts, in characters. */
 const ENTRY_CHARACTERS = 24;
-/** Multiples of the size of the cache: the smallest outline that is kept once it is evicted, and all of those together. */
+/** The cache grows with the free heap, of which it takes about half a percent. */
+const FREE_BYTES_PER_CHARACTER = 2_048;
+/** Multiples of the cache's minimum size: the smallest outline that is kept once it is evicted, and all of those together. */
 const MIN_EVICTED_RATIO = 1 / 8;
 const MAX_EVICTED_RATIO = 64;
 
@@ -32,7 +35,12 @@ export function outlinesOf(view: Pick<KeyView, 'get'>, meter?: Meter): OutlineLo
   let cache = new Map<string, CacheEntry>();
   let cachedCharacters = 0;
   const evicted = new EvictedOutlines();
-  const isFull = () => cachedCharacters > THRESHOLDS.validationCacheCharacters;
+  let spareCharacters: number | undefined;
+  const isFull = (): boolean => {
+    if (cachedCharacters <= THRESHOLDS.validationCacheCharacters) return false;
+    spareCharacters ??= freeHeapBytes() / FREE_BYTES_PER_CHARACTER;
+    return cachedCharacters > spareCharacters;
+  };
   return directory => {
     const cached = cache.get(directory) ?? evicted.get(directory);
     if (cached !== undefined) return cached.outline;
@@ -43,14 +51,25 @@ export function outlinesOf(view: Pick<KeyView, 'get'>, meter?: Meter): OutlineLo
     if (isFull()) {
       for (const [other, old] of cache) if (!directory.startsWith(other)) evicted.offer(other, old);
       cache = new Map([...cache].filter(([other]) => directory.startsWith(other)));
-      cachedCharacters = [...cache.values()].reduce((sum, kept) => sum + kept.characters, characters);
+      cachedCharacters = [...cache.values()].reduce((sum, kept) => sum + heapCharactersOf(kept), characters);
     }
     meter?.spend(text?.length ?? 0);
-    const parsed = parseOutline(text);
-    const outline = parsed !== undefined && isFull() ? new PackedOutline(parsed) : parsed;
-    cache.set(directory, { outline, characters });
-    return outline;
+    cache.set(directory, { outline: parseOutline(text), characters });
+    if (isFull()) {
+      // This leaves the cache to the small outlines below a large one.
+      for (const [other, kept] of cache) cache.set(other, pack(kept));
+      cachedCharacters = 0;
+    }
+    return cache.get(directory)?.outline;
   };
+}
+
+function heapCharactersOf({ outline, characters }: CacheEntry): number {
+  return outline instanceof PackedOutline ? 0 : characters;
+}
+
+function pack({ outline, characters }: CacheEntry): CacheEntry {
+  return { outline: outline instanceof Map ? new PackedOutline(outline) : outline, characters };
 }
 
 /**
@@ -69,8 +88,7 @@ class EvictedOutlines {
     const isSmall = characters < MIN_EVICTED_RATIO * THRESHOLDS.validationCacheCharacters;
     if (isSmall || characters > this.#freeCharacters) return;
     this.#freeCharacters -= characters;
-    const packed = outline instanceof Map ? new PackedOutline(outline) : outline;
-    this.#entries.set(directory, { outline: packed, characters });
+    this.#entries.set(directory, pack({ outline, characters }));
   }
 }
 
@@ -82,6 +100,9 @@ class PackedOutline implements Outline {
   readonly #members = new TextList();
   /** The positions of the members, sorted by path. */
   readonly #sorted: Int32Array;
+  /** Lookups come mostly in order, so each starts where the last one ended. */
+  #lastRank = 0;
+  #lastFound: { readonly path: string; readonly member: Member } | undefined;
 
   constructor(outline: Outline) {
     this.size = outline.size;
@@ -95,12 +116,22 @@ class PackedOutline implements Outline {
   }
 
   get(path: string): Member | undefined {
-    const sorted = this.#sorted;
-    const position =
-      sorted[partitionPoint(0, this.size, rank => this.#paths.at(sorted[rank] as number) < path)];
-    return position !== undefined && this.#paths.at(position) === path
-      ? this.#memberAt(position, path)
-      : undefined;
+    if (this.#lastFound?.path === path) return this.#lastFound.member;
+    this.#lastRank = this.#rankOf(path);
+    const position = this.#sorted[this.#lastRank];
+    if (position === undefined || this.#paths.at(position) !== path) return undefined;
+    this.#lastFound = { path, member: this.#memberAt(position, path) };
+    return this.#lastFound.member;
+  }
+
+  /** How many members sort before a path. */
+  #rankOf(path: string): number {
+    const isBefore = (rank: number): boolean =>
+      rank < 0 || (rank < this.size && this.#paths.at(this.#sorted[rank] as number) < path);
+    const last = this.#lastRank;
+    if (isBefore(last)) return isBefore(last + 1) ? partitionPoint(last + 2, this.size, isBefore) : last + 1;
+    if (isBefore(last - 1)) return last;
+    return isBefore(last - 2) ? last - 1 : partitionPoint(0, last - 2, isBefore);
   }
 
   #memberAt(position: number, path: string): Member {

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { outlinesOf } from '../../../src/schema/stored-outlines.ts';
 import { Meter } from '../../../src/schema/work.ts';
 import { setThresholds } from '../../../src/tuning/thresholds.ts';
@@ -38,6 +39,37 @@ describe('the outlines of a store', () => {
     for (let n = 0; n < 100; n += 1) outlines(`/${n}/`);
     outlines('/50/');
     expect(store.reads).to.have.length(101);
+  });
+
+  it('are all kept if they take a small part of the free heap', () => {
+    const store = storeWith(200);
+    setRoomMaker(() => true, { freeHeapBytes: () => 1_000_000_000 });
+    try {
+      const outlines = outlinesOf(store);
+      for (let n = 0; n < 200; n += 1) outlines(`/${n % 100}/`);
+    } finally {
+      setRoomMaker(() => true);
+    }
+    expect(store.reads).to.have.length(100);
+  });
+
+  it('stay cached below one that exceeds the cache', () => {
+    const [large, small] = [storeWith(200), storeWith(2)];
+    const outlines = outlinesOf({ get: key => (key.startsWith('/.') ? large : small).get(key) });
+    for (const directory of ['/', '/a/', '/b/', '/', '/a/', '/b/']) outlines(directory);
+    expect({ large: large.reads.length, small: small.reads.length }).to.eql({ large: 1, small: 2 });
+  });
+
+  it('find a member outside the heap whichever path was looked up before', () => {
+    setThresholds({ validationCacheCharacters: 0 });
+    const outline = outlinesOf(storeWith(12))('/');
+    const names = Array.from({ length: 12 }, (_, n) => `m${n}`);
+    const paths = ['a', 'z', ...names, ...names.map(name => `${name}/x`)];
+    for (const first of paths)
+      for (const second of paths) {
+        outline?.get(first);
+        expect(outline?.get(second)?.name).to.equal(names.find(name => name === second));
+      }
   });
 
   it('end the step in which a large one is parsed, and use up no budget', () => {
