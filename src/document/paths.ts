@@ -48,7 +48,9 @@ export function splitKey(prefix: string, key: string, root: Shape, outlines: Out
     const outline = outlineAfter(last.end);
     const known = outline && outlinedName(path, start, outline, outlineAfter);
     if (known !== undefined) {
-      steps.push({ ...known, shape: last.shape.member(known.name), outline });
+      // Spreading these objects would take a third of the time of a validation.
+      const { name, end, type, strict } = known;
+      steps.push({ name, end, type, strict, shape: last.shape.member(name), outline });
       guessed = [];
       continue;
     }
@@ -72,7 +74,7 @@ function outlinedName(
   let segmentEnd = path.length;
   for (let end = path.length; end > start; end = path.lastIndexOf('/', end - 1)) {
     const member = outline.get(path.slice(start, end));
-    if (member !== undefined) return { ...member, end };
+    if (member !== undefined) return { name: member.name, end, type: member.type, strict: member.strict };
     segmentEnd = end;
   }
   return outlineAfter(segmentEnd) && { name: path.slice(start, segmentEnd), end: segmentEnd };
