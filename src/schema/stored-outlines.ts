@@ -17,9 +17,12 @@ import type { Meter } from './work.ts';
 const ENTRY_CHARACTERS = 24;
 /** The cache grows with the free heap, of which it takes about half a percent. */
 const FREE_BYTES_PER_CHARACTER = 2_048;
-/** Multiples of the cache's minimum size: the smallest outline that is kept once it is evicted, and all of those together. */
-const MIN_EVICTED_RATIO = 1 / 8;
+/** Multiples of the cache's minimum size: the smallest outline that is kept once it is evicted, and all large ones together. */
+const MIN_EVICTED_RATIO = 1 / 128;
 const MAX_EVICTED_RATIO = 64;
+/** Even a packed outline takes about 1 kB of the heap, so only a few are kept below this multiple. */
+const MEDIUM_RATIO = 1 / 8;
+const MAX_MEDIUM_OUTLINES = 256;
 
 interface CacheEntry {
   readonly outline: Outline | undefined;
@@ -79,15 +82,21 @@ function pack({ outline, characters }: CacheEntry): CacheEntry {
 class EvictedOutlines {
   readonly #entries = new Map<string, CacheEntry>();
   #freeCharacters = MAX_EVICTED_RATIO * THRESHOLDS.validationCacheCharacters;
+  #mediumCount = 0;
 
   get(directory: string): CacheEntry | undefined {
     return this.#entries.get(directory);
   }
 
   offer(directory: string, { outline, characters }: CacheEntry): void {
-    const isSmall = characters < MIN_EVICTED_RATIO * THRESHOLDS.validationCacheCharacters;
-    if (isSmall || characters > this.#freeCharacters) return;
-    this.#freeCharacters -= characters;
+    const ratio = characters / THRESHOLDS.validationCacheCharacters;
+    if (ratio >= MEDIUM_RATIO) {
+      if (characters > this.#freeCharacters) return;
+      this.#freeCharacters -= characters;
+    } else {
+      if (ratio < MIN_EVICTED_RATIO || this.#mediumCount === MAX_MEDIUM_OUTLINES) return;
+      this.#mediumCount += 1;
+    }
     this.#entries.set(directory, pack({ outline, characters }));
   }
 }

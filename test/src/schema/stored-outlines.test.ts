@@ -33,6 +33,13 @@ describe('the outlines of a store', () => {
       expect(store.reads).to.have.length(3);
     });
 
+  it('are parsed once if lookups alternate between dozens that each take a tenth of the cache', () => {
+    const store = storeWith(5);
+    const outlines = outlinesOf(store);
+    for (let n = 0; n < 200; n += 1) outlines(`/${n % 40}/`);
+    expect(store.reads).to.have.length(40);
+  });
+
   it('are not all kept', () => {
     const store = storeWith(200);
     const outlines = outlinesOf(store);
