@@ -1,4 +1,5 @@
 import type { KeyOp } from '../../src/wire/key-ops.ts';
+import type { ReplyOf } from '../../src/wire/replies.ts';
 import { PASSWORD_HASH } from '../clients/revoked-user-client.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf, sentBy, sentTo } from './entries.ts';
@@ -373,4 +374,19 @@ scenario('reads and watches see the removal of many keys as one step', driver =>
   // A node restarts from the snapshot that was requested during the removal.
   if (snapshot !== undefined) driver.expectOk(snapshot, 'a snapshot');
   driver.world.kill(third);
+});
+
+/** After a long pause, a follower receives only the first heartbeats that it missed, since the leader drops the others. */
+scenario('old heartbeats do not add to the time that a lease has left', driver => {
+  const [leader, follower] = driver.startWithLeader();
+  driver.waitForLevel(leader);
+  driver.grantLease(leader, 90);
+  driver.elapse(2_000);
+  const heartbeats = driver.holdMessages(sentTo(follower, 'heartbeat'));
+  driver.elapse(8_300);
+  heartbeats.deliverCopies(5);
+  const read = driver.request(follower, { op: 'leases' });
+  driver.expectOk(read, 'a list of the leases');
+  const left = (read.outcome as ReplyOf<'leases'>).leases[0]?.left;
+  driver.expect(left === 80, `80 s are left, not ${left}`);
 });

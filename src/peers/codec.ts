@@ -46,7 +46,7 @@ export const MESSAGE_FIELDS: {
     optional: { full: 'boolean', at: 'number', hash: 'string', refused: 'string', sent: 'number' },
   },
   'read-index': { numbers: ['term', 'number'] },
-  'read-index-answer': { numbers: ['term', 'number', 'index'] },
+  'read-index-answer': { numbers: ['term', 'number', 'index'], optional: { time: 'number' } },
   'request-vote': {
     numbers: ['term', 'lastIndex', 'lastTerm'],
     flags: ['pre', 'transfer'],

@@ -1,9 +1,14 @@
-import type { Heartbeat, HeartbeatResponse, RequestVoteResponse } from '../raft/messages.ts';
+import type {
+  Heartbeat,
+  HeartbeatResponse,
+  ReadIndexResponse,
+  RequestVoteResponse,
+} from '../raft/messages.ts';
 import type { FailedLogins } from '../state/access-log.ts';
 
 /*
- * Fields that replicas piggyback on Raft's heartbeats and votes. The Raft core neither sets nor reads them, and earlier
- * versions omit them. Their names are part of the peer protocol, unless `raftCodec` translates them.
+ * Fields that replicas piggyback on Raft's heartbeats, read indexes and votes. The Raft core neither sets nor reads them,
+ * and earlier versions omit them. Their names are part of the peer protocol, unless `raftCodec` translates them.
  */
 
 /**
@@ -34,6 +39,8 @@ export interface ExtendedHeartbeatResponse
   /** Failed logins at the follower (see `FailedLoginReports`). */
   readonly failedLogins?: FailedLogins;
 }
+
+export interface ExtendedReadIndexResponse extends ReadIndexResponse, Pick<ExtendedHeartbeat, 'time'> {}
 
 export interface ExtendedVote extends RequestVoteResponse {
   /** The latest cluster time that the voter has from a leader, and that leader's term (see `ClusterTime`). */

@@ -72,6 +72,7 @@ export class Messenger {
 
   #annotate(to: string, message: Message): Message {
     if (message.type === 'vote') return this.#dependencies.time.annotateVote(message);
+    if (message.type === 'read-index-answer') return this.#dependencies.time.annotateReadIndex(message);
     if (!isHeartbeat(message)) return message;
     const { consistency, failedLogins, health, renewals } = this.#dependencies;
     const annotated = consistency.annotate(to, message);

@@ -146,6 +146,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     else if (!this.#isStopped && this.#hasMemoryFor(message)) {
       if (message.type === 'vote') this.#components.time.onVote(message);
       this.core.step(from, message);
+      if (message.type === 'read-index-answer') this.#components.time.onReadIndex(message);
       if (isHeartbeat(message)) {
         this.#messenger.onHeartbeat(from, message);
         this.#afterRoutineInput();

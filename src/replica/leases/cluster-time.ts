@@ -1,6 +1,6 @@
-import type { ExtendedVote } from '../../peers/heartbeat-extensions.ts';
+import type { ExtendedReadIndexResponse, ExtendedVote } from '../../peers/heartbeat-extensions.ts';
 import type { Timing } from '../../raft/core.ts';
-import type { RequestVoteResponse } from '../../raft/messages.ts';
+import type { ReadIndexResponse, RequestVoteResponse } from '../../raft/messages.ts';
 import { TIMESTAMP_RESOLUTION_MS } from '../../state/store.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { electionTimeoutOf } from '../cluster/leadership.ts';
@@ -114,13 +114,26 @@ export class ClusterTime {
     for (const { run } of this.#waiters.splice(0)) run();
   }
 
+  /**
+   * Adds the time. A follower that resumes from a pause first receives old heartbeats, and cannot tell their age. Only
+   * the read index is certain to be newer than the read.
+   */
+  annotateReadIndex(response: ReadIndexResponse): ExtendedReadIndexResponse {
+    const time = this.heartbeatTime;
+    return time === undefined ? response : { ...response, time };
+  }
+
+  onReadIndex({ term, time }: ExtendedReadIndexResponse): void {
+    if (time !== undefined && term === this.#context.state.term) this.onHeartbeat(term, time);
+  }
+
   /** False for a follower that has been away. It catches up with entries, whose timestamps may be many seconds old. */
   get isCurrent(): boolean {
     const { state, clock } = this.#context;
     return state.role === 'leader' || clock.now() - this.#heardAt <= this.#electionTimeoutMs;
   }
 
-  /** Calls a function at the next heartbeat, or after a moment without one. */
+  /** Calls a function at the next heartbeat, or after a moment without one. A read index of 0.7.0 has no time. */
   awaitHeartbeat(run: () => void): void {
     this.#waiters.push({ since: this.#context.clock.now(), run });
   }
