@@ -20,7 +20,7 @@ const FREE_BYTES_PER_CHARACTER = 2_048;
 /** Multiples of the cache's minimum size: the smallest outline that is kept once it is evicted, and all large ones together. */
 const MIN_EVICTED_RATIO = 1 / 128;
 const MAX_EVICTED_RATIO = 64;
-/** Even a packed outline takes about 1 kB of the heap, so only a few are kept below this multiple. */
+/** Even a packed outline takes at least 1 kB of the heap, so only a few are kept below this multiple. */
 const MEDIUM_RATIO = 1 / 8;
 const MAX_MEDIUM_OUTLINES = 256;
 

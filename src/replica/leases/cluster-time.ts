@@ -74,6 +74,7 @@ export class ClusterTime {
   #offsetMs = 0;
   /** The latest timestamp from a heartbeat, an entry or a vote, or from this node as the leader. */
   #latest: Timestamp | undefined;
+  #readIndexTimestamp: Timestamp | undefined;
   /** When this node last had a sign of a working leader, on its own clock. */
   #servedAt = 0;
   /** When the last heartbeat arrived, on this node's clock. */
@@ -124,7 +125,13 @@ export class ClusterTime {
   }
 
   onReadIndex({ term, time }: ExtendedReadIndexResponse): void {
-    if (time !== undefined && term === this.#context.state.term) this.onHeartbeat(term, time);
+    if (time !== undefined && term === this.#context.state.term)
+      this.#readIndexTimestamp = { term, time: Math.max(time, this.readIndexTime) };
+  }
+
+  /** The time of the current leader's latest read index, or 0. It is only reported, and moves no expiry. */
+  get readIndexTime(): number {
+    return this.#readIndexTimestamp?.term === this.#context.state.term ? this.#readIndexTimestamp.time : 0;
   }
 
   /** False for a follower that has been away. It catches up with entries, whose timestamps may be many seconds old. */
@@ -133,7 +140,7 @@ export class ClusterTime {
     return state.role === 'leader' || clock.now() - this.#heardAt <= this.#electionTimeoutMs;
   }
 
-  /** Calls a function at the next heartbeat, or after a moment without one. A read index of 0.7.0 has no time. */
+  /** Calls a function at the next heartbeat, or after a moment without one. */
   awaitHeartbeat(run: () => void): void {
     this.#waiters.push({ since: this.#context.clock.now(), run });
   }

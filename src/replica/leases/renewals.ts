@@ -297,7 +297,7 @@ export class Renewals {
 
   /** Serves `leases`. A follower that does not know the time by then reads again once it does, unless the read is stale. */
   readLeases(request: RequestOf<'leases'>, responder: Responder): void {
-    const withTimeLeft = this.#withTimeLeft(responder);
+    const withTimeLeft = this.#withTimeLeft(request, responder);
     const reply: Responder['reply'] = (outcome, onSent) => {
       if (!outcome.ok || request.read === 'stale' || this.#time.isCurrent)
         return withTimeLeft.reply(outcome, onSent);
@@ -307,11 +307,15 @@ export class Renewals {
   }
 
   /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
-  #withTimeLeft(responder: Responder): Responder {
+  #withTimeLeft({ read }: RequestOf<'leases'>, responder: Responder): Responder {
     const reply: Responder['reply'] = (outcome, onSent) => {
       if (!outcome.ok) return responder.reply(outcome, onSent);
-      const now = this.#time.now();
+      const estimatedTime = this.#time.now();
+      const readTime = read === 'stale' ? estimatedTime : Math.max(estimatedTime, this.#time.readIndexTime);
       const leases = (outcome as ReplyOf<'leases'>).leases.map(status => {
+        // A read index covers the log, but not the renewals that only heartbeats announce.
+        const lease = this.#context.store.leases.get(status.lease);
+        const now = this.#findOpen(lease) === undefined ? readTime : estimatedTime;
         const elapsedSeconds = Math.max(0, Math.floor((now - this.#lastRenewalOf(status.lease)) / 1_000));
         return { ...status, left: Math.max(0, status.ttl - elapsedSeconds) };
       });

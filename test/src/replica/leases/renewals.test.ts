@@ -114,6 +114,24 @@ describe('the closing of a lease', () => {
 });
 
 describe('the time that a lease has left at a follower', () => {
+  it('does not count the time in which the follower may have missed renewals', () => {
+    const node = new NodeWithOpenLease();
+    node.follow('n2');
+    const { term } = node.state;
+    node.renewals.onHeartbeat({
+      type: 'heartbeat',
+      term,
+      commit: 0,
+      round: 1,
+      time: 1_500,
+      renewed: `[${LEASE}]`,
+    });
+    node.time.onReadIndex({ type: 'read-index-answer', term, number: 1, index: 0, time: 9_000 });
+    const call = new Call();
+    node.renewals.readLeases({ op: 'leases' }, call);
+    expect(call.fields.leases[0].left).to.equal(3);
+  });
+
   it('counts from a renewal whose heartbeat overtook the entry that opens the lease', () => {
     const node = new NodeWithOpenLease();
     node.follow('n2');
