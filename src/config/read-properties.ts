@@ -10,6 +10,8 @@ export interface Property {
   readonly name: string;
   readonly value: string;
   readonly source: StoredValue;
+  /** The objects that it is in by a name such as `"[0]"`, which is how YAML spells the key of a map. */
+  readonly maps?: readonly string[];
 }
 
 interface ListedProperty extends Property {
@@ -74,7 +76,7 @@ export function findOverridden(all: readonly Property[], idOf: (name: string) =>
   // Spring takes a whole list from one source, where it is either items or one text with commas.
   const isOverridden = (property: Property) =>
     [property, ...listsOf(property.name)].some(
-      ({ name }) => (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
+      ({ name }) => !property.maps?.includes(name) && (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
     );
   return new Set(lastLayers.size === 0 ? [] : all.filter(isOverridden));
 }
@@ -112,10 +114,19 @@ function addProperties(
     const hasBrackets = path.some(step => typeof step === 'string' && step.includes('['));
     const literal = hasBrackets ? literalNameOf(path) : name;
     const literalName = literal === name ? undefined : literal;
-    properties.push({ name, value: textOf(value), source: source as StoredValue, isBelowValue, literalName });
+    const property = { name, value: textOf(value), source: source as StoredValue, isBelowValue, literalName };
+    properties.push(path.some(isIndexName) ? { ...property, maps: mapsOf(path) } : property);
   }
   for (const [name, child] of membersOf(member))
     addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
+}
+
+function isIndexName(step: string | number): boolean {
+  return typeof step === 'string' && LIST_INDEX.test(step);
+}
+
+function mapsOf(path: readonly (string | number)[]): string[] {
+  return path.flatMap((step, depth) => (isIndexName(step) ? nameOf(path.slice(0, depth)) : []));
 }
 
 /** An unquoted `yes` or date of YAML is a string in JSON, and must not keep those quotes. */

@@ -53,6 +53,16 @@ const CASES: readonly Case[] = [
       'shop.levels[0]=x\nshop.levels[1]=b\nshop.levels[other]=c\nshop.routes[00]=y\nshop.routes[01]=b',
   },
   {
+    rule: 'members whose names are indexes in brackets are the keys of a map, even without a gap',
+    layers: [
+      'shop:\n  errors: {"[0]": ok, "[1]": failed}\n  owners: {"[0]": {name: ann, roles: [a, b]}, "[1]": {name: bob}}',
+      'shop:\n  errors: {"[0]": fine}',
+      'shop.owners[0].roles[0]=x',
+    ],
+    rendered:
+      'shop.errors[0]=fine\nshop.errors[1]=failed\nshop.owners[0].name=ann\nshop.owners[1].name=bob\nshop.owners[0].roles[0]=x',
+  },
+  {
     rule: 'items and a text with commas replace each other',
     layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.zones=p,q', 'shop.hosts=x,y\nshop.zones[0]=r'],
     rendered: 'shop.hosts=x,y\nshop.zones[0]=r',
