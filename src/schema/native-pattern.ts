@@ -3,7 +3,7 @@
  * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match prepares for both.
  */
 import { allowOverrun, hasRoomForCode } from '../document/heap-room.ts';
-import { matchInChildProcess } from './isolated-match.ts';
+import { IsolatedPattern } from './isolated-pattern.ts';
 import { type Compilation, MAX_CAPTURE_RESETS, planCompilation } from './pattern-compilation.ts';
 import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
@@ -20,6 +20,7 @@ export class NativePattern {
   readonly #source: string;
   readonly #flags: string;
   #compilation: Compilation | undefined;
+  #isolated: IsolatedPattern | undefined;
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
@@ -33,7 +34,8 @@ export class NativePattern {
     const { source, captureResets, stackBytes } = this.#compilation;
     if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) {
       meter.charge(Math.min(WORK_PER_CHILD_PROCESS + captureResets, MAX_WORK_PER_OPERATION));
-      return matchInChildProcess(source, this.#flags, text);
+      this.#isolated ??= new IsolatedPattern(source, this.#flags);
+      return this.#isolated.test(text);
     }
     // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
     allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);

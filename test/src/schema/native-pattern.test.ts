@@ -53,16 +53,21 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('true false');
   });
 
-  it('a match that backtracks without end in a child process is too expensive', () => {
+  it('a match that backtracks without end in a child process is too expensive, but only for that text', () => {
     const output = outputOf(`
-      console.log(outcomeOf(new Pattern('^' + '('.repeat(2_700) + 'a' + ')*'.repeat(2_700) + '$'), 'a'.repeat(50) + 'b'));`);
-    expect(output).to.equal('TooExpensiveError');
+      const pattern = new Pattern('^' + '('.repeat(2_700) + 'a' + ')*'.repeat(2_700) + '$');
+      const text = 'a'.repeat(50) + 'b';
+      console.log(outcomeOf(pattern, text), outcomeOf(pattern, text), outcomeOf(pattern, ''));`);
+    expect(output).to.equal('TooExpensiveError TooExpensiveError true');
   });
 
-  it('a pattern that V8 cannot compile is too expensive', () => {
+  it('a pattern that V8 cannot compile is too expensive, and is tried only twice', () => {
     const output = outputOf(String.raw`
-      console.log(outcomeOf(new Pattern('('.repeat(2_700) + 'a' + ')?'.repeat(2_700) + '\\2700'), 'a'));`);
-    expect(output).to.equal('TooExpensiveError');
+      const { mock } = await import('node:test');
+      const spawned = mock.method(process.getBuiltinModule('node:child_process'), 'spawnSync').mock;
+      const pattern = new Pattern('('.repeat(2_700) + 'a' + ')?'.repeat(2_700) + '\\2700');
+      console.log(...new Set([...'abc'].map(text => outcomeOf(pattern, text))), String(spawned.callCount()));`);
+    expect(output).to.equal('TooExpensiveError 2');
   });
 
   it('a pattern whose captures are removed is not unrolled', () => {
