@@ -141,8 +141,7 @@ class Connection {
   }
 }
 
-if (process.argv[1] === import.meta.filename) {
-  const [port = '7001', ...lines] = process.argv.slice(2);
+async function main([port = '7001', ...lines]: readonly string[]): Promise<void> {
   const client = new KvClient({ port: Number(port) });
   for (const line of lines) {
     const reply = await client.request(JSON.parse(line));
@@ -151,3 +150,5 @@ if (process.argv[1] === import.meta.filename) {
   }
   client.close();
 }
+
+if (process.argv[1] === import.meta.filename) void main(process.argv.slice(2));

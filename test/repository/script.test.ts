@@ -304,3 +304,13 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(script.output).to.contain('usage:');
   });
 });
+
+long.describe("this clone's test files", () => {
+  it('all load through require, as npx mocha loads them', () => {
+    const mocha = join(root, 'node_modules/mocha/bin/mocha.js');
+    // Naming a compiled file skips the build, which must not run beside other tests.
+    const args = [mocha, '--dry-run', 'test', 'dist/test/shared/long.js'];
+    const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' });
+    expect(status, stderr).to.equal(0);
+  });
+});
