@@ -10,8 +10,8 @@ export interface Property {
   readonly name: string;
   readonly value: string;
   readonly source: StoredValue;
-  /** The objects that it is in by a name such as `"[0]"`, which is how YAML spells the key of a map. */
-  readonly maps?: readonly string[];
+  /** The enclosing objects whose keys look like indexes: `errors` for `errors: {"[0]": ok}`. */
+  readonly mapNames?: readonly string[];
 }
 
 interface ListedProperty extends Property {
@@ -70,13 +70,14 @@ export function findOverridden(all: readonly Property[], idOf: (name: string) =>
   const startedListsOf = ({ name }: Property) =>
     listsOf(name).flatMap(list => (list.index === 0 ? idOf(list.name) : []));
   const maps = findMaps(all, laterProperties.flatMap(startedListsOf), idOf);
+  for (const name of all.flatMap(({ mapNames = [] }) => mapNames)) maps.add(idOf(name));
   for (const property of laterProperties)
     for (const id of [idOf(property.name), ...startedListsOf(property).filter(list => !maps.has(list))])
       lastLayers.set(id, Math.max(layerOf(property), lastLayers.get(id) ?? 0));
   // Spring takes a whole list from one source, where it is either items or one text with commas.
   const isOverridden = (property: Property) =>
     [property, ...listsOf(property.name)].some(
-      ({ name }) => !property.maps?.includes(name) && (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
+      ({ name }) => (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
     );
   return new Set(lastLayers.size === 0 ? [] : all.filter(isOverridden));
 }
@@ -115,17 +116,17 @@ function addProperties(
     const literal = hasBrackets ? literalNameOf(path) : name;
     const literalName = literal === name ? undefined : literal;
     const property = { name, value: textOf(value), source: source as StoredValue, isBelowValue, literalName };
-    properties.push(path.some(isIndexName) ? { ...property, maps: mapsOf(path) } : property);
+    properties.push(path.some(isIndexName) ? { ...property, mapNames: mapNamesOf(path) } : property);
   }
   for (const [name, child] of membersOf(member))
     addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
 }
 
 function isIndexName(step: string | number): boolean {
-  return typeof step === 'string' && LIST_INDEX.test(step);
+  return typeof step === 'string' && /^\[\d+\]/.test(step);
 }
 
-function mapsOf(path: readonly (string | number)[]): string[] {
+function mapNamesOf(path: readonly (string | number)[]): string[] {
   return path.flatMap((step, depth) => (isIndexName(step) ? nameOf(path.slice(0, depth)) : []));
 }
 

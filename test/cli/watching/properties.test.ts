@@ -63,6 +63,15 @@ const CASES: readonly Case[] = [
       'shop.errors[0]=fine\nshop.errors[1]=failed\nshop.owners[0].name=ann\nshop.owners[1].name=bob\nshop.owners[0].roles[0]=x',
   },
   {
+    rule: 'such a member keeps the earlier entries of its map, but replaces a YAML list',
+    layers: [
+      'shop.errors[0]=ok\nshop.errors[1]=failed',
+      'shop:\n  hosts: [a, b]',
+      'shop:\n  errors: {"[0]": fine}\n  hosts: {"[0]": x}',
+    ],
+    rendered: 'shop.errors[1]=failed\nshop.hosts[0]=x\nshop.errors[0]=fine',
+  },
+  {
     rule: 'items and a text with commas replace each other',
     layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.zones=p,q', 'shop.hosts=x,y\nshop.zones[0]=r'],
     rendered: 'shop.hosts=x,y\nshop.zones[0]=r',
