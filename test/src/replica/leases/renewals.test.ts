@@ -114,6 +114,26 @@ describe('the closing of a lease', () => {
 });
 
 describe('the time that a lease has left at a follower', () => {
+  for (const { rule, read, laterTerms, left } of [
+    { rule: 'follows the read index if the heartbeats are old', read: {}, laterTerms: 0, left: 1 },
+    { rule: 'ignores the read index of an earlier term', read: {}, laterTerms: 1, left: 3 },
+    { rule: 'ignores the read index in a stale read', read: { read: 'stale' }, laterTerms: 0, left: 3 },
+  ] as const)
+    it(rule, () => {
+      const node = new NodeWithOpenLease();
+      node.log({ op: 'revoke', lease: LEASE });
+      node.log({ op: 'grant', lease: LEASE, ttl: 3, at: 1_000 });
+      node.applyAll();
+      node.follow('n2');
+      const { term } = node.state;
+      node.time.onHeartbeat(term, 1_500);
+      node.time.onReadIndex({ type: 'read-index-answer', term, number: 1, index: 0, time: 3_500 });
+      node.state.term += laterTerms;
+      const call = new Call();
+      node.renewals.readLeases({ op: 'leases', ...read }, call);
+      expect(call.fields.leases[0].left).to.equal(left);
+    });
+
   it('does not count the time in which the follower may have missed renewals', () => {
     const node = new NodeWithOpenLease();
     node.follow('n2');
