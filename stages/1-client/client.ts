@@ -151,4 +151,5 @@ async function main([port = '7001', ...lines]: readonly string[]): Promise<void>
   client.close();
 }
 
+// With a top-level `await`, `require` could not load this file.
 if (process.argv[1] === import.meta.filename) void main(process.argv.slice(2));
