@@ -4,19 +4,7 @@ import type { Reading } from '../../src/config/read.ts';
 import { findUndecrypted } from '../../src/config/read-findings.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { type Fault, isWithin, Pass, type Result } from './setting-pass.ts';
-import type { Validator } from './setting-values.ts';
-
-/** A key whose value is invalid for its setting. */
-export interface SettingProblem {
-  readonly name: string;
-  readonly key: string;
-  readonly message: string;
-  /**
-   * True if this process has not seen a valid value, and uses the default. False if it keeps the last valid value,
-   * or uses that of an earlier layer.
-   */
-  readonly usesDefault?: boolean;
-}
+import type { SettingProblem, Validator } from './setting-values.ts';
 
 /**
  * Derives the value of one setting from the merged document (src/config/read.ts). The default supplies types and missing

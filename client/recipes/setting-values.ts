@@ -1,6 +1,18 @@
 /* Parses and validates the value of one setting. */
 import type { StoredValue } from '../../src/config/read-place.ts';
 
+/** A key whose value is invalid for its setting. */
+export interface SettingProblem {
+  readonly name: string;
+  readonly key: string;
+  readonly message: string;
+  /**
+   * True if this process has not seen a valid value, and uses the default. False if it keeps the last valid value,
+   * or uses that of an earlier layer.
+   */
+  readonly usesDefault?: boolean;
+}
+
 /**
  * The part of a Standard Schema validator (https://standardschema.dev) that the client uses. Schemas of zod, valibot
  * and arktype implement it.

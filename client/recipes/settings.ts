@@ -8,8 +8,8 @@ import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';
 import { localError } from '../errors.ts';
 import { type ClientContext, notifyListeners, warn } from './context.ts';
-import { type SettingProblem, SettingReader } from './setting-reader.ts';
-import type { Validator } from './setting-values.ts';
+import { SettingReader } from './setting-reader.ts';
+import type { SettingProblem, Validator } from './setting-values.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
