@@ -124,5 +124,5 @@ function sizeOfPattern(source: string): number {
   new RegExp(source);
   const program = compileLinear(source);
   if (program === undefined) throw new Error(`the pattern ${excerpt(source)}`);
-  return program.programSize();
+  return program.size;
 }

@@ -16,6 +16,13 @@ const WORK_PER_COMPILATION = 5_000;
 const PROGRAM_BYTES = 5_000;
 const INSTRUCTION_BYTES = 200;
 const UNICODE_PROPERTY_BYTES = 30_000;
+/**
+ * If a pattern starts with `^`, RE2 copies the ranges of a class into each instruction, for a faster match in one pass.
+ * The copies are outside the heap, and can take 10 MB. This many take about 100 kB.
+ */
+const MAX_ONE_PASS_RANGES = 4_096;
+const RANGES_PER_UNICODE_PROPERTY = 700;
+const INSTRUCTIONS_PER_CAPTURE = 2;
 
 /** The ranges of JavaScript's `\s` and `\S`. RE2 knows only the spaces of ASCII. */
 const SPACES = String.raw`\t-\r\x20\xa0\u1680\u2000-\u200a\u2028\u2029\u202f\u205f\u3000\ufeff-\ufeff`;
@@ -32,6 +39,12 @@ const TRANSLATIONS: Readonly<Record<string, string>> = {
 /** An escape, a character class, which may contain POSIX classes, or a dot. */
 const TOKEN = /\\.|\[(?:\\.|\[:\^?[a-z]+:\]|[^\]\\])*\]|\./gs;
 
+interface LinearProgram {
+  readonly expression: RE2JS;
+  /** The instructions of the pattern as it was written. */
+  readonly size: number;
+}
+
 /**
  * A regular expression of a schema, with the meaning that it has in JavaScript. RE2 matches it in linear time. What
  * RE2 cannot do, such as lookaround, is left to JavaScript's own engine, under a timeout.
@@ -40,7 +53,7 @@ export class Pattern {
   readonly source: string;
   readonly #native: NativePattern;
   /** Null if RE2 cannot match the pattern; undefined unless it is compiled. */
-  #linear: RE2JS | null | undefined;
+  #linear: LinearProgram | null | undefined;
 
   /** Throws a `SyntaxError`. */
   constructor(source: string) {
@@ -51,19 +64,19 @@ export class Pattern {
   /** Throws a `TooExpensiveError`. */
   test(text: string, meter: Meter): boolean {
     if (this.#linear === undefined) this.#linear = this.#compile(meter);
-    const work = (this.#linear?.programSize() ?? Number.POSITIVE_INFINITY) * (text.length + 1);
+    const work = (this.#linear?.size ?? Number.POSITIVE_INFINITY) * (text.length + 1);
     if (this.#linear === null || work > MAX_WORK_PER_OPERATION) return this.#native.test(text, meter);
     meter.charge(work);
     // Use a matcher, since RE2JS's own `test` would retain a cache of automaton states.
-    return this.#linear.matcher(text).find();
+    return this.#linear.expression.matcher(text).find();
   }
 
-  #compile(meter: Meter): RE2JS | null {
+  #compile(meter: Meter): LinearProgram | null {
     meter.charge(WORK_PER_COMPILATION);
     const program = compileLinear(this.source, translate(this.source));
     if (program === undefined) return null;
-    const tableBytes = UNICODE_PROPERTY_BYTES * (this.source.split(/\\p/i).length - 1);
-    meter.parts.add(PROGRAM_BYTES + INSTRUCTION_BYTES * program.programSize() + tableBytes, () => {
+    const tableBytes = UNICODE_PROPERTY_BYTES * countUnicodeProperties(this.source);
+    meter.parts.add(PROGRAM_BYTES + INSTRUCTION_BYTES * program.size + tableBytes, () => {
       this.#linear = undefined;
     });
     return program;
@@ -71,7 +84,7 @@ export class Pattern {
 }
 
 /** Undefined if the pattern is too large, or needs backtracking. */
-export function compileLinear(source: string, translated = source): RE2JS | undefined {
+export function compileLinear(source: string, translated = source): LinearProgram | undefined {
   if (source.length > MAX_LINEAR_LENGTH) return undefined;
   const { RE2JS } = library('re2js');
   try {
@@ -79,11 +92,24 @@ export function compileLinear(source: string, translated = source): RE2JS | unde
     const atoms = expandedAtomsOf(text);
     if (atoms > MAX_EXPANDED_ATOMS) return undefined;
     if (atoms > MAX_PROGRAM_SIZE && !requireRoom(COMPILATION_BYTES_PER_ATOM * atoms)) return undefined;
-    const program = RE2JS.compile(text);
-    return program.programSize() <= MAX_PROGRAM_SIZE ? program : undefined;
+    const maxRanges = source.length + RANGES_PER_UNICODE_PROPERTY * countUnicodeProperties(source);
+    // In a capture, the pattern no longer starts with `^`.
+    const isCaptured = atoms * maxRanges > MAX_ONE_PASS_RANGES;
+    const expression = RE2JS.compile(isCaptured ? `(${closeQuotation(text)})` : text);
+    const size = expression.programSize() - (isCaptured ? INSTRUCTIONS_PER_CAPTURE : 0);
+    return size <= MAX_PROGRAM_SIZE ? { expression, size } : undefined;
   } catch {
     return undefined;
   }
+}
+
+/** For RE2, a `\Q` without `\E` quotes everything after it. */
+function closeQuotation(text: string): string {
+  return text.replace(/\\Q.*?\\E|\\[^Q]/gs, '').includes('\\Q') ? `${text}\\E` : text;
+}
+
+function countUnicodeProperties(source: string): number {
+  return source.split(/\\p/i).length - 1;
 }
 
 function translate(source: string): string {

@@ -24,6 +24,26 @@ describe('the pattern of a schema', () => {
     }
   });
 
+  it('a repeated Unicode property gets no table for each repetition, and keeps its size and meaning', () => {
+    const source = String.raw`^[\p{L}\p{N} _-]{1,490}$`;
+    const plain = RE2JS.compile(source);
+    const linear = compileLinear(source);
+    expect(plain.re2()).to.have.property('onepass').that.is.an('object');
+    expect(linear?.expression.re2()).to.have.property('onepass', null);
+    expect(linear?.size).to.equal(plain.programSize());
+    const pattern = new Pattern(source);
+    expect(['Аня 1', '', 'a!', '!a', 'a'.repeat(491)].filter(text => pattern.test(text, new Meter()))).to.eql(
+      ['Аня 1'],
+    );
+  });
+
+  it('such a pattern may end in a quotation', () => {
+    for (const ending of String.raw`\Qa \Qa\E \\Qa \Qa\\E\Q`.split(' ')) {
+      const source = String.raw`^\p{L}{9}${ending}`;
+      expect(compileLinear(source)?.size, source).to.equal(RE2JS.compile(source).programSize());
+    }
+  });
+
   it('the estimate counts the captures of a repeated choice', () => {
     const source = '(a|b){0,1000}';
     expect(expandedAtomsOf(source)).to.be.at.least(RE2JS.compile(source).programSize());
