@@ -34,12 +34,17 @@ export function pathOf(prefix: string, key: string): string {
   return key.slice(prefix.length + (hasSeparator ? 1 : 0));
 }
 
+export function endOfSegment(path: string, start: number): number {
+  const slash = path.indexOf('/', start);
+  return slash === -1 ? path.length : slash;
+}
+
 /** Splits the path of a key into names: as the outlines say, and by `splitPath` where they say nothing. */
 export function splitKey(prefix: string, key: string, root: Shape, outlines: OutlineLookup): PathStep[] {
   const path = pathOf(prefix, key);
   if (outlines === NO_OUTLINES) return splitPath(path, root);
   const outlineAfter = (end: number) =>
-    outlines(key.slice(0, key.length - path.length) + `${path}/`.slice(0, end + 1));
+    outlines(end === path.length ? `${key}/` : key.slice(0, key.length - path.length + end + 1));
   const steps: PathStep[] = [];
   /** The rest of the last guess, which holds until an outline is reached. */
   let guessed: PathStep[] = [];
@@ -109,10 +114,11 @@ export function splitPath(path: string, root: Shape): PathStep[] {
 function splitAtEachSlash(path: string, root: Shape): PathStep[] | undefined {
   const steps: PathStep[] = [];
   let last = { shape: root, end: -1 };
-  for (const segment of path.split('/')) {
+  while (last.end < path.length) {
     const start = last.end + 1;
+    const end = endOfSegment(path, start);
+    const segment = path.slice(start, end);
     const declared = last.shape.declaredName(segment);
-    const end = start + segment.length;
     if (declared === undefined && end < path.length && declaresLongerName(path, start, last.shape))
       return undefined;
     const name = declared ?? segment;
@@ -126,6 +132,7 @@ function splitAtEachSlash(path: string, root: Shape): PathStep[] | undefined {
 }
 
 function declaresLongerName(path: string, start: number, parent: Shape): boolean {
+  if (parent.hasOnlyPlainNames) return false;
   for (const [text] of leadingNames(path, start)) if (parent.declaredName(text) !== undefined) return true;
   return false;
 }
@@ -169,8 +176,7 @@ function* possibleSteps(path: string, start: number, parent: Shape): Generator<P
 /** Yields the candidate names at `start`: for `a/b/c`, these are `a`, `a/b` and `a/b/c`. */
 function* leadingNames(path: string, start: number): Generator<[name: string, end: number]> {
   for (let end = start - 1, count = 0; end < path.length && count < MAX_NAME_SEGMENTS; count += 1) {
-    const slash = path.indexOf('/', end + 1);
-    end = slash === -1 ? path.length : slash;
+    end = endOfSegment(path, end + 1);
     const name = path.slice(start, end);
     if (count === 0 || !(name.startsWith('/') || name.endsWith('/'))) yield [name, end];
   }

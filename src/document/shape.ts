@@ -15,6 +15,8 @@ export interface Shape {
    * declared.
    */
   declaredName(trimmedName: string): string | undefined;
+  /** True if no declared name has a slash, which saves the search for one. */
+  readonly hasOnlyPlainNames?: boolean;
   member(name: string): Shape;
   /** Missing if nothing is known about the items of a list. */
   item?(index: number): Shape;

@@ -324,9 +324,10 @@ export class Evaluation {
       }
       const children = propertySchemasOf(schema, name, this.#meter);
       const isUnevaluated = children.length === 0 && unevaluated && !evaluated?.has(position);
-      if (children.length > 0 || isUnevaluated) node ??= members && (yield* visit(members, name));
-      // Avoid parsing a value to which no rule will apply.
-      if (sink.isActive || node?.visibleText === undefined)
+      // Avoid reading or parsing a value to which no rule will apply.
+      const mayHaveRules = children.length > 0 && (sink.isActive || !members?.hasLeaf?.(name));
+      if (mayHaveRules || isUnevaluated) node ??= members && (yield* visit(members, name));
+      if (mayHaveRules && (sink.isActive || node?.visibleText === undefined))
         for (const child of children)
           yield* this.#apply(child, this.#memberOf(place, name, node, child), sink, undefined);
       if (isUnevaluated)

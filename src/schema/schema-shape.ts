@@ -78,6 +78,10 @@ export class SchemaShape implements Shape {
     return this.#objectRules.names.get(trimmedName);
   }
 
+  get hasOnlyPlainNames(): boolean {
+    return this.#objectRules.hasOnlyPlainNames;
+  }
+
   member(name: string): SchemaShape {
     const context = this.#context;
     const { certain, possible, names, testedNames, testsAllNames, hasPatterns } = this.#objectRules;
@@ -149,6 +153,7 @@ export class SchemaShape implements Shape {
       possible,
       spansKeys: certain.some(spansKeys),
       names: new Map(declared.map(name => [trimName(name), name])),
+      hasOnlyPlainNames: !declared.some(name => name.includes('/')),
       testedNames: new Set(tested),
       testsAllNames: all.some(testsAllNames),
       hasPatterns: all.some(({ patternProperties }) => patternProperties !== undefined),
@@ -177,6 +182,7 @@ interface ObjectRules {
   readonly spansKeys: boolean;
   /** The declared names, by their trimmed form. */
   readonly names: ReadonlyMap<string, string>;
+  readonly hasOnlyPlainNames: boolean;
   readonly testedNames: ReadonlySet<string>;
   readonly testsAllNames: boolean;
   readonly hasPatterns: boolean;

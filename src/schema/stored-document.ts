@@ -17,7 +17,7 @@ import { TextIndex } from '../collections/text-index.ts';
 import { TextList } from '../collections/text-list.ts';
 import { Document, DocumentNode } from '../document/document.ts';
 import { directoryOutlinedBy, type MemberType, type OutlineLookup } from '../document/outline.ts';
-import { type PathStep, pathOf, rootKeyOf, splitKey } from '../document/paths.ts';
+import { endOfSegment, type PathStep, pathOf, rootKeyOf, splitKey } from '../document/paths.ts';
 import type { Shape } from '../document/shape.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { KeyView } from './key-view.ts';
@@ -206,7 +206,7 @@ export class StoredDocument {
     const slashed = this.#slashed;
     let row = this.#paths.get(path, PATH.firstSlashed);
     while (row !== NONE && slashed.get(row, SLASHED.offset) !== offset) row = slashed.get(row, SLASHED.next);
-    const end = row === NONE ? segmentEnd(key, offset) : slashed.get(row, SLASHED.end);
+    const end = row === NONE ? endOfSegment(key, offset) : slashed.get(row, SLASHED.end);
     const spelling = key.slice(offset, end);
     const outline = this.#hasOutlines ? this.#outlines(key.slice(0, offset)) : undefined;
     const member = outline?.get(spelling);
@@ -349,6 +349,7 @@ export class StoredDocument {
   readonly #tree: Tree = {
     index: (node, pauses) => this.#index(node, pauses),
     isIndexed: node => this.#nodes.get(node, NODE.firstWaiting) === NONE,
+    isLeaf: node => this.#nodes.get(node, NODE.textPath) !== NONE && !this.#hasFlag(node, HAS_MEMBERS),
     memberCountOf: node => this.#nodes.get(node, NODE.memberCount),
     memberAt: (node, position) => {
       const member = this.#nodes.get(this.#nodes.get(node, NODE.firstMember) + position, NODE.inOrder);
@@ -371,11 +372,6 @@ export class StoredDocument {
       return this.#stepAt(path, this.#keyOf(path), this.#nodes.get(node, NODE.outlineOffset)).outline;
     },
   };
-}
-
-function segmentEnd(key: string, start: number): number {
-  const slash = key.indexOf('/', start);
-  return slash === -1 ? key.length : slash;
 }
 
 function isArrayIndex(name: string): boolean {

@@ -15,6 +15,7 @@ interface NamedMember {
 export interface Tree {
   index(node: number, pauses: boolean): Validation<void>;
   isIndexed(node: number): boolean;
+  isLeaf(node: number): boolean;
   memberCountOf(node: number): number;
   memberAt(node: number, position: number): NamedMember;
   memberNamed(node: number, name: string): NamedMember | undefined;
@@ -88,6 +89,11 @@ export class StoredMembers implements Members {
 
   has(name: string): boolean {
     return this.#find(name) !== undefined;
+  }
+
+  hasLeaf(name: string): boolean {
+    const found = this.#find(name);
+    return found !== undefined && this.#tree.isLeaf(found.member);
   }
 
   get(name: string): ValueNode | undefined {

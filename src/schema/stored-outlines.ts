@@ -105,7 +105,7 @@ class EvictedOutlines {
 class PackedOutline implements Outline {
   readonly size: number;
   readonly #paths = new TextList();
-  /** As JSON, without a name that equals the path. */
+  /** As JSON, or only the type if the member has nothing else but its path as its name. */
   readonly #members = new TextList();
   /** The positions of the members, sorted by path. */
   readonly #sorted: Int32Array;
@@ -117,7 +117,8 @@ class PackedOutline implements Outline {
     this.size = outline.size;
     for (const [path, member] of outline) {
       this.#paths.push(path);
-      this.#members.push(JSON.stringify(member.name === path ? { ...member, name: undefined } : member));
+      const isPlain = member.name === path && (member.position ?? member.strict) === undefined;
+      this.#members.push(isPlain ? member.type : JSON.stringify(member));
     }
     const paths = [...outline.keys()];
     const byPath = (a: number, b: number) => ((paths[a] as string) < (paths[b] as string) ? -1 : 1);
@@ -144,7 +145,8 @@ class PackedOutline implements Outline {
   }
 
   #memberAt(position: number, path: string): Member {
-    return { name: path, ...JSON.parse(this.#members.at(position)) };
+    const text = this.#members.at(position);
+    return text.startsWith('{') ? JSON.parse(text) : { name: path, type: text as Member['type'] };
   }
 
   has(path: string): boolean {

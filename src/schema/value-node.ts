@@ -22,6 +22,8 @@ export interface ValueNode {
 export interface Members {
   readonly size: number;
   has(name: string): boolean;
+  /** Whether a member has a text and no members. Unlike `get`, this does not read the store. */
+  hasLeaf?(name: string): boolean;
   get(name: string): ValueNode | undefined;
   keys(): Iterable<string>;
 }
