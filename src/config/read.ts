@@ -8,6 +8,7 @@
  *
  * Ciphertext is an ordinary string here. A reader finds the secrets in its result, has those decrypted, and reads again.
  */
+import { partitionPoint } from '../collections/partition-point.ts';
 import { flatten } from '../document/flatten.ts';
 import { isJsonObject } from '../document/json-members.ts';
 import { directoryOutlinedBy, isOutline } from '../document/outline.ts';
@@ -81,8 +82,16 @@ export function read(layers: readonly Layer[], options: ReadOptions, parseJson =
   return new Reading(layers, options, parseJson);
 }
 
+/** Of entries with the same key, the last counts. A sorted array takes a fifth of the memory of a `Map`. */
 export function layerOf(prefix: string, entries: Iterable<LayerEntry>, shape?: Layer['shape']): Layer {
-  return { prefix, entries: new Map([...entries].map(entry => [entry.key, entry])), shape };
+  const sorted = [...entries]
+    .sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
+    .filter(({ key }, index, all) => key !== all[index + 1]?.key);
+  const get = (key: string): LayerEntry | undefined => {
+    const entry = sorted[partitionPoint(0, sorted.length, index => (sorted[index] as LayerEntry).key < key)];
+    return entry?.key === key ? entry : undefined;
+  };
+  return { prefix, entries: { get, values: () => sorted }, shape };
 }
 
 /** Whether a key only describes the structure of a document, and so is no value that could be shown or masked. */
