@@ -101,9 +101,9 @@ so that several machines do not restart at once. Without --settle, a restart wai
     const environment = new Environment(layers);
     // JSON output and sources override no shell variables, so no name is reserved.
     environment.check({ allowsReserved: !hasCommand && Boolean(flags.json || flags.sources) });
-    const { variables, sources } = environment;
     const report = findingPrinter('env');
     report(environment.findings.filter(({ code }) => !(flags.sources && code === 'not-decrypted')));
+    const { variables, sources } = environment;
     if (flags.format === 'dotenv') checkDotenvQuoting(variables);
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
     if (flags.watch)

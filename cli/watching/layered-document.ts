@@ -8,7 +8,7 @@ import type { Member } from '../../src/config/read-member.ts';
 import { allMembers, secretsOf } from '../../src/config/read-needed-secrets.ts';
 import type { Property } from '../../src/config/read-properties.ts';
 import { findReplacedItems, propertiesOf, splitIntoDocuments } from '../../src/config/rendered-properties.ts';
-import { Literal, unlessTooComplex } from '../../src/document/tree.ts';
+import { type ConfigMap, Literal, unlessTooComplex } from '../../src/document/tree.ts';
 import { escapeControls } from '../../src/wire/text.ts';
 import { printProperties } from '../files/formats/properties-printer.ts';
 import { keyPrefix } from '../keys/prefix.ts';
@@ -29,6 +29,8 @@ export interface PrintedLayers {
   readonly guessedNumbers: readonly string[];
   readonly findings: readonly ReadFinding[];
 }
+
+type Notes = Omit<PrintedLayers, 'content'>;
 
 export class LayeredDocument {
   readonly prefixes: readonly string[];
@@ -63,22 +65,36 @@ export class LayeredDocument {
 
   /** Throws a `DocumentError` if the format cannot represent the document. */
   print(layers: readonly Layer[]): PrintedLayers {
-    const document = this.#read(layers);
+    // The document takes more memory than its text, so it is dropped before printing.
     if (this.#format === 'properties') {
-      const properties = propertiesOf(document);
+      const { properties, ...notes } = this.#readProperties(layers);
       return {
         content: splitIntoDocuments(properties).map(printProperties).join(DOCUMENT_SEPARATOR),
-        secrets: secretsIn(document, properties),
-        guessedNumbers: [],
-        findings: findReplacedItems(document, properties),
+        ...notes,
       };
     }
-    const { fileTreeOf, printTree } = this.#printer;
+    const { tree, ...notes } = this.#readTree(layers, this.#format);
+    return { content: this.#printer.printTree(tree, this.#format, escapeControls), ...notes };
+  }
+
+  #readProperties(layers: readonly Layer[]): Notes & { readonly properties: readonly Property[] } {
+    const document = this.#read(layers);
+    const properties = propertiesOf(document);
     return {
-      content: printTree(fileTreeOf(document, this.#format), this.#format, escapeControls),
+      properties,
+      secrets: secretsIn(document, properties),
+      guessedNumbers: [],
+      findings: findReplacedItems(document, properties),
+    };
+  }
+
+  #readTree(layers: readonly Layer[], format: 'yaml' | 'json'): Notes & { readonly tree: ConfigMap } {
+    const document = this.#read(layers);
+    return {
       secrets: secretsIn(document),
       guessedNumbers: allMembers(document).flatMap(member => guessedKeyOf(member) ?? []),
       findings: [],
+      tree: this.#printer.fileTreeOf(document, format),
     };
   }
 
@@ -92,7 +108,9 @@ export class LayeredDocument {
 function secretsIn(document: Member, properties?: readonly Property[]): Secret[] {
   const members = allMembers(document);
   return secretsOf(
-    properties === undefined ? members : [...properties, ...members.map(({ base }) => ({ base }))],
+    properties === undefined
+      ? members
+      : [...properties, ...members.flatMap(({ base }) => (base ? { base } : []))],
   );
 }
 

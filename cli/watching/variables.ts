@@ -63,7 +63,7 @@ export class Environment {
         throw new UsageError(
           `env: ${quoteIfNeeded(other.key)} and ${quoteIfNeeded(value.key)} would both be ${name}: rename one`,
         );
-      earlier.set(name, value);
+      if (this.sources.get(name) !== value) earlier.set(name, value);
     }
   }
 }

@@ -3,7 +3,8 @@ import { escapeKey, escapeValue } from 'properties-file/escape';
 import type { Property } from '../../../src/config/read-properties.ts';
 
 export function printProperties(properties: readonly Property[]): string {
+  // `join` gives a flat string. A concatenation would keep all its parts in memory.
   return properties
-    .map(({ name, value }) => `${escapeKey(name, true)}=${escapeValue(value, true)}\n`)
+    .map(({ name, value }) => [escapeKey(name, true), '=', escapeValue(value, true), '\n'].join(''))
     .join('');
 }
