@@ -12,7 +12,6 @@ import { layerOf, READERS, type ReadOptions, read } from './read.ts';
 import { type Member, membersOf } from './read-member.ts';
 import { overriddenProperties } from './read-properties.ts';
 import { type Change, nullsOf, type ResolvedChange } from './resolve-change.ts';
-import { isBlankText, isContainer } from './secret-values.ts';
 
 type Texts = ReadonlyMap<string, string>;
 
@@ -51,10 +50,10 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
 
 /**
  * The paths at which a layer and a copy can have different effects. Documents take far more memory than their keys, so
- * they are built only there, and not where a member is new or one plain text replaces another.
+ * they are built only there, and not where a member is new or one value simply replaces another.
  */
 function contestedPaths(prefix: string, change: Change, writes: ResolvedChange['writes']): string[] {
-  const paths = new Set<string>();
+  const [paths, newlyExact] = [new Set<string>(), new Set<string>()];
   for (const [key, after] of writes) {
     const before = change.current.get(key) ?? null;
     const outline = OutlineChange.of(key, { before, after });
@@ -62,24 +61,35 @@ function contestedPaths(prefix: string, change: Change, writes: ResolvedChange['
     for (const member of outline?.memberKeys ?? []) paths.add(member);
     // An outline that comes or goes affects all members of its object.
     if (outline !== undefined && outline.directory !== prefix && (before === null || after === null))
-      paths.add(rootKeyOf(outline.directory));
+      (after === null ? paths : newlyExact).add(rootKeyOf(outline.directory));
   }
+  const [current, goal] = [new OutlineIndex(change.current), new OutlineIndex(change.goal)];
+  const hasSlashedName = (key: string) =>
+    [key, ...parentsOf(key)].some(path => goal.members.get(path)?.name.includes('/'));
+  const isCopied = (key: string) =>
+    goal.values.has(key) &&
+    (writes.has(key) ? writes : change.current).get(key) === goal.values.get(key) &&
+    !hasSlashedName(key);
+  // Such a value gets its name and type from the source, both in a layer and in a copy.
+  const isReplaced = (key: string) => isCopied(key) && goal.isExactAt(key) && !current.members.has(key);
+  const survivors = [...change.current.keys()]
+    .filter(key => !isReplaced(key) && [key, ...parentsOf(key)].some(path => newlyExact.has(path)))
+    .map(key => rootKeyOf(directoryOutlinedBy(key) ?? key));
   const objects = new Set<string>();
   for (const key of change.current.keys())
     for (const parent of parentsOf(key)) if (paths.has(parent)) objects.add(parent);
-  const [current, goal] = [new OutlineIndex(change.current), new OutlineIndex(change.goal)];
   const isValue = (key: string) =>
     key.startsWith(prefix) &&
     (current.values.has(key) || (current.members.get(key)?.type ?? 'object') !== 'object');
-  const isPlain = (text = '') => !isBlankText(text) && !isContainer(text);
-  return [...paths].filter(key => {
+  const changed = [...paths, ...newlyExact].filter(key => {
     if (objects.has(key) || parentsOf(key).some(isValue)) return true;
     if (current.isExactAt(key) && !goal.isExactAt(key)) return true;
     if (!current.values.has(key) && !current.members.has(key)) return false;
     const [old, next] = [current.members.get(key), goal.members.get(key)];
     const isListedAlike = old?.type === next?.type && old?.name === next?.name;
-    return !isListedAlike || !isPlain(current.values.get(key)) || !isPlain(goal.values.get(key));
+    return !(isListedAlike ? isCopied(key) : isReplaced(key));
   });
+  return [...survivors, ...changed];
 }
 
 /** Tests whether a path is one of these, or lies above or below one. */

@@ -273,6 +273,16 @@ describe('the plan of a promotion', () => {
     ]);
   });
 
+  it('finds such a key even if the outline of the target does not list it', () => {
+    const source = { [OUTLINE]: '{"api":{"name":"/api","type":"number"}}', api: '2' };
+    expect(findingsAfter({ [OUTLINE]: '{}', api: '1' }, source)).to.deep.equal(['unlike-source /p/api']);
+  });
+
+  it('finds nothing if one JSON value replaces another, or a plain object becomes exact', () => {
+    const source = { pool: '{"max":2}', [`db/${OUTLINE}`]: '{"port":"string"}', 'db/port': '80' };
+    expect(findingsAfter({ pool: '{"min":1}', 'db/port': '80' }, source)).to.deep.equal([]);
+  });
+
   it('finds nothing if values, types and nulls change, or a list grows', () => {
     const stored = { ...proxy, ...hosts, [OUTLINE]: '{"mode":"string","user":"null"}', mode: '1' };
     const source = { [OUTLINE]: '{"mode":"number","proxy":"null","user":"string"}', mode: '2', user: 'ann' };
