@@ -1,7 +1,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { currentPlatform } from '../../client/platform.ts';
 import type { View } from '../../client/recipes/view.ts';
-import { READERS, read } from '../../src/config/read.ts';
+import { isStructure } from '../../src/config/read.ts';
 import type { Layer } from '../../src/config/read-layer.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';
@@ -140,7 +140,9 @@ function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
 }
 
 function isEmpty(layers: readonly Layer[]): boolean {
-  return layers.every(layer => read([layer], READERS.env).values().length === 0);
+  return layers.every(({ entries }) =>
+    [...entries.values()].every(({ key, value }) => isStructure(key, value)),
+  );
 }
 
 /** Runs a command until it exits by itself, and restarts it when its variables have changed. */
@@ -244,7 +246,7 @@ async function printSources(sources: Environment['sources'], { flags }: Invocati
 }
 
 function namesWhere(variables: Variables, matches: (value: string) => boolean): string {
-  return listNames(Object.entries(variables).flatMap(([name, value]) => (matches(value) ? [name] : [])));
+  return listNames(Object.keys(variables).filter(name => matches(variables[name] as string)));
 }
 
 function checkDotenvQuoting(variables: Variables): void {
@@ -261,7 +263,7 @@ async function printVariables(variables: Variables, { flags }: Invocation): Prom
     return 0;
   }
   const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteForShell;
-  for (const [name, value] of Object.entries(variables)) await print(`${name}=${quote(value)}`);
+  for (const name of Object.keys(variables)) await print(`${name}=${quote(variables[name] as string)}`);
   if (flags.quiet || flags.format === 'shell') return 0;
   const misreadNames = namesWhere(variables, value => quote(value) !== quoteForDotenv(value));
   if (misreadNames !== '')

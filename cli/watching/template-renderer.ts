@@ -186,9 +186,8 @@ export class TemplateRenderer implements Renderer {
   }
 
   #keysFilter(prefix: string): object[] {
-    return read([layerOf(prefix, this.#read({ prefix }) ?? [])], READERS.template)
-      .values()
-      .map(({ key, text }) => ({ key, name: key.slice(prefix.length), value: text }));
+    const values = read([layerOf(prefix, this.#read({ prefix }) ?? [])], READERS.template).values();
+    return Array.from(values, ({ key, text }) => ({ key, name: key.slice(prefix.length), value: text }));
   }
 
   #serviceFilter(name: string): readonly object[] {

@@ -16,18 +16,25 @@ export type Variables = Readonly<Record<string, string>>;
 
 export class Environment {
   /** The key that each variable comes from. */
-  readonly sources: ReadonlyMap<string, LayerValue>;
+  readonly sources = new Map<string, LayerValue>();
   readonly #reading: Reading;
-  readonly #values: readonly LayerValue[];
+  /** The first two keys of one layer that have the same name. */
+  readonly #clash: readonly [LayerValue, LayerValue] | undefined;
 
   constructor(layers: readonly Layer[]) {
     this.#reading = read(layers, READERS.env);
-    this.#values = this.#reading.values();
-    this.sources = new Map(this.#values.map(value => [nameOf(value), value]));
+    for (const value of this.#reading.values()) {
+      const name = nameOf(value);
+      const other = this.sources.get(name);
+      if (other?.layerIndex === value.layerIndex) this.#clash ??= [other, value];
+      this.sources.set(name, value);
+    }
   }
 
   get variables(): Variables {
-    return Object.fromEntries([...this.sources].map(([name, { text }]) => [name, text]));
+    const variables: Record<string, string> = {};
+    for (const [name, { text }] of this.sources) variables[name] = text;
+    return variables;
   }
 
   /** The ciphertexts in the variables. */
@@ -54,16 +61,14 @@ export class Environment {
 
   /** Throws if a key cannot become a variable, or two of one layer have one name. */
   check({ allowsReserved = false } = {}): void {
-    const earlier = new Map<string, LayerValue>();
-    for (const value of this.#values) {
+    const [first, second] = this.#clash ?? [];
+    for (const value of this.#reading.values()) {
       const name = nameOf(value);
       checkVariable(name, value, allowsReserved);
-      const other = earlier.get(name);
-      if (other?.layerIndex === value.layerIndex)
+      if (first?.layerIndex === value.layerIndex && second?.key === value.key)
         throw new UsageError(
-          `env: ${quoteIfNeeded(other.key)} and ${quoteIfNeeded(value.key)} would both be ${name}: rename one`,
+          `env: ${quoteIfNeeded(first.key)} and ${quoteIfNeeded(value.key)} would both be ${name}: rename one`,
         );
-      if (this.sources.get(name) !== value) earlier.set(name, value);
     }
   }
 }

@@ -4,10 +4,12 @@ import {
   directoriesOf,
   directoryOutlinedBy,
   isObjectListed,
+  isOutline,
   type Member as ListedMember,
   type Outline,
   type OutlineLookup,
   outlinesIn,
+  parseOutline,
   recordedOrderOf,
 } from '../document/outline.ts';
 import { rootKeyOf } from '../document/paths.ts';
@@ -59,9 +61,9 @@ export class LayerReader {
     this.#ownOutlines = outlinesIn(key => this.#textOf(key));
   }
 
-  /** The entries that are not outlines, in the order of their keys. */
+  /** The entries that are not outlines, in the order of their keys. This caches no outline. */
   values(): LayerEntry[] {
-    return sorted([...this.#layer.entries.values()].filter(({ key }) => !this.#isOutline(key)));
+    return sorted([...this.#layer.entries.values()].filter(({ key, value }) => !isOutline(key, value)));
   }
 
   /** The node of a key, without its members. */
@@ -129,9 +131,9 @@ export class LayerReader {
   }
 
   get recordsOrder(): boolean {
-    return [...this.#layer.entries.values()].some(({ key }) => {
-      const directory = directoryOutlinedBy(key);
-      return directory !== undefined && this.orderOf(directory).length > 0;
+    return [...this.#layer.entries.values()].some(({ key, value }) => {
+      const outline = directoryOutlinedBy(key) === undefined ? undefined : parseOutline(value);
+      return outline !== undefined && recordedOrderOf(outline.values()).length > 0;
     });
   }
 

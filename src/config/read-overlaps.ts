@@ -29,28 +29,35 @@ export function overlappingKeysOf(layers: readonly Layer[]): readonly Layer[] {
 
 /** The paths of the values and nulls that have keys below them, and of the nulls that meet a value. */
 function findOverlaps(layers: readonly Layer[]): Set<string> {
-  const [roots, values, nulls] = [new Set<string>(), new Set<string>(), new Set<string>()];
-  const withSlashedName = new Set<string>();
+  const [roots, nulls, withSlashedName] = [new Set<string>(), new Set<string>(), new Set<string>()];
   for (const { prefix, entries } of layers)
-    for (const entry of entries.values()) {
-      const path = pathOf(prefix, entry.key);
-      values.add(path);
-      for (const [at, { name, type }] of listedIn(path, entry)) {
+    for (const entry of entries.values())
+      for (const [at, { name, type }] of listedIn(pathOf(prefix, entry.key), entry)) {
         if (type === 'null') nulls.add(at);
         if (name.includes('/')) withSlashedName.add(at);
       }
-    }
-  for (const paths of [values, nulls])
-    for (const path of paths) {
-      for (const parent of parentsOf(path)) if (values.has(parent) || nulls.has(parent)) roots.add(parent);
-      const ambiguousAt = path.search(AMBIGUOUS_SEGMENT);
-      if (ambiguousAt !== -1) roots.add(parentsOf(path.slice(0, ambiguousAt + 1)).at(-1) ?? '');
-    }
-  for (const path of nulls) if (values.has(path)) roots.add(path);
+  const isValue = (path: string) => layers.some(layer => hasKeyAt(layer, path));
+  const addRootsAbove = (path: string): void => {
+    for (const parent of parentsOf(path)) if (isValue(parent) || nulls.has(parent)) roots.add(parent);
+    const ambiguousAt = path.search(AMBIGUOUS_SEGMENT);
+    if (ambiguousAt !== -1) roots.add(parentsOf(path.slice(0, ambiguousAt + 1)).at(-1) ?? '');
+  };
+  for (const { prefix, entries } of layers)
+    for (const { key } of entries.values()) addRootsAbove(pathOf(prefix, key));
+  for (const path of nulls) {
+    addRootsAbove(path);
+    if (isValue(path)) roots.add(path);
+  }
   // Other layers adopt a name such as `/api` only if this one has keys for it, so an overlap below it needs all of them.
   for (const root of [...roots])
     for (const parent of parentsOf(root)) if (withSlashedName.has(parent)) roots.add(parent);
   return roots;
+}
+
+/** Under `/app`, both `/app/db` and `/appdb` have the path `db`. */
+function hasKeyAt({ prefix, entries }: Layer, path: string): boolean {
+  if (entries.get(prefix + path) !== undefined) return true;
+  return !prefix.endsWith('/') && entries.get(`${prefix}/${path}`) !== undefined;
 }
 
 /** The members that an outline lists, by their paths in the layer. */

@@ -144,18 +144,18 @@ export class Reading {
    * The keys of all layers that the reader sees, lowest layer first. It includes those that a later layer overrides, so
    * a reader that has its own names for keys must let the last one win.
    */
-  values(): LayerValue[] {
+  *values(): Generator<LayerValue, void> {
     const keepsHidden = this.#options.keysBelowValue === 'kept';
-    return this.#layers.flatMap(layer => {
+    for (const layer of this.#layers) {
       const { prefix, index: layerIndex } = layer;
       // No null is above the last layer, which spares a reader of one layer the building of its document.
       const seesAll = keepsHidden && layerIndex === this.#layers.length - 1;
-      return valuesInOrder(layer).flatMap(({ key, value }) => {
+      for (const { key, value } of valuesInOrder(layer)) {
         const hider = seesAll ? undefined : this.#hidersIn(layerIndex).get(key);
-        const isSeen = hider === undefined || (keepsHidden && !hider.isNull);
-        return isSeen ? { prefix, layerIndex, key, text: value ?? '' } : [];
-      });
-    });
+        if (hider === undefined || (keepsHidden && !hider.isNull))
+          yield { prefix, layerIndex, key, text: value ?? '' };
+      }
+    }
   }
 
   /**

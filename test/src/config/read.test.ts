@@ -43,9 +43,7 @@ const treeFor = (options: ReadOptions, ...layers: Texts[]) =>
   treeOfMembers(read(layersOf(...layers), options).document());
 const rendered = (...layers: Texts[]) => jsonOf(treeFor(READERS.render, ...layers));
 const variables = (...layers: Texts[]) =>
-  read(layersOf(...layers), READERS.env)
-    .values()
-    .map(({ key }) => key);
+  Array.from(read(layersOf(...layers), READERS.env).values(), ({ key }) => key);
 
 function setting(name: string, defaultValue: unknown, ...layers: Texts[]): unknown {
   const reader = new SettingReader(name, defaultValue, undefined);
