@@ -21,7 +21,14 @@ import type {
   Write,
 } from './plan-model.ts';
 import { digestOf, MAX_LISTED_SECRETS, storedSecretsOf } from './secret-summary.ts';
-import { ciphertextsOf, isBlankText, isContainer, leavesOf, looksSecret } from './secret-values.ts';
+import {
+  ciphertextsOf,
+  eachLeafOf,
+  isBlankText,
+  isContainer,
+  leavesOf,
+  looksSecret,
+} from './secret-values.ts';
 
 /** A planned change. Its keys are spelled as in the policies. */
 interface Change {
@@ -69,45 +76,52 @@ export function reviewSecrets(target: Target, goal: Goal, planned: readonly Writ
 function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind === 'rotate') return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
-  const keys: string[] = [];
-  let survives: ((secret: StoredSecret) => boolean) | undefined;
-  function isLost(secret: StoredSecret): boolean {
-    if (secret.digest === undefined) return false;
-    survives ??= survivalTestOf(policies, writes);
-    return !survives(secret);
-  }
-  for (const { key, before, after } of writes) {
+  // Most secrets get a new value from their own write, so only the others are searched for in all writes.
+  const candidates: StoredSecret[] = [];
+  const wholeValues: string[] = [];
+  for (const write of writes) {
+    const { key, before, after } = write;
     if (named.has(key) || (goal.kind === 'move' && after === undefined)) continue;
-    const secrets = before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value);
-    const lost = secrets.filter(isLost).map(secret => secret.key);
-    keys.push(...(lost.length > 1 && keys.length + lost.length > MAX_LISTED_SECRETS ? [key] : lost));
+    const text = before?.plain ?? before?.value;
+    const secrets = findLost(before?.secrets ?? storedSecretsOf(policies, key, text), policies, [write]);
+    if (secrets.length > 1 && candidates.length + secrets.length > MAX_LISTED_SECRETS) wholeValues.push(key);
+    else candidates.push(...secrets);
   }
-  if (goal.kind === 'import')
-    for (const secret of goal.prunedSecrets ?? []) if (isLost(secret)) keys.push(secret.key);
+  const pruned = (goal.kind === 'import' && goal.prunedSecrets) || [];
+  const lost = findLost([...candidates, ...pruned], policies, writes);
+  const keys = [...lost.map(({ key }) => key), ...wholeValues];
   const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
   if (keys.length > 0) yield { code: 'secret-lost', keys, by };
 }
 
-/** Tests whether the writes give a secret a new value, or store its text under another encrypted name. */
-function survivalTestOf(
+/** The secrets that the writes neither give a new value, nor store under another encrypted name. */
+function findLost(
+  secrets: readonly StoredSecret[],
   policies: readonly PlanPolicy[],
   writes: readonly Write[],
-): (secret: StoredSecret) => boolean {
-  const leaves = writes
-    .flatMap(({ key, after }) => leavesOf(key, after?.value))
-    .filter(({ text }) => !isBlankText(text));
-  const filled = new Set(leaves.map(({ key }) => key));
-  // Ciphertext may stand for a whole JSON object, and so does the object that replaces it.
-  for (const { key, span } of leaves)
-    if (span !== undefined) for (const parent of parentsOf(key)) filled.add(parent);
-  const opaque = new Set(
-    leaves.flatMap(leaf => (hasEncryptedPart(policies, leaf.key, leaf.text) ? leaf.key : [])),
+): StoredSecret[] {
+  const unfilled = new Set(secrets.flatMap(({ key, digest }) => (digest === undefined ? [] : key)));
+  if (unfilled.size === 0) return [];
+  const unmoved = new Set(secrets.map(({ digest }) => digest));
+  const opaque = new Set<string>();
+  for (const write of writes)
+    for (const { key, text, span } of eachLeafOf(write.key, write.after?.value)) {
+      if (isBlankText(text)) continue;
+      unfilled.delete(key);
+      // Ciphertext may stand for a whole JSON object, and so does the object that replaces it.
+      if (span !== undefined) for (const parent of parentsOf(key)) unfilled.delete(parent);
+      if (unfilled.size === 0) return [];
+      if (!hasEncryptedPart(policies, key, text)) continue;
+      opaque.add(key);
+      unmoved.delete(digestOf(text));
+    }
+  return secrets.filter(
+    ({ key, digest }) =>
+      digest !== undefined &&
+      unfilled.has(key) &&
+      unmoved.has(digest) &&
+      !parentsOf(key).some(parent => opaque.has(parent)),
   );
-  const renamed = new Set<StoredSecret['digest']>(
-    leaves.flatMap(({ key, text }) => (opaque.has(key) ? digestOf(text) : [])),
-  );
-  return ({ key, digest }) =>
-    filled.has(key) || renamed.has(digest) || parentsOf(key).some(parent => opaque.has(parent));
 }
 
 /**
@@ -116,7 +130,9 @@ function survivalTestOf(
  * a common text such as `true`, a host or a port, or a word inside a longer value. These cause only a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
-  if (goal.kind !== 'edit') return;
+  const isWhollyEncrypted = ({ key, after }: Write) =>
+    encryptedParts(policies, key, after?.value ?? '')[0]?.key === key;
+  if (goal.kind !== 'edit' || writes.every(isWhollyEncrypted)) return;
   const secretLeavesOf = (key: string, value: string | null | undefined) =>
     encryptedParts(policies, key, value ?? '')
       .flatMap(part => leavesOf(part.key, part.text))
@@ -130,10 +146,14 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
     return secretLeavesOf(key, plain).map(leaf => ({ ...leaf, hasLeft: !places.has(leaf.key) }));
   });
   if (secrets.length === 0) return;
+  const revealsAny = (leaf: ValuePart) => secrets.some(({ text }) => reveals(leaf.text, text));
   const oldLeaves = writes.flatMap(({ key, before }) =>
-    plainLeavesOf(policies, key, before?.plain ?? before?.value),
+    plainLeavesOf(policies, key, before?.plain ?? before?.value, revealsAny),
   );
-  const newLeaves = writes.flatMap(({ key, after }) => plainLeavesOf(policies, key, after?.value));
+  const oldKeys = new Set(oldLeaves.map(({ key }) => key));
+  const newLeaves = writes.flatMap(({ key, after }) =>
+    plainLeavesOf(policies, key, after?.value, leaf => oldKeys.has(leaf.key) || revealsAny(leaf)),
+  );
   const newKeys = new Set(newLeaves.map(({ key }) => key));
   const oldSecrets = new Map(secrets.map(({ key, text }) => [key, text]));
   const newSecretTexts = new Set(

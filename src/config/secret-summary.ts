@@ -24,7 +24,7 @@ export function storedSecretsOf(
   key: string,
   value: string | null | undefined,
 ): StoredSecret[] {
-  return secretsOf(policies, key, value).map(({ key, text }) => ({
+  return secretsOf(policies, key, value, MAX_LISTED_SECRETS).map(({ key, text }) => ({
     key,
     digest: isBlankText(text) ? undefined : digestOf(text),
   }));

@@ -51,23 +51,25 @@ export function leavesOf(
   value: string | null | undefined,
   isWanted: (leaf: ValuePart) => boolean = () => true,
 ): ValuePart[] {
-  if (typeof value !== 'string' || isOutline(key, value)) return [];
-  const whole = () => [{ key, text: value }].filter(isWanted);
-  if (!isContainer(value)) return whole();
-  const leaves: ValuePart[] = [];
-  let keyChars = 0;
-  for (const { key: member, start, end } of jsonMembersOf(key, value)) {
-    keyChars += member.length;
-    if (keyChars > MAX_MEMBER_KEY_CHARS) return whole();
-    const json = value.slice(start, end);
-    const leaf: ValuePart = {
-      key: member,
-      text: json.startsWith('"') ? JSON.parse(json) : json,
-      span: [start, end],
-    };
+  let leaves: ValuePart[] = [];
+  for (const leaf of eachLeafOf(key, value)) {
+    if (leaf.span === undefined) leaves = [];
     if (isWanted(leaf)) leaves.push(leaf);
   }
   return leaves;
+}
+
+/** The leaves one by one. If their keys turn out to be too long, the last is the whole value. */
+export function* eachLeafOf(key: string, value: string | null | undefined): Generator<ValuePart, void> {
+  if (typeof value !== 'string' || isOutline(key, value)) return;
+  if (!isContainer(value)) return yield { key, text: value };
+  let keyChars = 0;
+  for (const { key: member, start, end } of jsonMembersOf(key, value)) {
+    keyChars += member.length;
+    if (keyChars > MAX_MEMBER_KEY_CHARS) return yield { key, text: value };
+    const json = value.slice(start, end);
+    yield { key: member, text: json.startsWith('"') ? JSON.parse(json) : json, span: [start, end] };
+  }
 }
 
 export function ciphertextsOf(key: string, value: string | null | undefined): ValuePart[] {
@@ -79,18 +81,24 @@ export function isSecret(policies: readonly PlanPolicy[], { key, text }: ValuePa
   return isCiphertext(text) || (text !== '' && text !== 'null' && isSensitive(policies, key));
 }
 
-/** The secret leaves of a stored value. */
+/** The secret leaves of a stored value, or the whole value if it has more than `maxCount`. */
 export function secretsOf(
   policies: readonly PlanPolicy[],
   key: string,
   value: string | null | undefined,
+  maxCount: number,
 ): ValuePart[] {
   const relevant = policies.filter(
     ({ prefix, sensitive, encrypt }) =>
       (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
   if (relevant.length === 0) return ciphertextsOf(key, value);
-  return leavesOf(key, value, leaf => isSecret(relevant, leaf));
+  const secrets: ValuePart[] = [];
+  for (const leaf of eachLeafOf(key, value)) {
+    if (leaf.span === undefined) return isSecret(relevant, leaf) ? [leaf] : [];
+    if (isSecret(relevant, leaf) && secrets.push(leaf) > maxCount) return [{ key, text: value ?? '' }];
+  }
+  return secrets;
 }
 
 /** Whether the name or the text of a leaf suggests a password, a token or a private key. */
