@@ -4,15 +4,12 @@
  */
 import { directoryOutlinedBy, type Member, parseOutline } from '../document/outline.ts';
 import { parentsOf, pathOf } from '../document/paths.ts';
+import { trimName } from '../document/shape.ts';
 import type { Layer, LayerEntry } from './read-layer.ts';
-
-/** With an escape or an empty segment, one member may have several paths, so its whole object is kept. */
-const AMBIGUOUS_SEGMENT = /%|^\/|\/\//;
 
 /** The layers with only the keys that may hide or be hidden. */
 export function overlappingKeysOf(layers: readonly Layer[]): readonly Layer[] {
   const roots = findOverlaps(layers);
-  if (roots.has('')) return layers;
   const overlaps = (path: string) => roots.has(path) || parentsOf(path).some(parent => roots.has(parent));
   return layers.map(layer => {
     const { prefix, entries } = layer;
@@ -33,14 +30,15 @@ function findOverlaps(layers: readonly Layer[]): Set<string> {
   for (const { prefix, entries } of layers)
     for (const entry of entries.values())
       for (const [at, { name, type }] of listedIn(pathOf(prefix, entry.key), entry)) {
+        // Another layer may have a member with an escaped name at its usual path.
+        const usualPath = directoryOutlinedBy(pathOf(prefix, entry.key)) + trimName(name);
+        if (at !== usualPath) roots.add(at).add(usualPath);
         if (type === 'null') nulls.add(at);
         if (name.includes('/')) withSlashedName.add(at);
       }
   const isValue = (path: string) => layers.some(layer => hasKeyAt(layer, path));
   const addRootsAbove = (path: string): void => {
     for (const parent of parentsOf(path)) if (isValue(parent) || nulls.has(parent)) roots.add(parent);
-    const ambiguousAt = path.search(AMBIGUOUS_SEGMENT);
-    if (ambiguousAt !== -1) roots.add(parentsOf(path.slice(0, ambiguousAt + 1)).at(-1) ?? '');
   };
   for (const { prefix, entries } of layers)
     for (const { key } of entries.values()) addRootsAbove(pathOf(prefix, key));

@@ -252,18 +252,17 @@ export class Reading {
 
   #findHiders(): Map<string, Hider>[] {
     const hiders = this.#layers.map(() => new Map<string, Hider>());
-    const root = Place.rootOf(LayerReader.stackOf(overlappingKeysOf(this.#sources)));
-    const pending: [place: Place, hider: Hider | undefined][] = [[root, undefined]];
-    for (const [place, outer] of pending) {
+    const visit = (place: Place, outer: Hider | undefined): void => {
       const { value, above } = place;
-      for (const [, member] of above.members()) pending.push([member, outer]);
-      if (value === undefined) continue;
+      for (const [, member] of above.members()) visit(member, outer);
+      if (value === undefined) return;
       const { layer, key, text } = value;
       const hider = outer ?? replacementOf(value, above);
       if (text !== undefined && hider !== undefined) hiders[layer.index]?.set(key, hider);
       const own = this.#keepsKeysBelow(value) ? undefined : { key, isNull: text === undefined };
-      pending.push([place.upTo(layer.index).withoutValue, own?.isNull ? own : (outer ?? own)]);
-    }
+      visit(place.upTo(layer.index).withoutValue, own?.isNull ? own : (outer ?? own));
+    };
+    visit(Place.rootOf(LayerReader.stackOf(overlappingKeysOf(this.#sources))), undefined);
     return hiders;
   }
 }

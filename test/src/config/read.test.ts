@@ -131,7 +131,7 @@ describe('reading layers', () => {
     const upper = { a: '2', ...exact({ b: null, d: null }), same: '2' };
     const kept = overlappingKeysOf(layersOf(lower, upper)).flatMap(({ entries }) => [...entries.values()]);
     expect(kept.map(({ key }) => key)).to.have.members([
-      ...['/0/a/x', '/0/b/x', '/0/d', '/0/e/%2F/x', '/0/e/y'],
+      ...['/0/a/x', '/0/b/x', '/0/d'],
       ...['/1/a', `/1/${OUTLINE_NAME}`],
     ]);
   });
@@ -144,6 +144,13 @@ describe('reading layers', () => {
         .flatMap(({ key }) => (key.endsWith('host') ? key : []));
     expect(keptUnder({})).to.deep.equal([]);
     expect(keptUnder({ 'api/tls': 'off' })).to.deep.equal(['/0/api/host']);
+  });
+
+  it('a null removes a member that only one of the layers stores under an escaped name', () => {
+    expect(variables(exact({ a: 1, '/a': { x: 1 } }), exact({ '/a': null }))).to.deep.equal(['/0/a']);
+    expect(variables(exact({ '/a': { x: 1 } }), exact({ a: { y: 1 }, '/a': null }))).to.deep.equal([
+      '/1/a/y',
+    ]);
   });
 
   it('every reader follows a recorded order, and puts an added member last', () => {
