@@ -8,6 +8,7 @@
  */
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../document/encrypted.ts';
 import { parentsOf } from '../document/paths.ts';
+import { DigestSet } from './digest-set.ts';
 import { restoreSecretMembers } from './kept-members.ts';
 import type { PlanFinding } from './plan-findings.ts';
 import type {
@@ -76,52 +77,55 @@ export function reviewSecrets(target: Target, goal: Goal, planned: readonly Writ
 function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind === 'rotate') return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
-  // Most secrets get a new value from their own write, so only the others are searched for in all writes.
-  const candidates: StoredSecret[] = [];
-  const wholeValues: string[] = [];
+  const keys: string[] = [];
+  const isLost = lossTestOf(policies, writes);
   for (const write of writes) {
     const { key, before, after } = write;
     if (named.has(key) || (goal.kind === 'move' && after === undefined)) continue;
-    const text = before?.plain ?? before?.value;
-    const secrets = findLost(before?.secrets ?? storedSecretsOf(policies, key, text), policies, [write]);
-    if (secrets.length > 1 && candidates.length + secrets.length > MAX_LISTED_SECRETS) wholeValues.push(key);
-    else candidates.push(...secrets);
+    // Most secrets get a new value from their own write, which saves reading all the others.
+    const isLostHere = lossTestOf(policies, [write]);
+    const lost: string[] = [];
+    for (const secret of before?.secrets ?? storedSecretsOf(policies, key, before?.plain ?? before?.value))
+      if (isLostHere(secret) && isLost(secret) && lost.push(secret.key) > MAX_LISTED_SECRETS) break;
+    keys.push(...(lost.length > 1 && keys.length + lost.length > MAX_LISTED_SECRETS ? [key] : lost));
   }
-  const pruned = (goal.kind === 'import' && goal.prunedSecrets) || [];
-  const lost = findLost([...candidates, ...pruned], policies, writes);
-  const keys = [...lost.map(({ key }) => key), ...wholeValues];
+  if (goal.kind === 'import')
+    for (const secret of goal.prunedSecrets ?? []) if (isLost(secret)) keys.push(secret.key);
   const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
   if (keys.length > 0) yield { code: 'secret-lost', keys, by };
 }
 
-/** The secrets that the writes neither give a new value, nor store under another encrypted name. */
-function findLost(
-  secrets: readonly StoredSecret[],
+/** Tests that the writes neither give a secret a new value, nor store its text under another encrypted name. */
+function lossTestOf(
   policies: readonly PlanPolicy[],
   writes: readonly Write[],
-): StoredSecret[] {
-  const unfilled = new Set(secrets.flatMap(({ key, digest }) => (digest === undefined ? [] : key)));
-  if (unfilled.size === 0) return [];
-  const unmoved = new Set(secrets.map(({ digest }) => digest));
-  const opaque = new Set<string>();
-  for (const write of writes)
-    for (const { key, text, span } of eachLeafOf(write.key, write.after?.value)) {
-      if (isBlankText(text)) continue;
-      unfilled.delete(key);
-      // Ciphertext may stand for a whole JSON object, and so does the object that replaces it.
-      if (span !== undefined) for (const parent of parentsOf(key)) unfilled.delete(parent);
-      if (unfilled.size === 0) return [];
-      if (!hasEncryptedPart(policies, key, text)) continue;
-      opaque.add(key);
-      unmoved.delete(digestOf(text));
-    }
-  return secrets.filter(
-    ({ key, digest }) =>
-      digest !== undefined &&
-      unfilled.has(key) &&
-      unmoved.has(digest) &&
-      !parentsOf(key).some(parent => opaque.has(parent)),
-  );
+): (secret: StoredSecret) => boolean {
+  function* digestsOf(textsOf: (leaf: ValuePart) => string[]): Generator<number> {
+    for (const { key, after } of writes)
+      for (const leaf of eachLeafOf(key, after?.value))
+        if (!isBlankText(leaf.text)) yield* textsOf(leaf).map(digestOf);
+  }
+  const isOpaque = ({ key, text }: ValuePart) => hasEncryptedPart(policies, key, text);
+  let lastMember = '';
+  // Ciphertext may stand for a whole JSON object, and so does the object that replaces it.
+  function keysFilledBy({ key, span }: ValuePart): string[] {
+    if (span === undefined) return [key];
+    const parents = parentsOf(key);
+    const lastShared = parents.findLastIndex(parent => lastMember.startsWith(`${parent}/`));
+    lastMember = key;
+    return [key, ...parents.slice(lastShared + 1)];
+  }
+  let filled: DigestSet;
+  let opaque: DigestSet;
+  let renamed: DigestSet;
+  return ({ key, digest }) => {
+    if (digest === undefined) return false;
+    filled ??= new DigestSet(digestsOf(keysFilledBy));
+    if (filled.has(digestOf(key))) return false;
+    opaque ??= new DigestSet(digestsOf(leaf => (isOpaque(leaf) ? [leaf.key] : [])));
+    renamed ??= new DigestSet(digestsOf(leaf => (isOpaque(leaf) ? [leaf.text] : [])));
+    return !renamed.has(digest) && !parentsOf(key).some(parent => opaque.has(digestOf(parent)));
+  };
 }
 
 /**
@@ -130,23 +134,25 @@ function findLost(
  * a common text such as `true`, a host or a port, or a word inside a longer value. These cause only a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
-  const isWhollyEncrypted = ({ key, after }: Write) =>
-    encryptedParts(policies, key, after?.value ?? '')[0]?.key === key;
-  if (goal.kind !== 'edit' || writes.every(isWhollyEncrypted)) return;
-  const secretLeavesOf = (key: string, value: string | null | undefined) =>
-    encryptedParts(policies, key, value ?? '')
-      .flatMap(part => leavesOf(part.key, part.text))
-      .filter(({ text }) => !isBlankText(text));
+  if (goal.kind !== 'edit' || ![...stored.values()].some(isDecrypted)) return;
+  const mayBeExposed = exposureTestOf(policies, writes);
+  const secretLeavesOf = (key: string, value: string | null | undefined, isWanted = mayBeExposed) =>
+    encryptedParts(policies, key, value ?? '').flatMap(part =>
+      leavesOf(part.key, part.text, leaf => isWanted(leaf) && !isBlankText(leaf.text)),
+    );
   const written = new Map(writes.map(({ key, after }) => [key, after?.value]));
-  const secrets = [...stored].flatMap(([name, { plain, value }]) => {
-    if (plain === undefined || plain === value) return [];
+  const secrets = [...stored].flatMap(([name, version]) => {
     const key = keyOf(name);
-    const remaining = secretLeavesOf(key, written.has(key) ? written.get(key) : plain);
-    const places = new Set(remaining.map(leaf => leaf.key));
-    return secretLeavesOf(key, plain).map(leaf => ({ ...leaf, hasLeft: !places.has(leaf.key) }));
+    const leaves = isDecrypted(version) ? secretLeavesOf(key, version.plain) : [];
+    const left = new Set(written.has(key) ? leaves.map(leaf => leaf.key) : []);
+    if (left.size > 0)
+      for (const kept of secretLeavesOf(key, written.get(key), leaf => left.has(leaf.key)))
+        left.delete(kept.key);
+    return leaves.map(leaf => ({ ...leaf, hasLeft: left.has(leaf.key) }));
   });
   if (secrets.length === 0) return;
-  const revealsAny = (leaf: ValuePart) => secrets.some(({ text }) => reveals(leaf.text, text));
+  const texts = [...new Set(secrets.map(({ text }) => text))];
+  const revealsAny = (leaf: ValuePart) => texts.some(text => reveals(leaf.text, text));
   const oldLeaves = writes.flatMap(({ key, before }) =>
     plainLeavesOf(policies, key, before?.plain ?? before?.value, revealsAny),
   );
@@ -161,18 +167,45 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
       .flatMap(({ key, after }) => secretLeavesOf(key, after?.value))
       .flatMap(({ key, text }) => (oldSecrets.get(key) === text ? [] : text)),
   );
-  for (const { key, text, hasLeft } of secrets) {
+  const copiesOf = (text: string): ValuePart[] => {
     const known = new Set(oldLeaves.flatMap(leaf => (reveals(leaf.text, text) ? leaf.key : [])));
     const added = newLeaves.filter(leaf => reveals(leaf.text, text) && !known.has(leaf.key));
     // A plain value that already had this text may be renamed, as with a section whose user and password are equal.
-    if (added.length <= [...known].filter(name => !newKeys.has(name)).length) continue;
-    for (const { key: into, text: plain } of added) {
+    return added.length > [...known].filter(name => !newKeys.has(name)).length ? added : [];
+  };
+  const copies = new Map(texts.map(text => [text, copiesOf(text)]));
+  for (const { key, text, hasLeft } of secrets) {
+    for (const { key: into, text: plain } of copies.get(text) ?? []) {
       if (hasLeft && !newSecretTexts.has(text) && !mayBeChance(plain, { key, text }))
         yield { code: 'secret-exposed', keys: [key], into };
       else if (hasLeft || text.length >= MIN_SEARCHED_CHARS)
         yield { code: 'secret-copied', keys: [key], into };
     }
   }
+}
+
+function isDecrypted({ plain, value }: Version): boolean {
+  return plain !== undefined && plain !== value;
+}
+
+/** A quick test that holds for every secret that a new or changed plain leaf reveals, and for few others. */
+function exposureTestOf(
+  policies: readonly PlanPolicy[],
+  writes: readonly Write[],
+): (secret: ValuePart) => boolean {
+  const digestOfLeaf = ({ key, text }: ValuePart) => digestOf(`${key}\0${text}`);
+  function* oldDigests(): Generator<number> {
+    for (const { key, before } of writes)
+      for (const leaf of eachPlainLeafOf(policies, key, before?.plain ?? before?.value))
+        yield digestOfLeaf(leaf);
+  }
+  const unchanged = new DigestSet(oldDigests());
+  const texts = [''];
+  for (const { key, after } of writes)
+    for (const leaf of eachPlainLeafOf(policies, key, after?.value))
+      if (!unchanged.has(digestOfLeaf(leaf))) texts.push(leaf.text);
+  const changed = `${texts.join('\0')}\0`;
+  return ({ text }) => changed.includes(`\0${text}\0`) || reveals(changed, text);
 }
 
 function reveals(text: string, secret: string): boolean {
@@ -317,7 +350,7 @@ export function keepStoredSecrets(
   const values = new Map(goal.values);
   const kept = new Set<string>();
   for (const [key, { value: stored, lease, secrets: summary }] of entries) {
-    const secrets = lease === undefined ? (summary ?? storedSecretsOf(policies, key, stored)) : [];
+    const secrets = lease === undefined ? (summary ?? [...storedSecretsOf(policies, key, stored)]) : [];
     if (stored === null || secrets.length === 0) continue;
     const wanted = values.get(key)?.value ?? '';
     const isBlank = leavesOf(key, wanted).every(({ text }) => isBlankText(text));
@@ -350,16 +383,25 @@ export function hasEncryptedPart(
   return value !== null && encryptedParts(policies, key, value).length > 0;
 }
 
-/** The leaves of a value that no policy encrypts. */
 function plainLeavesOf(
   policies: readonly PlanPolicy[],
   key: string,
   value: string | null | undefined,
-  isWanted?: (leaf: ValuePart) => boolean,
+  isWanted: (leaf: ValuePart) => boolean,
 ): ValuePart[] {
+  const leaves: ValuePart[] = [];
+  for (const leaf of eachPlainLeafOf(policies, key, value)) if (isWanted(leaf)) leaves.push(leaf);
+  return leaves;
+}
+
+/** The leaves of a value that no policy encrypts. */
+function* eachPlainLeafOf(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null | undefined,
+): Generator<ValuePart, void> {
   const parts = new Set(encryptedParts(policies, key, value ?? '').map(part => part.key));
-  if (parts.has(key)) return [];
-  return leavesOf(key, value, isWanted).filter(
-    leaf => parts.size === 0 || ![leaf.key, ...parentsOf(leaf.key)].some(name => parts.has(name)),
-  );
+  if (parts.has(key)) return;
+  for (const leaf of eachLeafOf(key, value))
+    if (parts.size === 0 || ![leaf.key, ...parentsOf(leaf.key)].some(name => parts.has(name))) yield leaf;
 }

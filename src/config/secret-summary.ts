@@ -11,26 +11,29 @@ type Summary = Version & { readonly secrets: readonly StoredSecret[] };
 export function secretSummarizer(policies: readonly PlanPolicy[]): (key: string, stored: Version) => Summary {
   let count = 0;
   return (key, { value, mod = 0 }) => {
-    const secrets = storedSecretsOf(policies, key, value);
+    const secrets: StoredSecret[] = [];
+    let hasText = false;
+    for (const secret of storedSecretsOf(policies, key, value)) {
+      hasText ||= secret.digest !== undefined;
+      if (secrets.length <= MAX_LISTED_SECRETS) secrets.push(secret);
+    }
     count += secrets.length;
     if (count <= MAX_LISTED_SECRETS || secrets.length <= 1) return { value: '', mod, secrets };
-    const digest = secrets.some(secret => secret.digest !== undefined) ? digestOf(value ?? '') : undefined;
+    const digest = hasText ? digestOf(value ?? '') : undefined;
     return { value: '', mod, secrets: [{ key, digest }] };
   };
 }
 
-export function storedSecretsOf(
+export function* storedSecretsOf(
   policies: readonly PlanPolicy[],
   key: string,
   value: string | null | undefined,
-): StoredSecret[] {
-  return secretsOf(policies, key, value, MAX_LISTED_SECRETS).map(({ key, text }) => ({
-    key,
-    digest: isBlankText(text) ? undefined : digestOf(text),
-  }));
+): Generator<StoredSecret, void> {
+  for (const leaf of secretsOf(policies, key, value))
+    yield { key: leaf.key, digest: isBlankText(leaf.text) ? undefined : digestOf(leaf.text) };
 }
 
-/** A 53-bit hash. It need not be cryptographic: it is never shown, and a collision could only suppress a warning. */
+/** A 53-bit hash. It need not be cryptographic: it is never shown, and a collision could only suppress a finding. */
 export function digestOf(text: string): number {
   let [high, low] = [text.length, 0];
   for (let index = 0; index < text.length; index += 1) {

@@ -81,24 +81,18 @@ export function isSecret(policies: readonly PlanPolicy[], { key, text }: ValuePa
   return isCiphertext(text) || (text !== '' && text !== 'null' && isSensitive(policies, key));
 }
 
-/** The secret leaves of a stored value, or the whole value if it has more than `maxCount`. */
-export function secretsOf(
+/** The secret leaves of a stored value. */
+export function* secretsOf(
   policies: readonly PlanPolicy[],
   key: string,
   value: string | null | undefined,
-  maxCount: number,
-): ValuePart[] {
+): Generator<ValuePart, void> {
   const relevant = policies.filter(
     ({ prefix, sensitive, encrypt }) =>
       (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
-  if (relevant.length === 0) return ciphertextsOf(key, value);
-  const secrets: ValuePart[] = [];
-  for (const leaf of eachLeafOf(key, value)) {
-    if (leaf.span === undefined) return isSecret(relevant, leaf) ? [leaf] : [];
-    if (isSecret(relevant, leaf) && secrets.push(leaf) > maxCount) return [{ key, text: value ?? '' }];
-  }
-  return secrets;
+  if (relevant.length === 0) yield* ciphertextsOf(key, value);
+  else for (const leaf of eachLeafOf(key, value)) if (isSecret(relevant, leaf)) yield leaf;
 }
 
 /** Whether the name or the text of a leaf suggests a password, a token or a private key. */

@@ -55,6 +55,14 @@ describe('the plan of an import', () => {
     expect(findingsOf(planned)).to.deep.equal(['secret-lost /p/few/0,/p/few/1,/p/many']);
   });
 
+  it('finds one emptied secret in a JSON value that has too many to list', () => {
+    const users = (last: string) => json([...Array(MAX_LISTED_SECRETS).fill('a'), last]);
+    const planned = planOf({ users: users('b') }, importing({ users: users('') }), [
+      { prefix: '/p/', sensitive: ['**'] },
+    ]);
+    expect(findingsOf(planned)).to.deep.equal([`secret-lost /p/users/${MAX_LISTED_SECRETS}`]);
+  });
+
   for (const keep of [false, true])
     it(`a summary of pruned secrets gives the same plan as their values${keep ? ', with keepSecrets' : ''}`, () => {
       const stored = {
