@@ -12,6 +12,8 @@ import { layerOf, READERS, type ReadOptions, read } from './read.ts';
 import { type Member, membersOf } from './read-member.ts';
 import { overriddenProperties } from './read-properties.ts';
 import { type Change, nullsOf, type ResolvedChange } from './resolve-change.ts';
+import { digestOf } from './secret-summary.ts';
+import { isBlankText, isContainer } from './secret-values.ts';
 
 type Texts = ReadonlyMap<string, string>;
 
@@ -30,10 +32,11 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
   ];
   // A hidden key has its own warning, and would be a difference too.
   if (hidden.length === 0) {
+    const abbreviate = abbreviatorOf([current, goal, promoted]);
     const differing = unlessTooComplex(() =>
       differingMembers(
-        documentOf(prefix, [current, goal], READERS.render),
-        documentOf(prefix, [promoted], READERS.render),
+        documentOf(prefix, [current, goal].map(abbreviate), READERS.render),
+        documentOf(prefix, [abbreviate(promoted)], READERS.render),
         keeps,
       ),
     );
@@ -136,6 +139,20 @@ function uncoveredKeys(current: Texts, promoted: Texts): string[] {
   if (ended.length === 0) return [];
   const objects = new Set([...promoted.keys()].flatMap(key => [...after.parentsOf(key)]));
   return ended.filter(key => objects.has(key));
+}
+
+/** A JSON value without keys above or below it is compared as a whole, so a short one can stand for it. */
+function abbreviatorOf(parts: readonly Texts[]): (texts: Texts) => Texts {
+  const merged = new Set<string>();
+  for (const key of parts.flatMap(texts => [...texts.keys()]))
+    for (const parent of parentsOf(key))
+      if (parts.some(texts => texts.has(parent))) merged.add(parent).add(key);
+  const abbreviate = (key: string, text: string): string => {
+    if (merged.has(key) || directoryOutlinedBy(key) !== undefined || isBlankText(text) || !isContainer(text))
+      return text;
+    return text.trimStart().startsWith('[') ? `[${digestOf(text)}]` : `{"digest":${digestOf(text)}}`;
+  };
+  return texts => new Map([...texts].map(([key, text]) => [key, abbreviate(key, text)]));
 }
 
 function documentOf(prefix: string, layers: readonly Texts[], options: ReadOptions): Member {
