@@ -18,8 +18,11 @@ export class TextList {
     return index;
   }
 
-  at(index: number): string {
-    return this.#bytes.toString('utf16le', this.#startOf(index), this.#texts.get(index, TEXT.end));
+  /** A string, cut off after `maxLength` characters. */
+  at(index: number, maxLength = Number.POSITIVE_INFINITY): string {
+    const start = this.#startOf(index);
+    const end = Math.min(this.#texts.get(index, TEXT.end), start + 2 * maxLength);
+    return this.#bytes.toString('utf16le', start, end);
   }
 
   #startOf(index: number): number {

@@ -129,15 +129,15 @@ class PackedOutline implements Outline {
     if (this.#lastFound?.path === path) return this.#lastFound.member;
     this.#lastRank = this.#rankOf(path);
     const position = this.#sorted[this.#lastRank];
-    if (position === undefined || this.#paths.at(position) !== path) return undefined;
+    if (position === undefined || this.#paths.at(position, path.length + 1) !== path) return undefined;
     this.#lastFound = { path, member: this.#memberAt(position, path) };
     return this.#lastFound.member;
   }
 
-  /** How many members sort before a path. */
+  /** How many members sort before a path. A listed path can be very long, so only its start is read. */
   #rankOf(path: string): number {
     const isBefore = (rank: number): boolean =>
-      rank < 0 || (rank < this.size && this.#paths.at(this.#sorted[rank] as number) < path);
+      rank < 0 || (rank < this.size && this.#paths.at(this.#sorted[rank] as number, path.length) < path);
     const last = this.#lastRank;
     if (isBefore(last)) return isBefore(last + 1) ? partitionPoint(last + 2, this.size, isBefore) : last + 1;
     if (isBefore(last - 1)) return last;
