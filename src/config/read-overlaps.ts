@@ -7,9 +7,36 @@ import { parentsOf, pathOf } from '../document/paths.ts';
 import { trimName } from '../document/shape.ts';
 import type { Layer, LayerEntry } from './read-layer.ts';
 
-/** The layers with only the keys that may hide or be hidden. */
-export function overlappingKeysOf(layers: readonly Layer[]): readonly Layer[] {
-  const roots = findOverlaps(layers);
+const BATCH_KEYS = 2_000;
+
+/**
+ * The layers with only the keys that may hide or be hidden. They come in parts, since one value may lie above all keys.
+ * Each part has all values with keys below them. A null or a special name in an outline depends on every key below it,
+ * so with those there is only one part.
+ */
+export function* overlappingKeysOf(layers: readonly Layer[]): Generator<readonly Layer[], void> {
+  const { roots, hasNullsOrNames } = findOverlaps(layers);
+  const overlapping = keysAtOrBelow(roots, layers);
+  if (hasNullsOrNames) return yield overlapping;
+  const parts = overlapping.map(layer => {
+    const all = [...layer.entries.values()];
+    const isShared = ({ key }: LayerEntry) =>
+      roots.has(pathOf(layer.prefix, key)) || directoryOutlinedBy(key) !== undefined;
+    return { layer, shared: all.filter(isShared), others: all.filter(entry => !isShared(entry)) };
+  });
+  const size = Math.max(BATCH_KEYS, ...parts.map(({ shared }) => shared.length));
+  for (let start = 0; start === 0 || parts.some(({ others }) => start < others.length); start += size)
+    yield parts.map(({ layer, shared, others }) =>
+      withOnly(layer, [...shared, ...others.slice(start, start + size)]),
+    );
+}
+
+/** The outlines of the other keys can still be looked up. */
+function withOnly(layer: Layer, kept: readonly LayerEntry[]): Layer {
+  return { ...layer, entries: { get: key => layer.entries.get(key), values: () => kept } };
+}
+
+function keysAtOrBelow(roots: ReadonlySet<string>, layers: readonly Layer[]): Layer[] {
   const overlaps = (path: string) => roots.has(path) || parentsOf(path).some(parent => roots.has(parent));
   return layers.map(layer => {
     const { prefix, entries } = layer;
@@ -19,13 +46,12 @@ export function overlappingKeysOf(layers: readonly Layer[]): readonly Layer[] {
         overlaps(path) || listedIn(path, entry).some(([at, { type }]) => type === 'null' && overlaps(at))
       );
     });
-    // The outlines of the other keys can still be looked up.
-    return { ...layer, entries: { get: key => entries.get(key), values: () => kept } };
+    return withOnly(layer, kept);
   });
 }
 
 /** The paths of the values and nulls that have keys below them, and of the nulls that meet a value. */
-function findOverlaps(layers: readonly Layer[]): Set<string> {
+function findOverlaps(layers: readonly Layer[]): { roots: Set<string>; hasNullsOrNames: boolean } {
   const [roots, nulls, withSlashedName] = [new Set<string>(), new Set<string>(), new Set<string>()];
   for (const { prefix, entries } of layers)
     for (const entry of entries.values())
@@ -36,6 +62,7 @@ function findOverlaps(layers: readonly Layer[]): Set<string> {
         if (type === 'null') nulls.add(at);
         if (name.includes('/')) withSlashedName.add(at);
       }
+  const hasNullsOrNames = roots.size + nulls.size + withSlashedName.size > 0;
   const isValue = (path: string) => layers.some(layer => hasKeyAt(layer, path));
   const addRootsAbove = (path: string): void => {
     for (const parent of parentsOf(path)) if (isValue(parent) || nulls.has(parent)) roots.add(parent);
@@ -49,7 +76,7 @@ function findOverlaps(layers: readonly Layer[]): Set<string> {
   // Other layers adopt a name such as `/api` only if this one has keys for it, so an overlap below it needs all of them.
   for (const root of [...roots])
     for (const parent of parentsOf(root)) if (withSlashedName.has(parent)) roots.add(parent);
-  return roots;
+  return { roots, hasNullsOrNames };
 }
 
 /** Under `/app`, both `/app/db` and `/appdb` have the path `db`. */

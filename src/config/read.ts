@@ -163,7 +163,9 @@ export class Reading {
    * later layer simply has too.
    */
   hiddenKeys(layerIndex = 0): Map<string, string> {
-    return new Map([...this.#hidersIn(layerIndex)].map(([key, hider]) => [key, hider.key]));
+    const hidden = new Map<string, string>();
+    for (const [key, hider] of this.#hidersIn(layerIndex)) hidden.set(key, hider.key);
+    return hidden;
   }
 
   // ---- The document ----
@@ -262,7 +264,8 @@ export class Reading {
       const own = this.#keepsKeysBelow(value) ? undefined : { key, isNull: text === undefined };
       visit(place.upTo(layer.index).withoutValue, own?.isNull ? own : (outer ?? own));
     };
-    visit(Place.rootOf(LayerReader.stackOf(overlappingKeysOf(this.#sources))), undefined);
+    for (const part of overlappingKeysOf(this.#sources))
+      visit(Place.rootOf(LayerReader.stackOf(part)), undefined);
     return hiders;
   }
 }

@@ -129,7 +129,9 @@ describe('reading layers', () => {
   it('the search for hidden keys reads only those above or below a value or a null', () => {
     const lower = { 'a/x': '1', 'b/x': '1', 'c/x': '1', d: '1', 'e/%2F/x': '1', 'e/y': '1', same: '1' };
     const upper = { a: '2', ...exact({ b: null, d: null }), same: '2' };
-    const kept = overlappingKeysOf(layersOf(lower, upper)).flatMap(({ entries }) => [...entries.values()]);
+    const kept = [...overlappingKeysOf(layersOf(lower, upper))]
+      .flat()
+      .flatMap(({ entries }) => [...entries.values()]);
     expect(kept.map(({ key }) => key)).to.have.members([
       ...['/0/a/x', '/0/b/x', '/0/d'],
       ...['/1/a', `/1/${OUTLINE_NAME}`],
@@ -139,7 +141,8 @@ describe('reading layers', () => {
   it('the search for hidden keys reads a member with a slash in its name only if keys overlap in it', () => {
     const lower = exact({ '/api': { host: 'a', tls: { on: true } }, '/web': { host: 'b' } });
     const keptUnder = (upper: Texts) =>
-      overlappingKeysOf(layersOf(lower, upper))
+      [...overlappingKeysOf(layersOf(lower, upper))]
+        .flat()
         .flatMap(({ entries }) => [...entries.values()])
         .flatMap(({ key }) => (key.endsWith('host') ? key : []));
     expect(keptUnder({})).to.deep.equal([]);
@@ -151,6 +154,14 @@ describe('reading layers', () => {
     expect(variables(exact({ '/a': { x: 1 } }), exact({ a: { y: 1 }, '/a': null }))).to.deep.equal([
       '/1/a/y',
     ]);
+  });
+
+  it('the search for hidden keys reads very many keys below one value in parts, and finds them all', () => {
+    const paths = Array.from({ length: 4_500 }, (_, index) => `app/${index}`);
+    const layers = layersOf(Object.fromEntries(paths.map(path => [path, '1'])), { app: '' });
+    expect([...overlappingKeysOf(layers)]).to.have.length(3);
+    const hidden = read(layers, READERS.env).hiddenKeys(0);
+    expect(paths.filter(path => hidden.get(`/0/${path}`) !== '/1/app')).to.deep.equal([]);
   });
 
   it('every reader follows a recorded order, and puts an added member last', () => {
