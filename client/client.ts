@@ -82,7 +82,7 @@ import type {
 } from './results.ts';
 import { RootContext } from './root.ts';
 
-export type { HiddenKey } from '../src/config/resolve-change.ts';
+export type { HiddenKey } from '../src/config/plan-findings.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ApplyOptions, ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
 export type { PlanOptions, PromoteOptions } from './config/copy.ts';

@@ -3,9 +3,8 @@
  * still as it was read.
  */
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding, SkipReason } from '../../src/config/plan-findings.ts';
+import type { HiddenKey, PlanFinding, SkipReason } from '../../src/config/plan-findings.ts';
 import type { CopyGoal, EditGoal, Target, Version, Write } from '../../src/config/plan-model.ts';
-import type { HiddenKey } from '../../src/config/resolve-change.ts';
 import { isEncryptedAgain } from '../../src/config/secret-rules.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';

@@ -1,8 +1,14 @@
 /* What `plan` can find. */
 
 import { excerpt } from '../wire/text.ts';
-import type { HiddenKey } from './resolve-change.ts';
 import { type Describers, listKeys, quoteKey } from './wording.ts';
+
+/** A key that readers do not see after a change. */
+export interface HiddenKey {
+  readonly key: string;
+  /** The key that takes precedence. */
+  readonly hiddenBy: string;
+}
 
 export type SkipReason = 'withheld' | 'pinned' | 'encrypted';
 

@@ -3,8 +3,7 @@
 import type { EncryptionPolicy } from '../document/encrypted.ts';
 import type { JsonParser } from '../document/tree.ts';
 import type { PathPatterns } from './path-patterns.ts';
-import type { PlanFinding } from './plan-findings.ts';
-import type { HiddenKey } from './resolve-change.ts';
+import type { HiddenKey, PlanFinding } from './plan-findings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
   readonly sensitive?: readonly string[] | undefined;

@@ -16,9 +16,9 @@ import {
 import { copyOuterOutlines, type ListedMember, OutlineIndex } from '../document/outline-index.ts';
 import { rootKeyOf } from '../document/paths.ts';
 import { withOrder } from './member-order.ts';
+import type { HiddenKey } from './plan-findings.ts';
 import { findingsOfHidden } from './plan-findings.ts';
 import type { MoveGoal, Plan, Target, Write } from './plan-model.ts';
-import type { HiddenKey } from './resolve-change.ts';
 
 export function planMove(target: Target, goal: MoveGoal): Plan {
   const { base, entries } = target;

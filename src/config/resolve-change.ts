@@ -18,6 +18,7 @@ import {
 import { type ListedMember, OutlineIndex } from '../document/outline-index.ts';
 import { isTimeOfDay, plainScalar } from '../document/plain-scalar.ts';
 import { withOrder } from './member-order.ts';
+import type { HiddenKey } from './plan-findings.ts';
 
 export interface Change {
   /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
@@ -32,13 +33,6 @@ export interface Change {
   keeps(key: string): boolean;
   /** Whether a replaced outline loses its recorded order if the goal has none. Otherwise that order survives. */
   readonly dropsOrder?: boolean;
-}
-
-/** A key that readers do not see after a change. */
-export interface HiddenKey {
-  readonly key: string;
-  /** The key that takes precedence. */
-  readonly hiddenBy: string;
 }
 
 export interface ResolvedChange {
