@@ -62,7 +62,7 @@ function findOverlaps(layers: readonly Layer[]): { roots: Set<string>; hasNullsO
         if (type === 'null') nulls.add(at);
         if (name.includes('/')) withSlashedName.add(at);
       }
-  const hasNullsOrNames = roots.size + nulls.size + withSlashedName.size > 0;
+  const hasNames = roots.size + withSlashedName.size > 0;
   const isValue = (path: string) => layers.some(layer => hasKeyAt(layer, path));
   const addRootsAbove = (path: string): void => {
     for (const parent of parentsOf(path)) if (isValue(parent) || nulls.has(parent)) roots.add(parent);
@@ -76,7 +76,7 @@ function findOverlaps(layers: readonly Layer[]): { roots: Set<string>; hasNullsO
   // Other layers adopt a name such as `/api` only if this one has keys for it, so an overlap below it needs all of them.
   for (const root of [...roots])
     for (const parent of parentsOf(root)) if (withSlashedName.has(parent)) roots.add(parent);
-  return { roots, hasNullsOrNames };
+  return { roots, hasNullsOrNames: hasNames || [...nulls].some(path => roots.has(path)) };
 }
 
 /** Under `/app`, both `/app/db` and `/appdb` have the path `db`. */
