@@ -131,7 +131,8 @@ function lossTestOf(
 /**
  * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
  * one, it was renamed, and the plan is refused. A copy may be a coincidence, as with the password `postgres`, and so may
- * a common text such as `true`, a host or a port, or a word inside a longer value. These cause only a warning.
+ * a common text such as `true`, a host or a port, a word inside a longer value, or the new value of an existing
+ * member, unless the secret looks like a credential. These cause only a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind !== 'edit' || ![...stored.values()].some(isDecrypted)) return;
@@ -174,12 +175,26 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
     return added.length > [...known].filter(name => !newKeys.has(name)).length ? added : [];
   };
   const copies = new Map(texts.map(text => [text, copiesOf(text)]));
-  for (const { key, text, hasLeft } of secrets) {
-    for (const { key: into, text: plain } of copies.get(text) ?? []) {
-      if (hasLeft && !newSecretTexts.has(text) && !mayBeChance(plain, { key, text }))
-        yield { code: 'secret-exposed', keys: [key], into };
-      else if (hasLeft || text.length >= MIN_SEARCHED_CHARS)
-        yield { code: 'secret-copied', keys: [key], into };
+  const overwritten = new Set(
+    writes
+      .flatMap(({ key, before }) =>
+        plainLeavesOf(policies, key, before?.plain ?? before?.value, leaf => newKeys.has(leaf.key)),
+      )
+      .map(({ key }) => key),
+  );
+  const reportedTexts = new Set<string>();
+  for (const secret of secrets) {
+    const { key, text, hasLeft } = secret;
+    const added = copies.get(text) ?? [];
+    const isRenaming = (copy: ValuePart) =>
+      !mayBeChance(copy.text, secret) && (!overwritten.has(copy.key) || looksSecret(secret));
+    const renamed = hasLeft && !newSecretTexts.has(text) ? added.find(isRenaming) : undefined;
+    if (renamed !== undefined) yield { code: 'secret-exposed', keys: [key], into: renamed.key };
+    else if (hasLeft || text.length >= MIN_SEARCHED_CHARS) {
+      // This names each secret and each copy, but not each pair of them.
+      for (const copy of reportedTexts.has(text) ? added.slice(0, 1) : added)
+        yield { code: 'secret-copied', keys: [key], into: copy.key };
+      reportedTexts.add(text);
     }
   }
 }
@@ -219,7 +234,7 @@ function mayBeChance(text: string, { key, text: secret }: ValuePart): boolean {
 
 /** Whether a text is the secret, or has it in quotes, as invalid JSON does. */
 function hasAsValue(text: string, secret: string): boolean {
-  return text === secret || text.includes(JSON.stringify(secret));
+  return text === secret || (text.includes('"') && text.includes(JSON.stringify(secret)));
 }
 
 /** Patterns find no members in invalid JSON, so a stray comma would leave all of them plain, even one with a new text. */

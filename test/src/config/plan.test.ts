@@ -396,6 +396,24 @@ describe('the plan of an edit', () => {
     });
   });
 
+  it('only warns if an existing member gets the value of a removed secret, unless that is a credential', () => {
+    const goal: Goal = { kind: 'edit', values: versionsOf({ timeout: '5000' }), removes: () => true };
+    const lastFindings = ['account/limit', 'account/password'].map(path =>
+      findingsOf(planOf({ [path]: { value: SECRET, plain: '5000' }, timeout: '3000' }, goal)).at(-1),
+    );
+    expect(lastFindings).to.deep.equal([
+      'secret-copied /p/account/limit',
+      'secret-exposed /p/account/password',
+    ]);
+  });
+
+  it('names each of many equal secrets and each of their copies, but not each pair', () => {
+    const regions = JSON.stringify(Array(10).fill('eu-west-1'));
+    const goal: Goal = { kind: 'edit', values: versionsOf({ regions }), removes: () => false };
+    const findings = findingsOf(planOf({ account: { value: SECRET, plain: regions } }, goal));
+    expect([findings.length, new Set(findings).size]).to.deep.equal([19, 10]);
+  });
+
   it('only warns of a copy of a secret that stays encrypted', () => {
     expect(findingsAfter({ note: 'it is hunter2', initials: 'pw' })).to.deep.equal([
       'secret-copied /p/password',
