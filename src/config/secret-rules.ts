@@ -130,9 +130,8 @@ function lossTestOf(
 
 /**
  * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
- * one, it was renamed, and the plan is refused. A copy may be a coincidence, as with the password `postgres`, and so may
- * a common text such as `true`, a host or a port, a word inside a longer value, or the new value of an existing
- * member, unless the secret looks like a credential. These cause only a warning.
+ * one, it was renamed, and the plan is refused. What may be a coincidence, as with the password `postgres`, causes only
+ * a warning.
  */
 function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Iterable<PlanFinding> {
   if (goal.kind !== 'edit' || ![...stored.values()].some(isDecrypted)) return;
@@ -182,12 +181,13 @@ function* exposedSecrets({ goal, policies, stored, writes, keyOf }: Change): Ite
       )
       .map(({ key }) => key),
   );
+  const oldItems = new Set(oldLeaves.map(itemIdOf));
   const reportedTexts = new Set<string>();
   for (const secret of secrets) {
     const { key, text, hasLeft } = secret;
     const added = copies.get(text) ?? [];
     const isRenaming = (copy: ValuePart) =>
-      !mayBeChance(copy.text, secret) && (!overwritten.has(copy.key) || looksSecret(secret));
+      !oldItems.has(itemIdOf(copy)) && !mayBeChance(secret, copy.text, overwritten.has(copy.key));
     const renamed = hasLeft && !newSecretTexts.has(text) ? added.find(isRenaming) : undefined;
     if (renamed !== undefined) yield { code: 'secret-exposed', keys: [key], into: renamed.key };
     else if (hasLeft || text.length >= MIN_SEARCHED_CHARS) {
@@ -227,9 +227,17 @@ function reveals(text: string, secret: string): boolean {
   return hasAsValue(text, secret) || (secret.length >= MIN_SEARCHED_CHARS && text.includes(secret));
 }
 
-function mayBeChance(text: string, { key, text: secret }: ValuePart): boolean {
-  if (ADDRESS_NAME.test(key) && ADDRESS.test(secret)) return true;
-  return COMMON_TEXT.test(secret) || (WORD.test(secret) && !hasAsValue(text, secret));
+/** Stays the same if a leaf only moves within a list, as when an item before it is removed. */
+function itemIdOf({ key, text }: ValuePart): string {
+  return `${key.replace(/\/\d+(?=\/|$)/g, '/0')}\0${text}`;
+}
+
+/** Unless a secret is plainly a credential, only a new member with its whole text shows that it was renamed. */
+function mayBeChance(secret: ValuePart, copy: string, memberExisted: boolean): boolean {
+  const { key, text } = secret;
+  if (COMMON_TEXT.test(text) || (ADDRESS_NAME.test(key) && ADDRESS.test(text))) return true;
+  const isCredential = looksSecret(secret) && !WORD.test(text);
+  return !isCredential && (memberExisted || !hasAsValue(copy, text));
 }
 
 /** Whether a text is the secret, or has it in quotes, as invalid JSON does. */

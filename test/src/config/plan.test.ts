@@ -407,6 +407,36 @@ describe('the plan of an edit', () => {
     ]);
   });
 
+  it('only warns if a removed setting is part of a new value, or an existing member gets a default password', () => {
+    const stored = {
+      'account/region': { value: SECRET, plain: 'eu-west-1' },
+      password: { value: SECRET, plain: 'postgres' },
+      user: 'app',
+    };
+    const goal: Goal = {
+      kind: 'edit',
+      values: versionsOf({ zone: 'eu-west-1b', user: 'postgres' }),
+      removes: () => true,
+    };
+    expect(findingsOf(planOf(stored, goal)).slice(1)).to.deep.equal([
+      'secret-copied /p/account/region',
+      'secret-copied /p/password',
+    ]);
+  });
+
+  it('does not take the plain values that move up in a list for a renamed secret', () => {
+    const rest = [{ driver: 'sqlite' }, { user: 'Admin-1' }, { user: 'ann' }];
+    const plain = JSON.stringify([{ password: 'Admin-1' }, ...rest]);
+    const goal: Goal = {
+      kind: 'edit',
+      values: versionsOf({ dbs: JSON.stringify(rest) }),
+      removes: () => false,
+    };
+    expect(findingsOf(planOf({ dbs: { value: SECRET, plain } }, goal)).at(-1)).to.equal(
+      'secret-copied /p/dbs/0/password',
+    );
+  });
+
   it('names each of many equal secrets and each of their copies, but not each pair', () => {
     const regions = JSON.stringify(Array(10).fill('eu-west-1'));
     const goal: Goal = { kind: 'edit', values: versionsOf({ regions }), removes: () => false };
