@@ -232,12 +232,13 @@ function itemIdOf({ key, text }: ValuePart): string {
   return `${key.replace(/\/\d+(?=\/|$)/g, '/0')}\0${text}`;
 }
 
-/** Unless a secret is plainly a credential, only a new member with its whole text shows that it was renamed. */
+/** A renamed secret is the whole text of a new member. A credential also counts in an existing member, or in a URL. */
 function mayBeChance(secret: ValuePart, copy: string, memberExisted: boolean): boolean {
   const { key, text } = secret;
   if (COMMON_TEXT.test(text) || (ADDRESS_NAME.test(key) && ADDRESS.test(text))) return true;
   const isCredential = looksSecret(secret) && !WORD.test(text);
-  return !isCredential && (memberExisted || !hasAsValue(copy, text));
+  if (isCredential) return !hasAsValue(copy, text) && !copy.includes(`:${text}@`);
+  return memberExisted || !hasAsValue(copy, text);
 }
 
 /** Whether a text is the secret, or has it in quotes, as invalid JSON does. */

@@ -424,6 +424,16 @@ describe('the plan of an edit', () => {
     ]);
   });
 
+  it('only warns if a removed password is part of a new value, other than as the password of a URL', () => {
+    const lastFindings = ['hunter2.db.internal', 'postgres://app:hunter2@db'].map(host =>
+      findingsAfter({ password: undefined, host }).slice(1),
+    );
+    expect(lastFindings).to.deep.equal([
+      ['secret-copied /p/password'],
+      ['secret-exposed /p/password', 'plain-secret /p/host'],
+    ]);
+  });
+
   it('does not take the plain values that move up in a list for a renamed secret', () => {
     const rest = [{ driver: 'sqlite' }, { user: 'Admin-1' }, { user: 'ann' }];
     const plain = JSON.stringify([{ password: 'Admin-1' }, ...rest]);
