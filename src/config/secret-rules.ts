@@ -63,6 +63,8 @@ const WORD = /^[a-z]+$/;
 /** A port or a host name, which a pattern such as `db/*` encrypts too. */
 const ADDRESS = /^(?:\d{1,5}|[a-z\d-]+(?:\.[a-z\d-]+)+(?::\d{1,5})?)$/;
 const ADDRESS_NAME = /(?:host|hostname|port|address|addr|server|endpoint)$/i;
+const URL_PASSWORD = /:\/\/[^\s/:@]*:([^\s/]+)@/;
+const LIKE_JSON = /^\s*[[{]|"\s*:/;
 /** A member whose value a template fills in, such as `"password": "${PASSWORD}"`. */
 const PLACEHOLDER_MEMBER = /"[^"]*"\s*:\s*("?)(?:\$\{\w+\}|\{\{[\w\s.]+\}\})\1(?=\s*[,}])/g;
 
@@ -237,8 +239,8 @@ function mayBeChance(secret: ValuePart, copy: string, memberExisted: boolean): b
   const { key, text } = secret;
   if (COMMON_TEXT.test(text) || (ADDRESS_NAME.test(key) && ADDRESS.test(text))) return true;
   const isCredential = looksSecret(secret) && !WORD.test(text);
-  if (isCredential) return !hasAsValue(copy, text) && !copy.includes(`:${text}@`);
-  return memberExisted || !hasAsValue(copy, text);
+  const isWhole = copy === text || (LIKE_JSON.test(copy) && hasAsValue(copy, text));
+  return isCredential ? !isWhole && URL_PASSWORD.exec(copy)?.[1] !== text : memberExisted || !isWhole;
 }
 
 /** Whether a text is the secret, or has it in quotes, as invalid JSON does. */
@@ -252,7 +254,7 @@ function* secretsInInvalidJson({ goal, policies, writes }: Change): Iterable<Pla
   for (const { key, before, after } of writes) {
     const text = after?.value ?? '';
     if (before?.plain === undefined || before.plain === before.value) continue;
-    const isInvalidJson = /^\s*[[{]|"\s*:/.test(text) && !isContainer(text);
+    const isInvalidJson = LIKE_JSON.test(text) && !isContainer(text);
     if (!isInvalidJson || hasEncryptedPart(policies, key, text)) continue;
     // An INI file or a template starts like JSON too, and may replace the value if it sets none of its secrets.
     const secrets = encryptedParts(policies, key, before.plain);

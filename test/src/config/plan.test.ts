@@ -434,6 +434,13 @@ describe('the plan of an edit', () => {
     ]);
   });
 
+  it('takes neither a mail address for a URL nor a quotation for JSON', () => {
+    for (const host of ['mailto:hunter2@example.com', 'up{job="hunter2"}'])
+      expect(findingsAfter({ password: undefined, host }).slice(1)).to.deep.equal([
+        'secret-copied /p/password',
+      ]);
+  });
+
   it('does not take the plain values that move up in a list for a renamed secret', () => {
     const rest = [{ driver: 'sqlite' }, { user: 'Admin-1' }, { user: 'ann' }];
     const plain = JSON.stringify([{ password: 'Admin-1' }, ...rest]);
