@@ -7,7 +7,7 @@ import { Decrypter } from '../../client/config/reader.ts';
 import { hasCode } from '../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../client/recipes/history.ts';
 import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
-import { findUndecrypted } from '../../src/config/read-findings.ts';
+import { findUndecrypted } from '../../src/config/reading/warnings.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';

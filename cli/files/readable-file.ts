@@ -1,6 +1,6 @@
 /* Finds new files in which other users can read decrypted values. Their mode follows the umask, like that of any file. */
 import { constants, fstatSync, type Stats, statSync } from 'node:fs';
-import type { ReadFinding } from '../../src/config/read-findings.ts';
+import type { ReadFinding } from '../../src/config/reading/warnings.ts';
 
 /** Call it once the file has been created. `name` is what the warning calls it. */
 export function findReadableFile(path: string, decryptedKeys: readonly string[], name = path): ReadFinding[] {

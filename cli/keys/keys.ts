@@ -4,7 +4,7 @@ import type { Client, ClientError, Fields } from '../../client/client.ts';
 import { decryptEntry, findPlainSecretsIn, isEncryptedFormOf } from '../../client/config/secret-keys.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
 import { secretsInValue } from '../../src/config/ciphertext.ts';
-import { findUndecrypted } from '../../src/config/read-findings.ts';
+import { findUndecrypted } from '../../src/config/reading/warnings.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';

@@ -4,7 +4,7 @@ import type { Client, Entry } from '../../client/client.ts';
 import type { ReaderNotes } from '../../client/recipes/cache-file.ts';
 import type { View } from '../../client/recipes/view.ts';
 import { layerOf } from '../../src/config/read.ts';
-import { findUndecrypted } from '../../src/config/read-findings.ts';
+import { findUndecrypted } from '../../src/config/reading/warnings.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
 import { DocumentError } from '../../src/document/tree.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';

@@ -2,7 +2,7 @@ import { existsSync, statSync } from 'node:fs';
 import { currentPlatform } from '../../client/platform.ts';
 import type { View } from '../../client/recipes/view.ts';
 import { isStructure } from '../../src/config/read.ts';
-import type { Layer } from '../../src/config/read-layer.ts';
+import type { Layer } from '../../src/config/reading/typed-layer.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';
 import { keyPrefix } from '../keys/prefix.ts';

@@ -9,7 +9,7 @@ import type { EntryLookup, View } from '../../client/recipes/view.ts';
 import type { WatchTarget } from '../../client/recipes/watch.ts';
 import { mayHoldCiphertext, secretsInValue } from '../../src/config/ciphertext.ts';
 import { layerOf, READERS, read } from '../../src/config/read.ts';
-import { findUndecrypted } from '../../src/config/read-findings.ts';
+import { findUndecrypted } from '../../src/config/reading/warnings.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
 import { mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
-import type { LayerEntries } from '../../src/config/read-layer.ts';
+import type { LayerEntries } from '../../src/config/reading/typed-layer.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';

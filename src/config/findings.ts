@@ -1,6 +1,6 @@
 /* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
 import { PLAN_DESCRIBERS, type PlanFinding } from './plan-findings.ts';
-import { READ_DESCRIBERS, type ReadFinding } from './read-findings.ts';
+import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
 import { RECIPIENT_DESCRIBERS, type RecipientFinding } from './recipient-rules.ts';
 import type { Audience, Describers } from './wording.ts';
 

@@ -10,7 +10,7 @@ import { OutlineChange } from './outline-changes.ts';
 import type { PlanFinding } from './plan-findings.ts';
 import { layerOf, READERS, type ReadOptions, read } from './read.ts';
 import { type Member, membersOf } from './read-member.ts';
-import { overriddenProperties } from './read-properties.ts';
+import { overriddenProperties } from './reading/property-names.ts';
 import { type Change, nullsOf, type ResolvedChange } from './resolve-change.ts';
 import { digestOf } from './secret-summary.ts';
 import { isBlankText, isContainer } from './secret-values.ts';

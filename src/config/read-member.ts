@@ -1,6 +1,6 @@
 /* The merged document that `read` returns. */
 import type { ConfigMap, ConfigNode } from '../document/tree.ts';
-import type { StoredValue } from './read-place.ts';
+import type { StoredValue } from './reading/precedence.ts';
 
 /** A member has a value, or members. It has both only for a reader that keeps the keys below a value. */
 export interface Member {

@@ -5,7 +5,7 @@
 import { directoryOutlinedBy, type Member, parseOutline } from '../document/outline.ts';
 import { parentsOf, pathOf } from '../document/paths.ts';
 import { trimName } from '../document/shape.ts';
-import type { Layer, LayerEntry } from './read-layer.ts';
+import type { Layer, LayerEntry } from './reading/typed-layer.ts';
 
 const BATCH_KEYS = 2_000;
 

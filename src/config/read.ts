@@ -2,8 +2,8 @@
  * The reading half of the configuration engine. `settings`, `env`, `render`, `export` and the console format what
  * `read` returns.
  *
- * - `read-layer.ts` gives each layer the names and types of the others, so a canary sees what its promotion gives.
- * - `read-place.ts` decides which layer wins at a path.
+ * - `reading/typed-layer.ts` gives each layer the names and types of the others, so a canary sees what its promotion gives.
+ * - `reading/precedence.ts` decides which layer wins at a path.
  * - This file interprets the winning texts, with the options in which readers differ.
  *
  * Ciphertext is an ordinary string here. A reader finds the secrets in its result, has those decrypted, and reads again.
@@ -24,10 +24,10 @@ import {
   unquotedValue,
 } from '../document/tree.ts';
 import { isArmoured } from './ciphertext.ts';
-import { type Layer, type LayerEntry, LayerReader } from './read-layer.ts';
 import { type Member, membersOf } from './read-member.ts';
 import { overlappingKeysOf } from './read-overlaps.ts';
-import { Place, type StoredValue } from './read-place.ts';
+import { Place, type StoredValue } from './reading/precedence.ts';
+import { type Layer, type LayerEntry, LayerReader } from './reading/typed-layer.ts';
 
 export interface ReadOptions {
   /**

@@ -1,5 +1,5 @@
 import { Properties } from 'properties-file/parser';
-import { restoreDots } from '../../../src/config/read-properties.ts';
+import { restoreDots } from '../../../src/config/reading/property-names.ts';
 import type { ConfigMap } from '../../../src/document/tree.ts';
 import { lineAt } from '../../../src/text/json-fault.ts';
 import {

@@ -1,11 +1,11 @@
 import { expect } from 'chai';
 import { SettingReader } from '../../../client/recipes/setting-reader.ts';
+import { propertiesOf } from '../../../src/config/properties.ts';
 import { layerOf, READERS, type ReadOptions, read } from '../../../src/config/read.ts';
-import type { Layer } from '../../../src/config/read-layer.ts';
 import { treeOfMembers } from '../../../src/config/read-member.ts';
 import { allMembers, secretsOf } from '../../../src/config/read-needed-secrets.ts';
 import { overlappingKeysOf } from '../../../src/config/read-overlaps.ts';
-import { propertiesOf } from '../../../src/config/rendered-properties.ts';
+import type { Layer } from '../../../src/config/reading/typed-layer.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { formatOutline, OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { type ConfigMap, type ConfigNode, Literal, treeOf } from '../../../src/document/tree.ts';

@@ -1,5 +1,5 @@
 /* One layer, read with the names and types that its keys will have once the layers are promoted into one prefix. */
-import { Document, type DocumentNode } from '../document/document.ts';
+import { Document, type DocumentNode } from '../../document/document.ts';
 import {
   directoriesOf,
   directoryOutlinedBy,
@@ -11,10 +11,10 @@ import {
   outlinesIn,
   parseOutline,
   recordedOrderOf,
-} from '../document/outline.ts';
-import { rootKeyOf } from '../document/paths.ts';
-import { type Shape, trimName } from '../document/shape.ts';
-import { byCodePoint } from '../wire/key-order.ts';
+} from '../../document/outline.ts';
+import { rootKeyOf } from '../../document/paths.ts';
+import { type Shape, trimName } from '../../document/shape.ts';
+import { byCodePoint } from '../../wire/key-order.ts';
 
 export interface LayerEntry {
   readonly key: string;

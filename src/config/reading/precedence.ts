@@ -2,11 +2,11 @@
  * How layers override each other. At each path, the value of the last layer that has one replaces everything that the
  * layers up to that one have there, even if it is a JSON object. The keys of later layers replace single members.
  */
-import type { DocumentNode } from '../document/document.ts';
-import { mergeOrders } from '../document/outline.ts';
-import { rootKeyOf } from '../document/paths.ts';
-import { byCodePoint } from '../wire/key-order.ts';
-import type { LayerReader } from './read-layer.ts';
+import type { DocumentNode } from '../../document/document.ts';
+import { mergeOrders } from '../../document/outline.ts';
+import { rootKeyOf } from '../../document/paths.ts';
+import { byCodePoint } from '../../wire/key-order.ts';
+import type { LayerReader } from './typed-layer.ts';
 
 /** What one layer stores at a path. */
 export interface StoredValue {

@@ -1,6 +1,6 @@
 /* What `read` and its readers can find. */
-import type { Secret } from './ciphertext.ts';
-import { type Describers, listKeys, quoteKey } from './wording.ts';
+import type { Secret } from '../ciphertext.ts';
+import { type Describers, listKeys, quoteKey } from '../wording.ts';
 
 export type ReadFinding =
   /** A reader without an identity returns these values as ciphertext. */

@@ -2,9 +2,9 @@
  * The document as the properties that Spring binds. Spring merges its sources by property name, and several paths have
  * the same name, such as `server.port` and `server: {port}`. So a later layer also overrides by name here.
  */
-import { type ConfigNode, DocumentError, Literal } from '../document/tree.ts';
-import { type Member, membersOf } from './read-member.ts';
-import type { StoredValue } from './read-place.ts';
+import { type ConfigNode, DocumentError, Literal } from '../../document/tree.ts';
+import { type Member, membersOf } from '../read-member.ts';
+import type { StoredValue } from './precedence.ts';
 
 export interface Property {
   readonly name: string;

@@ -1,7 +1,14 @@
 /* Chooses the properties of a rendered file, so that Spring binds it as it would bind the layers. */
-import type { ReadFinding } from './read-findings.ts';
+
 import type { Member } from './read-member.ts';
-import { findOverridden, listProperties, listsOf, type Property, relaxedIdOf } from './read-properties.ts';
+import {
+  findOverridden,
+  listProperties,
+  listsOf,
+  type Property,
+  relaxedIdOf,
+} from './reading/property-names.ts';
+import type { ReadFinding } from './reading/warnings.ts';
 
 /** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
 const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
