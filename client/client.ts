@@ -13,7 +13,7 @@ import {
   planRollback,
   planUpdate,
   withWarnings,
-} from './config/copy.ts';
+} from './config/promote-and-rollback.ts';
 import { ClientError, errorAfterWrite, hasCode } from './errors.ts';
 import type { ClientEvents } from './monitor.ts';
 import { Namespace } from './namespace.ts';
@@ -82,10 +82,10 @@ import type {
 } from './results.ts';
 import { RootContext } from './root.ts';
 
-export type { HiddenKey } from '../src/config/plan-findings.ts';
+export type { HiddenKey } from '../src/config/planning/warnings.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ApplyOptions, ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
-export type { PlanOptions, PromoteOptions } from './config/copy.ts';
+export type { PlanOptions, PromoteOptions } from './config/promote-and-rollback.ts';
 export type * from './options.ts';
 export type { Diff, Difference } from './recipes/diff.ts';
 export type { KeySelection } from './recipes/key-selection.ts';

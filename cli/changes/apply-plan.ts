@@ -1,7 +1,7 @@
 import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
+import { DIFF_ID_LENGTH } from '../../client/config/diff-id.ts';
 import { hasCode } from '../../client/errors.ts';
-import { DIFF_ID_LENGTH } from '../../client/recipes/diff-id.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { containsName } from '../keys/prefix.ts';

@@ -1,7 +1,7 @@
 /* Warnings for keys that lose a schema, masking or kept versions, because their policy changes or they are copied. */
 
 import type { Policy } from '../../client/client.ts';
-import { hasEncryptedPart } from '../../src/config/secret-rules.ts';
+import { hasEncryptedPart } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';

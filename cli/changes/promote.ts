@@ -1,5 +1,5 @@
 import type { ReviewablePlan } from '../../client/client.ts';
-import { plannerOf } from '../../client/config/copy.ts';
+import { plannerOf } from '../../client/config/promote-and-rollback.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';

@@ -1,6 +1,6 @@
 import { ClientError } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
-import { plannerOf } from '../../client/config/copy.ts';
+import { plannerOf } from '../../client/config/promote-and-rollback.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, reportError } from '../program/output.ts';

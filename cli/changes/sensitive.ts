@@ -1,5 +1,5 @@
 import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
-import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
+import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { Flag, Invocation } from '../program/command-spec.ts';
 import { policiesOf } from './policies.ts';

@@ -1,6 +1,6 @@
 import type { Client, Diff, Violation } from '../../client/client.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
-import { hasOutlineName } from '../../src/config/outline-changes.ts';
+import { hasOutlineName } from '../../src/document/outline-changes.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import { exactViolations } from '../../src/schema/exact-validation.ts';

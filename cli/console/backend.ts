@@ -1,11 +1,11 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
-import { plannerOf } from '../../client/config/copy.ts';
+import { plannerOf } from '../../client/config/promote-and-rollback.ts';
 import { describeKey } from '../../client/config/reader.ts';
 import { findPlainSecretsIn } from '../../client/config/secret-keys.ts';
-import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
 import { describeFindings } from '../../src/config/findings.ts';
-import { hasOutlineName } from '../../src/config/outline-changes.ts';
 import { isStructure } from '../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../src/config/secrets.ts';
+import { hasOutlineName } from '../../src/document/outline-changes.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';

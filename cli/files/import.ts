@@ -1,8 +1,8 @@
 import type { Client } from '../../client/client.ts';
 import { type ImportedKey, Importer, type ImportPlan } from '../../client/config/import.ts';
 import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
-import type { TextChange } from '../../src/config/outline-changes.ts';
 import { isEmptyDocument } from '../../src/document/flatten.ts';
+import type { TextChange } from '../../src/document/outline-changes.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';

@@ -1,4 +1,3 @@
-import { findLosses } from '../../src/config/losses.ts';
 import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
 import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
 import type { Shape } from '../../src/document/shape.ts';
@@ -16,6 +15,7 @@ import {
   type Parser,
   SettingsError,
 } from './formats/tree.ts';
+import { findLosses } from './import-losses.ts';
 
 /*
  * Flattens a configuration file into names and string values. The parsers in `formats` are loaded on demand, and

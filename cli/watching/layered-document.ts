@@ -1,6 +1,5 @@
 /* The text of the merged document of some layers. */
 import type { SecretFinder } from '../../client/config/view-secrets.ts';
-import { type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
 import { findReplacedItems, propertiesOf, splitIntoDocuments } from '../../src/config/properties.ts';
 import { READERS, read } from '../../src/config/read.ts';
 import type { Member } from '../../src/config/read-member.ts';
@@ -8,6 +7,7 @@ import { allMembers, secretsOf } from '../../src/config/read-needed-secrets.ts';
 import type { Property } from '../../src/config/reading/property-names.ts';
 import type { Layer } from '../../src/config/reading/typed-layer.ts';
 import type { ReadFinding } from '../../src/config/reading/warnings.ts';
+import { type Secret, secretsInValue } from '../../src/config/secrets.ts';
 import { type ConfigMap, Literal, unlessTooComplex } from '../../src/document/tree.ts';
 import { escapeControls } from '../../src/wire/text.ts';
 import { printProperties } from '../files/formats/properties-printer.ts';

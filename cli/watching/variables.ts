@@ -1,8 +1,9 @@
 /* The environment variables of some layers. */
-import { type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
+
 import { type LayerValue, READERS, type Reading, read } from '../../src/config/read.ts';
 import type { Layer } from '../../src/config/reading/typed-layer.ts';
 import { findUndecrypted, type ReadFinding } from '../../src/config/reading/warnings.ts';
+import { type Secret, secretsInValue } from '../../src/config/secrets.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 

@@ -2,10 +2,11 @@
  * A plan that a user can review. It commits its differences in one transaction, on the condition that the target is
  * still as it was read.
  */
+
+import type { CopyGoal, EditGoal, Target, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { HiddenKey, PlanFinding, SkipReason } from '../../src/config/plan-findings.ts';
-import type { CopyGoal, EditGoal, Target, Version, Write } from '../../src/config/plan-model.ts';
-import { isEncryptedAgain } from '../../src/config/secret-rules.ts';
+import type { HiddenKey, PlanFinding, SkipReason } from '../../src/config/planning/warnings.ts';
+import { isEncryptedAgain } from '../../src/config/secrets/rules.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -14,11 +15,11 @@ import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import type { Diff, Difference } from '../recipes/diff.ts';
-import { diffIdOf } from '../recipes/diff-id.ts';
 import { Exclusion } from '../recipes/exclusion.ts';
 import { isSelected } from '../recipes/key-selection.ts';
 import type { KeyState } from '../recipes/key-state.ts';
-import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from '../recipes/one-revision.ts';
+import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from './commit.ts';
+import { diffIdOf } from './diff-id.ts';
 import { readSurroundings } from './surroundings.ts';
 import { loadPolicies, rejectRefusals, withoutReencryptions } from './target.ts';
 import { TargetGuard } from './target-guard.ts';

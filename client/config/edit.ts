@@ -1,7 +1,8 @@
 /* Loads what a user edits, decrypted if there is an identity, and plans to store the result. */
+
+import type { PlanPolicy, Version } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/plan-findings.ts';
-import type { PlanPolicy, Version } from '../../src/config/plan-model.ts';
+import type { PlanFinding } from '../../src/config/planning/warnings.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { readState } from '../recipes/key-state.ts';
 import type { Entry } from '../results.ts';

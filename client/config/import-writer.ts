@@ -1,12 +1,11 @@
 /* Applies the writes of an import: in one revision if they fit, and otherwise in batches while they are being planned. */
-import type { Write } from '../../src/config/plan-model.ts';
+import type { Write } from '../../src/config/plan.ts';
 import { type Condition, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { hasCode, ignoring } from '../errors.ts';
 import type { TxnOp } from '../options.ts';
 import { batchesOf } from '../recipes/batches.ts';
 import type { ClientContext } from '../recipes/context.ts';
-import { diffIdOf } from '../recipes/diff-id.ts';
 import {
   dryRun,
   fitsOneRevision,
@@ -15,7 +14,8 @@ import {
   MAX_WRITES_PER_REVISION,
   transactionOf,
   writeOf,
-} from '../recipes/one-revision.ts';
+} from './commit.ts';
+import { diffIdOf } from './diff-id.ts';
 
 /** What an import has done so far. */
 export interface ImportCounts {

@@ -2,9 +2,11 @@
  * Loads the target of an import, and plans it. A file is compared with the stored document as a whole. Bulk data does
  * not fit in memory, so it is planned batch by batch while it is written.
  */
+
+import type { ImportGoal, Plan, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/plan-findings.ts';
-import type { ImportGoal, Plan, StoredSecret, Version, Write } from '../../src/config/plan-model.ts';
+import type { StoredSecret } from '../../src/config/planning/goals.ts';
+import type { PlanFinding } from '../../src/config/planning/warnings.ts';
 import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
@@ -18,9 +20,9 @@ import { hasCode, ignoring } from '../errors.ts';
 import { batchesOf } from '../recipes/batches.ts';
 import { backOff, type ClientContext } from '../recipes/context.ts';
 import { rangeOfPrefix } from '../recipes/key-ranges.ts';
-import { hasLevel } from '../recipes/one-revision.ts';
 import type { Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
+import { hasLevel } from './commit.ts';
 import { type ImportCounts, ImportWriter, type WriteMessage } from './import-writer.ts';
 import {
   comparedCharsOf,

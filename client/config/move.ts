@@ -1,8 +1,8 @@
 /* Renames keys. They may not fit in memory and may keep changing, so they are read, planned and committed batch by batch. */
 import { partitionPoint } from '../../src/collections/partition-point.ts';
+import type { Plan, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/plan-findings.ts';
-import type { Plan, Version, Write } from '../../src/config/plan-model.ts';
+import type { PlanFinding } from '../../src/config/planning/warnings.ts';
 import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
@@ -16,9 +16,9 @@ import type { TxnOp } from '../options.ts';
 import { batchesOf } from '../recipes/batches.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import { isSelected } from '../recipes/key-selection.ts';
-import { guardedWriteOf, hasLevel, MAX_WRITES_PER_REVISION, transactionOf } from '../recipes/one-revision.ts';
 import type { Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
+import { guardedWriteOf, hasLevel, MAX_WRITES_PER_REVISION, transactionOf } from './commit.ts';
 import type { WriteMessage } from './import-writer.ts';
 import { readEntries, streamEntries } from './stored-members.ts';
 import { readOuterOutlines, readSurroundings } from './surroundings.ts';

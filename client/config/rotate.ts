@@ -1,9 +1,9 @@
 /* Encrypts the secrets of a prefix for the current recipients of their policies. */
 
-import { mayHoldCiphertext } from '../../src/config/ciphertext.ts';
+import type { Version } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/plan-findings.ts';
-import type { Version } from '../../src/config/plan-model.ts';
+import type { PlanFinding } from '../../src/config/planning/warnings.ts';
+import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { encryptedParts, recipientsOf } from '../../src/document/encrypted.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { encryptText } from '../encryption/age.ts';
@@ -12,8 +12,8 @@ import { ignoring, localError } from '../errors.ts';
 import type { CallOptions, TxnOp } from '../options.ts';
 import { resolveScopes } from '../recipes/key-selection.ts';
 import { readState } from '../recipes/key-state.ts';
-import { checkFitsOneRevision, guardedWriteOf, transactionOf } from '../recipes/one-revision.ts';
 import { type ApplyOptions, targetOf } from './change-plan.ts';
+import { checkFitsOneRevision, guardedWriteOf, transactionOf } from './commit.ts';
 import { contextOfClient, type IdentityOption, identityFrom } from './target.ts';
 
 export interface RotationPlan {

@@ -3,8 +3,8 @@
  * an age identity file.
  */
 import type { Finding } from '../../src/config/findings.ts';
-import { findPlainSecrets } from '../../src/config/secret-rules.ts';
-import { leavesOf, looksSecret } from '../../src/config/secret-values.ts';
+import { findPlainSecrets } from '../../src/config/secrets/rules.ts';
+import { leavesOf, looksSecret } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Fields } from '../call.ts';

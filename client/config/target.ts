@@ -1,7 +1,7 @@
 /* What all plans need besides the keys: the policies, an identity, and the handling of a refusal. */
 import { describeFindings } from '../../src/config/findings.ts';
-import { isRefusal, type PlanFinding } from '../../src/config/plan-findings.ts';
-import type { Target, Version } from '../../src/config/plan-model.ts';
+import type { Target, Version } from '../../src/config/plan.ts';
+import { isRefusal, type PlanFinding } from '../../src/config/planning/warnings.ts';
 import { Identity } from '../encryption/identity.ts';
 import { ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';

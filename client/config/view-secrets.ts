@@ -3,8 +3,9 @@
  * decrypted too, since its override takes its type, and a setting may fall back to its last valid value. But one that
  * cannot be decrypted is an error only once the reader uses it.
  */
-import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
+
 import type { Layer } from '../../src/config/reading/typed-layer.ts';
+import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/secrets.ts';
 import type { Identity } from '../encryption/identity.ts';
 import type { Entry } from '../results.ts';
 

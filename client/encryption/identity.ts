@@ -1,4 +1,4 @@
-import { armouredParts, isArmoured, mayHoldCiphertext } from '../../src/config/ciphertext.ts';
+import { armouredParts, isArmoured, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import {
   type EncryptionPolicy,
   encryptedParts,

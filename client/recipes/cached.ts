@@ -1,6 +1,6 @@
-import { mayHoldCiphertext, secretsInValue } from '../../src/config/ciphertext.ts';
 import { ReportedFindings } from '../../src/config/findings.ts';
 import { findUndecrypted } from '../../src/config/reading/warnings.ts';
+import { mayHoldCiphertext, secretsInValue } from '../../src/config/secrets.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';

@@ -1,4 +1,4 @@
-import { areDifferent } from '../../src/config/resolve-change.ts';
+import { areDifferent } from '../../src/document/outline-changes.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';

@@ -1,4 +1,4 @@
-import { PathPatterns } from '../../src/config/path-patterns.ts';
+import { PathPatterns } from '../../src/document/path-patterns.ts';
 import { localError } from '../errors.ts';
 import type { ClientContext } from './context.ts';
 import { type KeyRange, rangeOfKey, rangeOfPrefix } from './key-ranges.ts';

@@ -1,7 +1,7 @@
-import { type Secret, secretsInValue } from '../../src/config/ciphertext.ts';
 import type { Reading } from '../../src/config/read.ts';
 import type { Member } from '../../src/config/read-member.ts';
 import { keysBelow, type Place, type StoredValue } from '../../src/config/reading/precedence.ts';
+import { type Secret, secretsInValue } from '../../src/config/secrets.ts';
 import { type ConfigNode, Literal, treeOf, unlessTooComplex } from '../../src/document/tree.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { kindOf, parseStored, type Validator, validate } from './setting-values.ts';

@@ -1,7 +1,7 @@
-import type { Secret } from '../../src/config/ciphertext.ts';
 import type { Finding } from '../../src/config/findings.ts';
 import type { Reading } from '../../src/config/read.ts';
 import { findUndecrypted } from '../../src/config/reading/warnings.ts';
+import type { Secret } from '../../src/config/secrets.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { type Fault, isWithin, Pass, type Result } from './setting-pass.ts';
 import type { SettingProblem, Validator } from './setting-values.ts';

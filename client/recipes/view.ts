@@ -1,4 +1,4 @@
-import type { Secret } from '../../src/config/ciphertext.ts';
+import type { Secret } from '../../src/config/secrets.ts';
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import { backoffMs } from '../backoff.ts';
 import { type SecretUse, ViewSecrets } from '../config/view-secrets.ts';

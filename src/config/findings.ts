@@ -1,8 +1,9 @@
 /* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
-import { PLAN_DESCRIBERS, type PlanFinding } from './plan-findings.ts';
+
+import type { Audience, Describers } from './findings/phrases.ts';
+import { PLAN_DESCRIBERS, type PlanFinding } from './planning/warnings.ts';
 import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
-import { RECIPIENT_DESCRIBERS, type RecipientFinding } from './recipient-rules.ts';
-import type { Audience, Describers } from './wording.ts';
+import { RECIPIENT_DESCRIBERS, type RecipientFinding } from './secrets/recipients.ts';
 
 /** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
 export type Finding = ReadFinding | PlanFinding | RecipientFinding;

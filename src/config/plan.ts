@@ -4,10 +4,25 @@
  *
  * This is a pure function. `client/config` loads the target, decrypts, and applies the writes.
  */
-import type { Goal, Plan, Target, Write } from './plan-model.ts';
-import { planMove } from './plan-move.ts';
-import { planValues } from './plan-values.ts';
-import { hasEncryptedPart, reviewSecrets } from './secret-rules.ts';
+
+import type {
+  CopyGoal,
+  EditGoal,
+  Goal,
+  ImportGoal,
+  Plan,
+  PlanPolicy,
+  Target,
+  Version,
+  Write,
+} from './planning/goals.ts';
+import { planMove } from './planning/move-keys.ts';
+import { planValues } from './planning/set-values.ts';
+import type { HiddenKey } from './planning/warnings.ts';
+import { reviewSecrets } from './secrets/rules.ts';
+import { hasEncryptedPart } from './secrets.ts';
+
+export type { CopyGoal, EditGoal, Goal, HiddenKey, ImportGoal, Plan, PlanPolicy, Target, Version, Write };
 
 export function plan(target: Target, goal: Goal): Plan {
   const planned =

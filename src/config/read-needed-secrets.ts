@@ -1,7 +1,7 @@
 /* Finds the secrets that a reader must decrypt. */
 import type { ConfigNode } from '../document/tree.ts';
-import { isArmoured, mayHoldCiphertext, type Secret, secretsInValue } from './ciphertext.ts';
 import type { Member } from './read-member.ts';
+import { isArmoured, mayHoldCiphertext, type Secret, secretsInValue } from './secrets.ts';
 
 /** A member and all those below it. */
 export function allMembers(root: Member): Member[] {

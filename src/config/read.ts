@@ -23,11 +23,11 @@ import {
   unlessTooComplex,
   unquotedValue,
 } from '../document/tree.ts';
-import { isArmoured } from './ciphertext.ts';
 import { type Member, membersOf } from './read-member.ts';
 import { overlappingKeysOf } from './read-overlaps.ts';
 import { Place, type StoredValue } from './reading/precedence.ts';
 import { type Layer, type LayerEntry, LayerReader } from './reading/typed-layer.ts';
+import { isArmoured } from './secrets.ts';
 
 export interface ReadOptions {
   /**

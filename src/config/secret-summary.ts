@@ -1,6 +1,6 @@
 /* Values that a change only removes or replaces may not fit in memory. A plan needs just a summary of their secrets. */
-import type { PlanPolicy, StoredSecret, Version } from './plan-model.ts';
-import { isBlankText, secretsOf } from './secret-values.ts';
+import type { PlanPolicy, StoredSecret, Version } from './planning/goals.ts';
+import { isBlankText, secretsOf } from './secrets.ts';
 
 /** A warning names only a few keys. Beyond this many secrets, a JSON value counts as one, whatever its members. */
 export const MAX_LISTED_SECRETS = 10_000;

@@ -1,6 +1,7 @@
 /* What `read` and its readers can find. */
-import type { Secret } from '../ciphertext.ts';
-import { type Describers, listKeys, quoteKey } from '../wording.ts';
+
+import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
+import type { Secret } from '../secrets.ts';
 
 export type ReadFinding =
   /** A reader without an identity returns these values as ciphertext. */

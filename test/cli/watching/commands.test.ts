@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
+import { transactionOf } from '../../../client/config/commit.ts';
 import { batchesOf } from '../../../client/recipes/batches.ts';
-import { transactionOf } from '../../../client/recipes/one-revision.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';

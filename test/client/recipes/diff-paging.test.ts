@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { planPromote, planRollback } from '../../../client/config/copy.ts';
+import { planPromote, planRollback } from '../../../client/config/promote-and-rollback.ts';
 import { diff } from '../../../client/recipes/diff.ts';
 import { resolveScopes } from '../../../client/recipes/key-selection.ts';
 import { readState } from '../../../client/recipes/key-state.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import { listKeys } from '../../../src/config/findings/phrases.ts';
 import { describeFindings, type Finding, ReportedFindings } from '../../../src/config/findings.ts';
-import { listKeys } from '../../../src/config/wording.ts';
 
 const hidden = (hiddenBy: string, ...keys: string[]): Finding => ({ code: 'hidden', keys, hiddenBy });
 

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { describeFindings } from '../../../src/config/findings.ts';
-import { PathPatterns } from '../../../src/config/path-patterns.ts';
+import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan.ts';
 import { plan } from '../../../src/config/plan.ts';
-import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan-model.ts';
-import { findPlainSecrets } from '../../../src/config/secret-rules.ts';
 import { MAX_LISTED_SECRETS, secretSummarizer } from '../../../src/config/secret-summary.ts';
+import { findPlainSecrets } from '../../../src/config/secrets/rules.ts';
+import { PathPatterns } from '../../../src/document/path-patterns.ts';
 import { parsePlainJson } from '../../../src/document/tree.ts';
 
 type Texts = Readonly<Record<string, string | Version>>;

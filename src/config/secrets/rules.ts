@@ -6,11 +6,10 @@
  * there, and give its finding a text in plan-findings.ts. The rules after those decide which secrets a plan
  * leaves alone, and which it encrypts again.
  */
-import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../document/encrypted.ts';
-import { parentsOf } from '../document/paths.ts';
-import { DigestSet } from './digest-set.ts';
-import { restoreSecretMembers } from './kept-members.ts';
-import type { PlanFinding } from './plan-findings.ts';
+
+import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
+import { parentsOf } from '../../document/paths.ts';
+import { DigestSet } from '../digest-set.ts';
 import type {
   CopyGoal,
   Goal,
@@ -20,16 +19,19 @@ import type {
   Target,
   Version,
   Write,
-} from './plan-model.ts';
-import { digestOf, MAX_LISTED_SECRETS, storedSecretsOf } from './secret-summary.ts';
+} from '../planning/goals.ts';
+import type { PlanFinding } from '../planning/warnings.ts';
+import { digestOf, MAX_LISTED_SECRETS, storedSecretsOf } from '../secret-summary.ts';
 import {
   ciphertextsOf,
   eachLeafOf,
+  hasEncryptedPart,
   isBlankText,
   isContainer,
   leavesOf,
   looksSecret,
-} from './secret-values.ts';
+} from '../secrets.ts';
+import { restoreSecretMembers } from './keep-secrets.ts';
 
 /** A planned change. Its keys are spelled as in the policies. */
 interface Change {
@@ -399,14 +401,6 @@ function hasNewValue({ key }: StoredSecret, values: ReadonlyMap<string, Version>
   return [key, ...parentsOf(key)].some(name =>
     leavesOf(name, values.get(name)?.value).some(leaf => leaf.key === key && !isBlankText(leaf.text)),
   );
-}
-
-export function hasEncryptedPart(
-  policies: readonly PlanPolicy[],
-  key: string,
-  value: string | null,
-): boolean {
-  return value !== null && encryptedParts(policies, key, value).length > 0;
 }
 
 function plainLeavesOf(

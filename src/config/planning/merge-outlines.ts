@@ -2,9 +2,9 @@
  * Works out what an import, a promotion or a rollback must write so that readers see its effect. Copying keys is not
  * enough: outlines are merged member by member, and a value can hide the keys below it.
  */
-import { isPlaceholder } from '../document/document.ts';
-import { isCiphertext } from '../document/encrypted.ts';
-import { isJsonObject } from '../document/json-members.ts';
+import { isPlaceholder } from '../../document/document.ts';
+import { isCiphertext } from '../../document/encrypted.ts';
+import { isJsonObject } from '../../document/json-members.ts';
 import {
   directoriesOf,
   directoryOutlinedBy,
@@ -14,11 +14,11 @@ import {
   outlineKeyOf,
   parseOutline,
   recordedOrderOf,
-} from '../document/outline.ts';
-import { type ListedMember, OutlineIndex } from '../document/outline-index.ts';
-import { isTimeOfDay, plainScalar } from '../document/plain-scalar.ts';
+} from '../../document/outline.ts';
+import { type ListedMember, OutlineIndex } from '../../document/outline-index.ts';
+import { isTimeOfDay, plainScalar } from '../../document/plain-scalar.ts';
 import { withOrder } from './member-order.ts';
-import type { HiddenKey } from './plan-findings.ts';
+import type { HiddenKey } from './warnings.ts';
 
 export interface Change {
   /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
@@ -56,24 +56,6 @@ function isSame(key: string, stored: string | undefined, text: string): boolean 
   if (stored === text || directoryOutlinedBy(key) === undefined) return stored === text;
   const outline = parseOutline(stored);
   return outline !== undefined && formatOutline(outline) === text;
-}
-
-/**
- * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
- * from YAML or was imported by 0.7.0. That is no difference.
- */
-export function comparableValue<Text extends string | null | undefined>(
-  key: string,
-  text: Text,
-): Text | string {
-  const members = directoryOutlinedBy(key) === undefined ? [] : [...(parseOutline(text) ?? [])];
-  if (!members.some(([, { strict }]) => strict)) return text;
-  return formatOutline(new Map(members.map(([path, { strict: _, ...member }]) => [path, member])));
-}
-
-/** Whether two values of a key differ. */
-export function areDifferent(key: string, first: string | null | undefined, second: typeof first): boolean {
-  return first !== second && comparableValue(key, first) !== comparableValue(key, second);
 }
 
 class Resolver {

@@ -1,9 +1,9 @@
 /* What `plan` takes and returns. */
 
-import type { EncryptionPolicy } from '../document/encrypted.ts';
-import type { JsonParser } from '../document/tree.ts';
-import type { PathPatterns } from './path-patterns.ts';
-import type { HiddenKey, PlanFinding } from './plan-findings.ts';
+import type { EncryptionPolicy } from '../../document/encrypted.ts';
+import type { PathPatterns } from '../../document/path-patterns.ts';
+import type { JsonParser } from '../../document/tree.ts';
+import type { HiddenKey, PlanFinding } from './warnings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
   readonly sensitive?: readonly string[] | undefined;

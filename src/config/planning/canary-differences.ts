@@ -2,18 +2,18 @@
  * A canary reads the source of a promotion as a layer over its target. These rules find the members that readers of
  * the target alone will see differently after the promotion. Copying keys cannot avoid that, so it causes a warning.
  */
-import { directoryOutlinedBy } from '../document/outline.ts';
-import { OutlineIndex } from '../document/outline-index.ts';
-import { parentsOf, rootKeyOf } from '../document/paths.ts';
-import { type ConfigNode, Literal, unlessTooComplex } from '../document/tree.ts';
-import { OutlineChange } from './outline-changes.ts';
-import type { PlanFinding } from './plan-findings.ts';
-import { layerOf, READERS, type ReadOptions, read } from './read.ts';
-import { type Member, membersOf } from './read-member.ts';
-import { overriddenProperties } from './reading/property-names.ts';
-import { type Change, nullsOf, type ResolvedChange } from './resolve-change.ts';
-import { digestOf } from './secret-summary.ts';
-import { isBlankText, isContainer } from './secret-values.ts';
+import { directoryOutlinedBy } from '../../document/outline.ts';
+import { OutlineChange } from '../../document/outline-changes.ts';
+import { OutlineIndex } from '../../document/outline-index.ts';
+import { parentsOf, rootKeyOf } from '../../document/paths.ts';
+import { type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
+import { layerOf, READERS, type ReadOptions, read } from '../read.ts';
+import { type Member, membersOf } from '../read-member.ts';
+import { overriddenProperties } from '../reading/property-names.ts';
+import { digestOf } from '../secret-summary.ts';
+import { isBlankText, isContainer } from '../secrets.ts';
+import { type Change, nullsOf, type ResolvedChange } from './merge-outlines.ts';
+import type { PlanFinding } from './warnings.ts';
 
 type Texts = ReadonlyMap<string, string>;
 

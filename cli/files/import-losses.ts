@@ -1,9 +1,15 @@
 /* What a document loses when it is stored as keys without outlines. */
 
-import type { Shape } from '../document/shape.ts';
-import { type ConfigMap, type ConfigNode, isBlank, type JsonParser, Literal } from '../document/tree.ts';
-import { layerOf, READERS, read } from './read.ts';
-import { treeOfMembers } from './read-member.ts';
+import { layerOf, READERS, read } from '../../src/config/read.ts';
+import { treeOfMembers } from '../../src/config/read-member.ts';
+import type { Shape } from '../../src/document/shape.ts';
+import {
+  type ConfigMap,
+  type ConfigNode,
+  isBlank,
+  type JsonParser,
+  Literal,
+} from '../../src/document/tree.ts';
 
 /** The paths of the values in a file that an export of its keys would change, rename or leave out. */
 export function findLosses(

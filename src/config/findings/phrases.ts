@@ -1,5 +1,5 @@
 /* What the text of a finding depends on besides the finding, and the phrases that findings share. */
-import { excerpt } from '../wire/text.ts';
+import { excerpt } from '../../wire/text.ts';
 
 /** Who reads a warning. A remedy names an option for the library, and a flag or a command for the others. */
 export type Audience = 'library' | 'cli' | 'console';

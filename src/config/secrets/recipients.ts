@@ -1,6 +1,6 @@
 /* What is probably a mistake in a new list of recipients. */
-import { type EncryptionPolicy, recipientsOf } from '../document/encrypted.ts';
-import { type Describers, listKeys, quoteKey } from './wording.ts';
+import { type EncryptionPolicy, recipientsOf } from '../../document/encrypted.ts';
+import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 /** `keys` is the prefix of the policy. */
 export type RecipientFinding =

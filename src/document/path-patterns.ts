@@ -1,5 +1,5 @@
-import { expandValue } from '../document/document.ts';
-import { matchesKeyPattern, reachesBelow } from '../document/key-pattern.ts';
+import { expandValue } from './document.ts';
+import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 
 /** Patterns such as `db/*`, which match keys and the members of JSON values alike. */
 export class PathPatterns {

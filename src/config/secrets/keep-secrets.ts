@@ -1,15 +1,15 @@
 /* Puts the stored secrets back into a JSON value whose new version leaves them blank. */
-import { jsonTextOf } from '../document/flatten.ts';
-import { trimName } from '../document/shape.ts';
+import { jsonTextOf } from '../../document/flatten.ts';
+import { trimName } from '../../document/shape.ts';
 import {
   type ConfigMap,
   type ConfigNode,
   type JsonParser,
   Literal,
   unlessTooComplex,
-} from '../document/tree.ts';
-import type { PlanPolicy } from './plan-model.ts';
-import { isBlankText, isSecret } from './secret-values.ts';
+} from '../../document/tree.ts';
+import type { PlanPolicy } from '../planning/goals.ts';
+import { isBlankText, isSecret } from '../secrets.ts';
 
 /** Returns `wanted` itself if it lacks no secret, and `stored` if nothing else differs. */
 export function restoreSecretMembers(

@@ -1,7 +1,7 @@
 /* What `plan` can find. */
 
-import { excerpt } from '../wire/text.ts';
-import { type Describers, listKeys, quoteKey } from './wording.ts';
+import { excerpt } from '../../wire/text.ts';
+import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 /** A key that readers do not see after a change. */
 export interface HiddenKey {

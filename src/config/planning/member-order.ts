@@ -1,5 +1,5 @@
 /* Keeps the recorded order of an object while its members change. */
-import { type Member, recordedOrderOf } from '../document/outline.ts';
+import { type Member, recordedOrderOf } from '../../document/outline.ts';
 
 /**
  * Gives the members of one object the positions of `order`, by key. One that `order` lacks gets none, and so comes last.

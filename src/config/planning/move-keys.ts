@@ -1,7 +1,7 @@
 /* Plans a batch of a move. Values move as they are stored, but each member takes its entry in an outline along. */
 
-import { isPlaceholder } from '../document/document.ts';
-import { isJsonObject } from '../document/json-members.ts';
+import { isPlaceholder } from '../../document/document.ts';
+import { isJsonObject } from '../../document/json-members.ts';
 import {
   directoriesOf,
   formatOutline,
@@ -12,13 +12,13 @@ import {
   outlineKeyOf,
   parseOutline,
   recordedOrderOf,
-} from '../document/outline.ts';
-import { copyOuterOutlines, type ListedMember, OutlineIndex } from '../document/outline-index.ts';
-import { rootKeyOf } from '../document/paths.ts';
+} from '../../document/outline.ts';
+import { copyOuterOutlines, type ListedMember, OutlineIndex } from '../../document/outline-index.ts';
+import { rootKeyOf } from '../../document/paths.ts';
+import type { MoveGoal, Plan, Target, Write } from './goals.ts';
 import { withOrder } from './member-order.ts';
-import type { HiddenKey } from './plan-findings.ts';
-import { findingsOfHidden } from './plan-findings.ts';
-import type { MoveGoal, Plan, Target, Write } from './plan-model.ts';
+import type { HiddenKey } from './warnings.ts';
+import { findingsOfHidden } from './warnings.ts';
 
 export function planMove(target: Target, goal: MoveGoal): Plan {
   const { base, entries } = target;

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { isContainer, leavesOf, looksSecret } from '../../../src/config/secret-values.ts';
+import { isContainer, leavesOf, looksSecret } from '../../../src/config/secrets.ts';
 
 describe('a value with very many objects', () => {
   const objects = '{},'.repeat(25_000);

@@ -1,10 +1,10 @@
-import type { Version, Write } from '../../src/config/plan-model.ts';
-import { comparableValue } from '../../src/config/resolve-change.ts';
+import type { Version, Write } from '../../src/config/plan.ts';
+import { comparableValue } from '../../src/document/outline-changes.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from './context.ts';
-import { listPolicies } from './policies.ts';
+import type { ClientContext } from '../recipes/context.ts';
+import { listPolicies } from '../recipes/policies.ts';
 
 /** 128 bits. With a shorter id, someone who can edit the source could search for a collision. */
 export const DIFF_ID_LENGTH = 32;

@@ -1,15 +1,17 @@
 /* What a change of an outline means to a user: the members whose type or name changes. */
+
+import { parseJson } from '../wire/json.ts';
+import { byCodePoint } from '../wire/key-order.ts';
+import { truncateText } from '../wire/text.ts';
 import {
   directoryOutlinedBy,
+  formatOutline,
   type Member,
   type MemberType,
   type Outline,
   parseOutline,
   recordedOrderOf,
-} from '../document/outline.ts';
-import { parseJson } from '../wire/json.ts';
-import { byCodePoint } from '../wire/key-order.ts';
-import { truncateText } from '../wire/text.ts';
+} from './outline.ts';
 
 /** Null means that the key does not exist. */
 export interface TextChange {
@@ -25,6 +27,24 @@ const MAX_VALUE_CHARS = 40;
 /** Whether a key has the name of an outline, and so is no setting of its own. */
 export function hasOutlineName(key: string): boolean {
   return directoryOutlinedBy(key) !== undefined;
+}
+
+/**
+ * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
+ * from YAML or was imported by 0.7.0. That is no difference.
+ */
+export function comparableValue<Text extends string | null | undefined>(
+  key: string,
+  text: Text,
+): Text | string {
+  const members = directoryOutlinedBy(key) === undefined ? [] : [...(parseOutline(text) ?? [])];
+  if (!members.some(([, { strict }]) => strict)) return text;
+  return formatOutline(new Map(members.map(([path, { strict: _, ...member }]) => [path, member])));
+}
+
+/** Whether two values of a key differ. */
+export function areDifferent(key: string, first: string | null | undefined, second: typeof first): boolean {
+  return first !== second && comparableValue(key, first) !== comparableValue(key, second);
 }
 
 export class OutlineChange {

@@ -1,13 +1,16 @@
-/* What the rules about secrets need to know of one value: its members, and which of them are blank or secret. */
+/*
+ * The secrets in one value. A secret is a key or a JSON member that a policy encrypts or marks as sensitive, or that is
+ * ciphertext. Ciphertext is found by its form alone, since a reader that starts from a cache file has no policies.
+ */
 
-import { isCiphertext, type ValuePart } from '../document/encrypted.ts';
-import { jsonMembersOf } from '../document/json-members.ts';
+import { encryptedParts, isCiphertext, type ValuePart } from '../document/encrypted.ts';
+import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-members.ts';
 import { isOutline } from '../document/outline.ts';
 import { isJson } from '../document/parse-value.ts';
 import { isSensitive } from '../document/sensitive.ts';
-import { armouredParts } from './ciphertext.ts';
-import type { PlanPolicy } from './plan-model.ts';
+import type { PlanPolicy } from './planning/goals.ts';
 
+const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
 /** After its header, an age file has a nonce of 16 bytes, the encrypted text, and a tag of 16 bytes. */
 const EMPTY_PAYLOAD_BYTES = 32;
 /** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value is one member. */
@@ -24,6 +27,45 @@ const REFERENCE_NAME = /existing|(?:pull|tls|certs?|certificates?|ca|custom|exte
 const NO_CREDENTIAL = /^(?:true|false|yes|no|on|off|\$\{.*\}|\{\{.*\}\})$/i;
 const CREDENTIAL_TEXT =
   /-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----|AGE-SECRET-KEY-|:\/\/[^\s/:@]{0,200}:[^\s/@${]{1,200}@/;
+
+/** An encrypted value, or one encrypted member of the JSON in `key`. */
+export interface Secret {
+  readonly key: string;
+  readonly ciphertext: string;
+}
+
+export function mayHoldCiphertext(value: string | null | undefined): value is string {
+  return value?.includes(ARMOUR_START) === true;
+}
+
+/** Looser than `isCiphertext`, so that a truncated file is an error, and is not taken for a password. */
+export function isArmoured(text: string): boolean {
+  return text.trimStart().startsWith(ARMOUR_START);
+}
+
+/** The armoured parts of a value. */
+export function armouredParts(key: string, value: string | null | undefined): ValuePart[] {
+  if (!mayHoldCiphertext(value)) return [];
+  if (!isJsonObject(value) && !isJsonList(value)) return isArmoured(value) ? [{ key, text: value }] : [];
+  // Only a string that begins with a dash, white space or an escape can be armoured.
+  const isWanted = (start: number) => value[start] === '"' && /^[-\\\s]/.test(value.charAt(start + 1));
+  return [...jsonMembersOf(key, value, { isWanted })].flatMap(({ key: member, start, end }) => {
+    const text: string = JSON.parse(value.slice(start, end));
+    return isArmoured(text) ? { key: member, text, span: [start, end] as const } : [];
+  });
+}
+
+export function secretsInValue(key: string, value: string | null | undefined): Secret[] {
+  return armouredParts(key, value).map(({ text }) => ({ key, ciphertext: text }));
+}
+
+export function hasEncryptedPart(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null,
+): boolean {
+  return value !== null && encryptedParts(policies, key, value).length > 0;
+}
 
 export function isContainer(text: string): boolean {
   return /^\s*[[{]/.test(text) && isJson(text);

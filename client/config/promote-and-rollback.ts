@@ -1,7 +1,7 @@
 /* The goals of a rollback, a promotion and an update. They differ only in where the new values come from. */
 
-import type { HiddenKey } from '../../src/config/plan-findings.ts';
-import type { CopyGoal, Version } from '../../src/config/plan-model.ts';
+import type { CopyGoal, Version } from '../../src/config/plan.ts';
+import type { HiddenKey } from '../../src/config/planning/warnings.ts';
 import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';

@@ -1,15 +1,15 @@
 /* Plans the goals that give keys new values: an import, an edit, an update, a promotion and a rollback. */
 
-import { isPinned } from '../document/encrypted.ts';
-import { isOutline } from '../document/outline.ts';
-import { OutlineIndex } from '../document/outline-index.ts';
-import { byCodePoint } from '../wire/key-order.ts';
-import { PathPatterns } from './path-patterns.ts';
-import { findingsOfHidden, type PlanFinding, type SkipReason } from './plan-findings.ts';
-import type { CopyGoal, Plan, Target, ValuesGoal, Version, Write } from './plan-model.ts';
-import { reviewPromotion } from './promotion-rules.ts';
-import { type ResolvedChange, resolveChange } from './resolve-change.ts';
-import { isLeftEncrypted, keepStoredSecrets } from './secret-rules.ts';
+import { isPinned } from '../../document/encrypted.ts';
+import { isOutline } from '../../document/outline.ts';
+import { OutlineIndex } from '../../document/outline-index.ts';
+import { PathPatterns } from '../../document/path-patterns.ts';
+import { byCodePoint } from '../../wire/key-order.ts';
+import { isLeftEncrypted, keepStoredSecrets } from '../secrets/rules.ts';
+import { reviewPromotion } from './canary-differences.ts';
+import type { CopyGoal, Plan, Target, ValuesGoal, Version, Write } from './goals.ts';
+import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
+import { findingsOfHidden, type PlanFinding, type SkipReason } from './warnings.ts';
 
 export function planValues(target: Target, requested: ValuesGoal): Plan {
   const { goal, kept } =

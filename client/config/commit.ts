@@ -1,5 +1,5 @@
 /* Packs many writes into one transaction, so that they share a revision. */
-import type { Write } from '../../src/config/plan-model.ts';
+import type { Write } from '../../src/config/plan.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
@@ -7,7 +7,7 @@ import type { Condition } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { localError } from '../errors.ts';
 import type { CallOptions, Txn, TxnOp } from '../options.ts';
-import type { ClientContext } from './context.ts';
+import type { ClientContext } from '../recipes/context.ts';
 
 /** The capacity of a full transaction of full nested transactions. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
