@@ -62,7 +62,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a registry that is over maxProperties accepts every leased key',
     file: 'src/schema/document-validation.js',
-    find: '(includesLeased && hasGrown(earlier, finding))',
+    find: 'includesLeased && hasGrown(earlier, finding)',
     replace: 'false',
     caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 17 },
   },
@@ -76,7 +76,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node replies to hash while it loads a snapshot',
     file: 'src/node/client-requests.js',
-    find: 'if (needsLoad && router !== undefined)',
+    find: 'if (needsLoad && router !== void 0)',
     replace: 'if (false)',
     caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 3 },
   },

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 export const CONSOLE_PAGE = 'cli/console/page';
 
 /**
- * Writes the page to `dist/console`.
+ * Writes the page to `dist/console`. Resolves with the files that it read.
  * @param {string} root
  */
 export async function buildConsole(root) {
@@ -32,6 +32,7 @@ export async function buildConsole(root) {
   );
   const notices = [...new Set(packages)].sort().map(path => noticeOf(join(root, path)));
   writeFileSync(join(outdir, 'THIRD-PARTY-NOTICES.txt'), notices.join(`\n${'-'.repeat(80)}\n\n`));
+  return [...Object.keys(metafile.inputs), `${CONSOLE_PAGE}/index.html`];
 }
 
 /** @param {string} directory of a package */

@@ -3,22 +3,22 @@
 // It builds what has changed, and then loads the compiled file in place of each TypeScript file. A loader such as tsx
 // would still need that build, since tests start nodes and workers from dist/. This way there is one copy of each module,
 // and a test behaves as it does under `npm test`. Debuggers show the sources, through the source maps.
-import { spawnSync } from 'node:child_process';
 import { createRequire } from 'node:module';
-import { join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { relative, sep } from 'node:path';
+import { outputOf } from './compile.mjs';
+import { at, root } from './shell.mjs';
+import { allSpecs, buildForTests } from './tests.mjs';
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
+const compiledFileOf = (/** @type {string} */ path) => outputOf(relative(root, path).replaceAll(sep, '/'));
 const args = process.argv.slice(2);
 
 // `npm test` has already built, and names compiled files. A worker of a parallel run relies on its parent's build.
 const isBuilt = args.some(arg => arg.startsWith('dist/')) || process.env.MOCHA_WORKER_ID !== undefined;
 if (!isBuilt) {
-  // Standard output belongs to the reporter, which an editor may parse.
-  const { status } = spawnSync(process.execPath, [join(root, 'tools/build/raftline.mjs'), 'build'], {
-    stdio: ['ignore', process.stderr, 'inherit'],
-  });
-  if (status !== 0) process.exit(status ?? 1);
+  const all = allSpecs();
+  const named = args.filter(arg => /\btest\b/.test(arg)).map(compiledFileOf);
+  // A directory or a glob, which Mocha expands later, may stand for any test.
+  await buildForTests(named.length > 0 && named.every(spec => all.includes(spec)) ? named : all);
 }
 
 // A named file runs its long tests too: test/shared/long.ts reads this variable.
@@ -33,7 +33,7 @@ if (process.env.npm_command === 'exec') {
 // Mocha loads test files with `require`, which can load ES modules on every supported version of Node.js.
 const require = createRequire(import.meta.url);
 require.extensions['.ts'] = (module, file) => {
-  module.exports = require(join(root, 'dist', relative(root, file).replace(/\.ts$/, '.js')));
+  module.exports = require(at(compiledFileOf(file)));
 };
 
 /**

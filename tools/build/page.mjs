@@ -33,19 +33,7 @@ const scenarios = root =>
     });
 
 /**
- * The inputs of the page other than TypeScript sources; none if there is no page.
- * @param {string} root
- */
-export function pageFiles(root) {
-  const directory = join(root, 'lab', 'web', 'page');
-  if (!existsSync(join(directory, 'index.html'))) return [];
-  const own = ['index.html', 'page.css', 'tsconfig.json'].map(file => join(directory, file));
-  const texts = [...chapters(root), ...scenarios(root)].map(({ file }) => file);
-  return [...own, ...texts, join(root, 'tools', 'build', 'page.mjs')].map(file => relative(root, file));
-}
-
-/**
- * Writes the page to the directory `page`, as static files.
+ * Writes the page to the directory `page`, as static files. Resolves with the files that it read.
  * @param {string} root
  * @param {string} page
  * @param {Sources} replaced
@@ -75,6 +63,14 @@ export async function buildPage(root, page = join(root, 'dist', 'page'), replace
   });
   write('lab/web/scenarios/index.json', JSON.stringify(index));
   await writeChapters(root, write);
+  // A directory changes when a text is added to it.
+  const texts = [...chapters(root), ...scenarios(root)].flatMap(({ file }) => [file, dirname(file)]);
+  return [
+    ...Object.keys(inputs),
+    `${PAGE}/index.html`,
+    `${PAGE}/page.css`,
+    ...texts.map(file => relative(root, file)),
+  ];
 }
 
 /**

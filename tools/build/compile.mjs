@@ -1,0 +1,114 @@
+// Turns TypeScript into modules and bundles, with esbuild. Nothing here checks types: `npm run check` does.
+import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { at, root } from './shell.mjs';
+
+/** The compiled file of a source file. */
+export const outputOf = (/** @type {string} */ file) => `dist/${file.replace(/ts$/, 'js')}`;
+
+/**
+ * Runs esbuild, and writes its output with the code passed through `finish`.
+ * @param {import('esbuild').BuildOptions} options
+ * @param {(code: string) => string} finish
+ */
+async function emit(options, finish) {
+  // Loaded lazily, because this file is imported before packages are installed.
+  /** @type {typeof import('esbuild')} */
+  const { build } = createRequire(import.meta.url)('esbuild');
+  const { outputFiles, metafile } = await build({
+    absWorkingDir: root,
+    platform: 'node',
+    target: 'node20.19',
+    logLevel: 'error',
+    ...options,
+    write: false,
+    metafile: true,
+  });
+  for (const file of outputFiles) {
+    mkdirSync(dirname(file.path), { recursive: true });
+    writeFileSync(file.path, file.path.endsWith('.map') ? file.contents : finish(file.text));
+  }
+  return Object.keys(metafile.inputs);
+}
+
+/** A relative import as esbuild prints it. Unlike tsc, esbuild keeps the extension `.ts`. */
+const TYPESCRIPT_IMPORT = /((?:\bfrom |\bimport[ (]\s*)"\.[^"\n]*)\.ts"/g;
+
+/**
+ * Compiles each file to a module of its own.
+ * @param {string[]} files
+ */
+export async function compileModules(files) {
+  const options = { outdir: 'dist', outbase: '.', sourcemap: true };
+  const commonJs = files.filter(file => file.endsWith('.cts'));
+  await emit({ ...options, entryPoints: files.filter(file => file.endsWith('.ts')) }, code =>
+    code.replace(TYPESCRIPT_IMPORT, '$1.js"'),
+  );
+  if (commonJs.length > 0)
+    await emit({ ...options, entryPoints: commonJs, outExtension: { '.js': '.cjs' } }, code => code);
+}
+
+/**
+ * The bundles of the program by their entry points: the entry, the commands that only send requests, the server, and the
+ * rest. Loading a hundred modules would take longer than most commands.
+ */
+const PROGRAM = {
+  raftline: 'bin/raftline.ts',
+  client: 'bin/client.ts',
+  serve: 'bin/serve.ts',
+  program: 'bin/commands.ts',
+};
+/** The library is bundled for a `require` that cannot load ES modules, as in Jest. */
+const LIBRARY = { 'client/client': 'client/client.ts', 'client/testing': 'client/testing.ts' };
+
+/** Keeps dynamically imported bundles in their own files. @type {import('esbuild').Plugin} */
+const separateParts = {
+  name: 'separate-parts',
+  setup({ onResolve }) {
+    const parts = new Map(Object.entries(PROGRAM).map(([name, entry]) => [at(entry), `./${name}.cjs`]));
+    onResolve({ filter: /^\.\/(client|serve|commands)\.ts$/ }, ({ path, resolveDir }) => {
+      const part = parts.get(join(resolveDir, path));
+      return part ? { path: part, external: true } : undefined;
+    });
+  },
+};
+
+/**
+ * V8 keeps the text of a bundle in memory, at two bytes per character if any is above U+00FF. esbuild escapes such
+ * characters in strings, but not in regular expressions.
+ * @param {string} code
+ */
+const toAscii = code =>
+  code.replace(
+    /[\u0080-\uffff]/g,
+    character => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+
+/** @type {import('esbuild').BuildOptions} */
+const BUNDLE = {
+  bundle: true,
+  format: 'cjs',
+  outdir: 'dist',
+  outExtension: { '.js': '.cjs' },
+  packages: 'external',
+  // Emit `require` for dynamic imports, because the ES module loader would scan each file again.
+  supported: { 'dynamic-import': false },
+  define: { 'import.meta.url': 'fileUrl' },
+  banner: { js: "const fileUrl = require('node:url').pathToFileURL(__filename).href;" },
+  minifyWhitespace: true,
+};
+
+/** Resolves with the files that it read. */
+export async function bundleProgram() {
+  // An escape moves the rest of its line away from its place in the source map, so lines stay short.
+  const inputs = await emit(
+    { ...BUNDLE, entryPoints: PROGRAM, plugins: [separateParts], sourcemap: true, lineLimit: 200 },
+    toAscii,
+  );
+  chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm sets the mode only when it first links the binary
+  return inputs;
+}
+
+/** These bundles need no source maps, since the package also has the modules. */
+export const bundleLibrary = () => emit({ ...BUNDLE, entryPoints: LIBRARY }, toAscii);

@@ -1,0 +1,123 @@
+// `npm test`: selects test files, builds what they run, and starts Mocha.
+import { existsSync, readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { basename, dirname, join } from 'node:path';
+import { build } from './build.mjs';
+import { outputOf } from './compile.mjs';
+import { at, fail, filesIn, run } from './shell.mjs';
+
+/** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
+const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'src/node', 'cli', 'stages'];
+
+/** @param {string[]} specs */
+function slowestFirst(specs) {
+  const rank = (/** @type {string} */ spec) => {
+    const index = SLOW_TESTS.findIndex(directory => spec.startsWith(`dist/test/${directory}/`));
+    return index === -1 ? SLOW_TESTS.length : index;
+  };
+  return specs.toSorted((a, b) => rank(a) - rank(b));
+}
+
+/**
+ * Node reads the certificates of NODE_EXTRA_CA_CERTS at each start, which can take longer than the start itself, and
+ * tests start hundreds of processes. Only npm needs these certificates, so they are passed through npm's own setting.
+ */
+function leaveCertificatesToNpm() {
+  const { NODE_EXTRA_CA_CERTS: file } = process.env;
+  if (!file) return;
+  process.env.npm_config_cafile ??= file;
+  delete process.env.NODE_EXTRA_CA_CERTS;
+}
+
+/** The number of test files that run in parallel. Most keep a core busy, and the few on real time mostly wait. */
+const JOBS = availableParallelism() + 1;
+
+/**
+ * The compiled tests of a directory or file below test/. A number stands for the directory of that stage: `6/failover`.
+ * @param {string[]} specs
+ * @param {string} selector
+ */
+function selectSpecs(specs, selector) {
+  const name = selector.replace(/^test\//, '').replace(/(\.test\.ts|\/)$/, '');
+  const pattern = name.replace(/[^\w/-]/g, '\\$&').replace(/^(\d+)(-[^/]*)?(?=\/|$)/, 'stages/$1-[^/]+');
+  const selected = specs.filter(spec => new RegExp(`^dist/test/${pattern}(/|\\.test\\.js$)`).test(spec));
+  if (selected.length > 0) return selected;
+  const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)?.[1]));
+  fail(
+    `no tests match ${selector}. Name a stage, or a directory or file below test/: ${[...suites].join(', ')}`,
+    2,
+  );
+}
+
+/**
+ * Whether a selector names one test file, and not a directory.
+ * @param {string[]} specs
+ * @param {string} selector
+ */
+function namesFile(specs, selector) {
+  const [spec = '', ...others] = selectSpecs(specs, selector);
+  return others.length === 0 && basename(spec, '.test.js') === basename(selector, '.test.ts');
+}
+
+export const allSpecs = () =>
+  filesIn('test')
+    .filter(path => path.endsWith('.test.ts'))
+    .map(outputOf)
+    .sort();
+
+/**
+ * The tests that need more than compiled modules. A test that imports the path of the program gets the program, too.
+ * @type {[import('./build.mjs').Target, RegExp][]}
+ */
+const NEEDED_BY = [
+  ['program', /^dist\/test\/(examples|repository|tools|windows)\//],
+  ['page', /^dist\/test\/(lab\/|repository\/package|windows\/)/],
+  ['console', /^dist\/test\/(cli\/console\/|repository\/package)/],
+  ['package', /^dist\/test\/(repository\/(package|bundlers)|tools\/docs)/],
+];
+
+/**
+ * Whether one of these modules, or one that they import, has the path of the bundled program.
+ * @param {string[]} specs
+ */
+function namesProgram(specs) {
+  const modules = new Set(specs.map(spec => at(spec)));
+  for (const module of modules) {
+    const code = existsSync(module) ? readFileSync(module, 'latin1') : '';
+    if (code.includes('raftline.cjs')) return true;
+    for (const [, path = ''] of code.matchAll(/"(\.\.?\/[^"\n]+\.js)"/g))
+      modules.add(join(dirname(module), path));
+  }
+  return false;
+}
+
+/** @param {string[]} specs */
+export async function buildForTests(specs) {
+  await build(['modules', 'tests']);
+  const targets = NEEDED_BY.filter(([, tests]) => specs.some(spec => tests.test(spec))).map(
+    ([target]) => target,
+  );
+  await build(namesProgram(specs) ? ['program', ...targets] : targets);
+}
+
+/**
+ * Resolves with the exit status.
+ * @param {string[]} args selectors, and then flags for Mocha. `--all` may stand anywhere.
+ */
+export async function test(args) {
+  const words = args.filter(word => word !== '--all');
+  const firstFlag = words.findIndex(word => word.startsWith('-'));
+  const selectors = firstFlag === -1 ? words : words.slice(0, firstFlag);
+  const flags = words.slice(selectors.length);
+  const all = allSpecs();
+  const specs =
+    selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
+  await buildForTests(specs);
+  // test/shared/long.ts reads this variable, and then runs the long tests.
+  if (args.includes('--all') || selectors.some(selector => namesFile(all, selector)))
+    process.env.RAFTLINE_TEST = 'all';
+  leaveCertificatesToNpm();
+  const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
+  const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
+  return run(process.execPath, mocha, { isGroup: true });
+}
