@@ -84,7 +84,8 @@ import { RootContext } from './root.ts';
 
 export type { HiddenKey } from '../src/config/planning/warnings.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
-export type { ApplyOptions, ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
+export type { ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
+export type { ApplyOptions } from './config/commit.ts';
 export type { PlanOptions, PromoteOptions } from './config/promote-and-rollback.ts';
 export type * from './options.ts';
 export type { Diff, Difference } from './recipes/diff.ts';

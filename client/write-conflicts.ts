@@ -1,6 +1,6 @@
 import { prefixEnd } from '../src/wire/key-order.ts';
+import { isInRange, type KeyRange, rangeOfKey, rangesOverlap } from '../src/wire/key-ranges.ts';
 import { type Call, type Fields, objectsIn } from './call.ts';
-import { isInRange, type KeyRange, rangeOfKey, rangesOverlap } from './recipes/key-ranges.ts';
 
 const KEY_WRITES: ReadonlySet<unknown> = new Set(['set', 'add', 'remove']);
 const LEASE_WRITES: ReadonlySet<unknown> = new Set(['grant', 'revoke']);

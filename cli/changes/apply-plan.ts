@@ -155,7 +155,7 @@ export async function checkIfPermitted(
 }
 
 /** Scripts are not asked, unless the target is a prefix such as `/`, which may come from an unset variable. */
-async function confirm(
+export async function confirm(
   command: string,
   target: string,
   summary: string,

@@ -75,7 +75,11 @@ function label({ keys, note }: Side): string {
   return quoteIfNeeded(baseOf(keys)) + (note === undefined ? '' : ` ${note}`);
 }
 
-function formatDifference({ type, before, after }: Difference, name: string, isMasked: boolean): string[] {
+export function formatDifference(
+  { type, before, after }: Difference,
+  name: string,
+  isMasked: boolean,
+): string[] {
   const heading = `${SIGNS[type]} ${quoteIfNeeded(name)}`;
   const values = [before, after].filter(value => value !== null);
   if (isMasked) return [colouriseBySign(`${heading}: ${MASK}`)];

@@ -3,12 +3,13 @@
  * still as it was read.
  */
 
-import type { CopyGoal, EditGoal, Target, Version, Write } from '../../src/config/plan.ts';
+import type { CopyGoal, EditGoal, Plan, Target, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
 import type { HiddenKey, PlanFinding, SkipReason } from '../../src/config/planning/warnings.ts';
 import { isEncryptedAgain } from '../../src/config/secrets/rules.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { ClientError, localError } from '../errors.ts';
@@ -17,12 +18,10 @@ import type { ClientContext } from '../recipes/context.ts';
 import type { Diff, Difference } from '../recipes/diff.ts';
 import { Exclusion } from '../recipes/exclusion.ts';
 import { isSelected } from '../recipes/key-selection.ts';
-import type { KeyState } from '../recipes/key-state.ts';
-import { checkFitsOneRevision, dryRun, transactionOf, writeOf } from './commit.ts';
+import { type KeyState, readState } from '../recipes/key-state.ts';
+import { type ApplyOptions, checkFitsOneRevision, commit, dryRun, isRangeConflict } from './commit.ts';
 import { diffIdOf } from './diff-id.ts';
-import { readSurroundings } from './surroundings.ts';
-import { loadPolicies, rejectRefusals, withoutReencryptions } from './target.ts';
-import { TargetGuard } from './target-guard.ts';
+import { rejectRefusals, withoutReencryptions } from './target.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
 export interface ChangePlan extends Diff {
@@ -63,11 +62,6 @@ export interface ReviewablePlan extends PromotePlan {
   check(options?: CallOptions): Promise<void>;
 }
 
-export interface ApplyOptions extends CallOptions {
-  /** The reason for the change, which the history records. */
-  readonly message?: string;
-}
-
 /** A plan, and what the caller must report of it. */
 export interface PlanWithFindings {
   readonly plan: ReviewablePlan;
@@ -81,20 +75,6 @@ export interface PlanSettings {
   readonly unmatchedPatterns?: readonly string[];
 }
 
-/** Adds the policies and the surroundings to the keys of a scope. */
-export async function targetOf(
-  context: ClientContext,
-  state: KeyState,
-  options: CallOptions,
-): Promise<Target> {
-  const { base } = state;
-  const policies = await loadPolicies(context, options);
-  const entries = new Map<string, Version>();
-  for (const entry of await readSurroundings(context, base, options)) entries.set(entry.key, entry);
-  for (const [path, entry] of state.entries) entries.set(base + path, entry);
-  return { base, entries, policies, canonicalKey: key => context.canonicalKey(key) };
-}
-
 /** `target` is the `targetOf` of `state`. */
 export async function changePlanOf(
   context: ClientContext,
@@ -105,7 +85,7 @@ export async function changePlanOf(
 ): Promise<PlanWithFindings> {
   const { base, keys, rev } = state;
   const goal = { ...requested, values: await withoutReencryptions(target, requested.values, identity) };
-  const { writes: unsorted, findings, hidden = [], leased = [] } = plan(target, goal);
+  const { writes: unsorted, conditions, findings, hidden = [], leased = [] } = plan(target, goal);
   rejectRefusals(findings);
   const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
   const decrypted = await decryptCopies(context, target, goal, writes, identity);
@@ -125,7 +105,7 @@ export async function changePlanOf(
       hidden,
       unmatchedPatterns,
       rev,
-      ...actionsOf(context, state, decrypted, new TargetGuard(context, state, exclusion)),
+      ...actionsOf(context, state, { writes: decrypted, conditions }, exclusion),
     },
     findings,
   };
@@ -163,37 +143,55 @@ function differenceOf({ key, before, after }: Write, path: string | undefined): 
 /** Separate from `changePlanOf`, so that the closures do not keep both states in memory. */
 function actionsOf(
   context: ClientContext,
-  { base, rev }: KeyState,
-  replacements: readonly Write[],
-  guard: TargetGuard,
+  { keys, base, rev, entries }: KeyState,
+  { writes, conditions }: Pick<Plan, 'writes' | 'conditions'>,
+  exclusion: Exclusion,
 ): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
-  const writes = replacements.map(change =>
-    writeOf(change, guard.conditionOn(change.key, change.before?.mod)),
-  );
   checkFitsOneRevision(context, writes);
-  const explain = (error: unknown): never => {
-    throw explainRefusal(error, replacements);
-  };
+  const mods = modsOf(entries, exclusion);
+  // The conditions skip each range in which a pattern may match. For one such as `*.tmp`, that range has other keys too,
+  // so they are read again just before the commit.
+  const needsRereading =
+    conditions.length === LIMITS.conditions ||
+    exclusion.rangesAt(context, base).some(({ isExact }) => !isExact);
+
+  async function findChangedKey(options: CallOptions): Promise<string | undefined> {
+    const current = modsOf((await readState(context, { keys, base }, options)).entries, exclusion);
+    return [...current.keys(), ...mods.keys()].find(key => current.get(key) !== mods.get(key));
+  }
+
+  function conflictAt(key: string | undefined): ClientError {
+    const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
+    const advice = key === undefined ? '' : `, and exclude ${key} if it keeps changing`;
+    return localError('CONFLICT', `${problem}; compare it again${advice}`, { op: 'txn' }, { key });
+  }
+
   return {
-    diffId: (options = {}) => diffIdOf(context, replacements, options),
-    check: (options = {}) => dryRun(context, replacements, options).catch(explain),
-    async apply({ message, ...options } = {}) {
+    diffId: (options = {}) => diffIdOf(context, writes, options),
+    check: (options = {}) =>
+      dryRun(context, writes, options).catch(error => Promise.reject(explainRefusal(error, writes))),
+    async apply(settings = {}) {
       if (writes.length === 0) return { rev };
-      let key = guard.isComplete ? undefined : await guard.findChangedKey(options);
-      if (key === undefined) {
-        const conditions = guard.conditions.length > 0 ? guard.conditions : undefined;
-        const reply = await context
-          .request('txn', { ...transactionOf(writes), if: conditions, message }, options)
-          .catch(explain);
-        if (reply.succeeded) return { rev: reply.rev };
+      const { message: _, ...options } = settings;
+      const changedKey = needsRereading ? await findChangedKey(options) : undefined;
+      if (changedKey !== undefined) throw conflictAt(changedKey);
+      try {
+        return await commit(context, { writes, conditions }, settings);
+      } catch (error) {
+        if (!isRangeConflict(error)) throw explainRefusal(error, writes);
         // Report the conflict even if the changed key cannot be found.
-        key = await guard.findChangedKey(options).catch(() => undefined);
+        throw conflictAt(await findChangedKey(options).catch(() => undefined));
       }
-      const problem = `${base} has changed since it was compared at revision ${rev}, so nothing was written`;
-      const advice = key === undefined ? '' : `, and exclude ${key} if it keeps changing`;
-      throw localError('CONFLICT', `${problem}; compare it again${advice}`, { op: 'txn' }, { key });
     },
   };
+}
+
+/** The mod revisions of the keys that must not change. */
+function modsOf(entries: KeyState['entries'], exclusion: Exclusion): Map<string, number> {
+  const mods = new Map<string, number>();
+  for (const [path, { key, mod, lease }] of entries)
+    if (lease === undefined && !exclusion.covers(path)) mods.set(key, mod);
+  return mods;
 }
 
 /** Rewords the errors whose usual advice does not fit a plan. */

@@ -1,11 +1,11 @@
-/* Packs many writes into one transaction, so that they share a revision. */
-import type { Write } from '../../src/config/plan.ts';
+/* Commits a plan as one transaction, so that its writes share a revision. */
+
+import type { Plan, Write } from '../../src/config/plan.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
-import type { Condition } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
-import { localError } from '../errors.ts';
+import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, Txn, TxnOp } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
 
@@ -14,16 +14,42 @@ export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
 /** Leaves room in the request line for the conditions, the message and the envelope. */
 const RESERVED_BYTES = 32_768;
 
-export function writeOf({ key, after }: Write, condition?: Condition): TxnOp {
-  const guard = condition && { if: [condition] };
-  return after === undefined
-    ? { op: 'remove', key, ...guard }
-    : { op: 'set', key, value: after.value ?? '', ...guard };
+export interface ApplyOptions extends CallOptions {
+  /** The reason for the change, which the history records. */
+  readonly message?: string;
 }
 
-/** The operation for a write, with the condition of its guard. */
-export function guardedWriteOf(write: Write, guard = write.guard): TxnOp {
-  return writeOf(write, guard === undefined ? undefined : guard === 0 ? { absent: true } : { mod: guard });
+/**
+ * The client encrypts the secrets of this request, as of any other. If a guard fails, nothing is written, and this
+ * rejects with CONFLICT. That error has a `key` unless it comes from one of the `conditions`.
+ */
+export async function commit(
+  context: ClientContext,
+  { writes, conditions }: Pick<Plan, 'writes' | 'conditions'>,
+  { message, ...options }: ApplyOptions = {},
+): Promise<{ readonly rev: number }> {
+  const txn = {
+    ...transactionOf(writes.map(operationOf)),
+    ...(conditions.length > 0 && { if: conditions }),
+    message,
+  };
+  const { succeeded, rev } = await context.request('txn', txn, options);
+  if (succeeded) return { rev };
+  throw localError('CONFLICT', 'keys have changed since they were compared, so nothing was written', {
+    op: 'txn',
+  });
+}
+
+/** Whether `commit` has failed because of the `conditions` of its plan. */
+export function isRangeConflict(error: unknown): boolean {
+  return hasCode(error, 'CONFLICT') && error.failure.key === undefined;
+}
+
+export function operationOf({ key, after, guard, lease }: Write): TxnOp {
+  const condition = guard !== undefined && { if: [guard === 0 ? { absent: true as const } : { mod: guard }] };
+  if (after === undefined) return { op: 'remove', key, ...condition };
+  const expiry = lease === 'kept' ? { keep: 'lease' as const } : lease !== undefined && { lease };
+  return { op: 'set', key, value: after.value ?? '', ...condition, ...expiry };
 }
 
 /** Nests transactions only if the writes exceed the operation limit, since older clusters do not support nesting. */
@@ -40,7 +66,7 @@ export async function dryRun(
   replacements: readonly Write[],
   options: CallOptions,
 ): Promise<void> {
-  const writes = replacements.map(change => writeOf(change));
+  const writes = replacements.map(write => operationOf({ ...write, guard: undefined }));
   if (writes.length === 0) return;
   const { level = 0 } = await context.request('status', {}, options);
   if (level >= FEATURE_LEVEL.dryRuns)
@@ -52,9 +78,10 @@ function hasLargeValue(writes: readonly TxnOp[]): boolean {
   return writes.some(write => write.op === 'set' && isLargeValue(write.value));
 }
 
-function measure(context: ClientContext, writes: readonly TxnOp[]): { bytes: number; maxBytes: number } {
-  const maxBytes = (hasLargeValue(writes) ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES;
-  return { bytes: jsonBytesOf(writes) + writes.length * jsonBytesOf(context.absoluteKey('')), maxBytes };
+function measure(context: ClientContext, writes: readonly Write[]): { bytes: number; maxBytes: number } {
+  const operations = writes.map(operationOf);
+  const maxBytes = (hasLargeValue(operations) ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES;
+  return { bytes: jsonBytesOf(operations) + writes.length * jsonBytesOf(context.absoluteKey('')), maxBytes };
 }
 
 /** Feature levels only rise, so a change that needs one can check it before the first write. */
@@ -63,13 +90,13 @@ export async function hasLevel(context: ClientContext, needed: number): Promise<
   return level >= needed;
 }
 
-export function fitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): boolean {
+export function fitsOneRevision(context: ClientContext, writes: readonly Write[]): boolean {
   if (writes.length > MAX_WRITES_PER_REVISION) return false;
   const { bytes, maxBytes } = measure(context, writes);
   return bytes <= maxBytes;
 }
 
-export function checkFitsOneRevision(context: ClientContext, writes: readonly TxnOp[]): void {
+export function checkFitsOneRevision(context: ClientContext, writes: readonly Write[]): void {
   if (fitsOneRevision(context, writes)) return;
   const { bytes, maxBytes } = measure(context, writes);
   const size = `the change has ${writes.length} keys and ${bytes} bytes`;

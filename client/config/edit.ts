@@ -6,13 +6,14 @@ import type { PlanFinding } from '../../src/config/planning/warnings.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { readState } from '../recipes/key-state.ts';
 import type { Entry } from '../results.ts';
-import { changePlanOf, type PlanWithFindings, targetOf } from './change-plan.ts';
+import { changePlanOf, type PlanWithFindings } from './change-plan.ts';
 import {
   contextOfClient,
   type IdentityOption,
   identityFrom,
   loadPolicies,
   rejectRefusals,
+  targetOf,
 } from './target.ts';
 
 export interface EditedValue {

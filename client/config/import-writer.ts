@@ -1,19 +1,20 @@
 /* Applies the writes of an import: in one revision if they fit, and otherwise in batches while they are being planned. */
-import type { Write } from '../../src/config/plan.ts';
-import { type Condition, KEY_OPS } from '../../src/wire/key-ops.ts';
+
+import type { Plan, Write } from '../../src/config/plan.ts';
+import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { hasCode, ignoring } from '../errors.ts';
-import type { TxnOp } from '../options.ts';
 import { batchesOf } from '../recipes/batches.ts';
 import type { ClientContext } from '../recipes/context.ts';
 import {
+  type ApplyOptions,
+  commit,
   dryRun,
   fitsOneRevision,
-  guardedWriteOf,
   hasLevel,
+  isRangeConflict,
   MAX_WRITES_PER_REVISION,
-  transactionOf,
-  writeOf,
+  operationOf,
 } from './commit.ts';
 import { diffIdOf } from './diff-id.ts';
 
@@ -24,15 +25,10 @@ export interface ImportCounts {
   removed: number;
 }
 
-export interface WriteMessage {
-  /** The reason for the change, which the history records. */
-  readonly message?: string;
-}
-
 export interface ImportWrites {
   readonly sets: AsyncGenerator<Write>;
   readonly removals: readonly Write[];
-  /** Whether each write is conditional on its key being unchanged since it was read, and none is split off. */
+  /** A reviewed change is never split into batches. */
   readonly isReviewed: boolean;
   /** The writer updates these, and then calls `onProgress`. */
   readonly counts: ImportCounts;
@@ -85,7 +81,7 @@ export class ImportWriter {
    * Resolves with false, and writes nothing, if one of the conditions fails. They apply only to a change of one revision,
    * and only if the node accepts them.
    */
-  async apply(options: WriteMessage, conditions: readonly Condition[] = []): Promise<boolean> {
+  async apply(options: ApplyOptions, conditions: Plan['conditions'] = []): Promise<boolean> {
     if (this.#isOneRevision && conditions.length > 0) {
       const isApplied = await this.#commit(this.#wholeChange, options, conditions).catch(error => {
         // The range of a key that has the maximum length ends in a longer one.
@@ -101,7 +97,7 @@ export class ImportWriter {
       if (this.#writes.isReviewed || !hasCode(error, 'TOO_LARGE')) throw error;
     }
     const removals = [...this.#writes.removals];
-    for await (const batch of batchesOf(this.changes([]), change => [writeOf(change)])) {
+    for await (const batch of batchesOf(this.changes([]), change => [operationOf(change)])) {
       try {
         await this.#commit(batch, options);
       } catch (error) {
@@ -109,24 +105,17 @@ export class ImportWriter {
         // Removals normally come last, but a user who has reached the quota needs to free space now. Quotas are checked
         // per transaction, so pair each new key with the removal of a stale key in the same transaction.
         const pairs = batch.map(change => [...removals.splice(-1), change]);
-        for await (const group of batchesOf(pairs, pair => pair.map(change => writeOf(change))))
+        for await (const group of batchesOf(pairs, pair => pair.map(operationOf)))
           await this.#commit(group.flat(), options);
       }
     }
-    for await (const batch of batchesOf(removals, change => [writeOf(change)]))
+    for await (const batch of batchesOf(removals, change => [operationOf(change)]))
       await this.#commit(batch, options);
     return true;
   }
 
   get #wholeChange(): Write[] {
     return [...this.#head, ...this.#writes.removals];
-  }
-
-  #writesOf(changes: readonly Write[]): TxnOp[] {
-    const { isReviewed } = this.#writes;
-    return changes.map(change =>
-      guardedWriteOf(change, change.guard ?? (isReviewed ? (change.before?.mod ?? 0) : undefined)),
-    );
   }
 
   /** Resolves with whether it has read all changes. */
@@ -141,7 +130,7 @@ export class ImportWriter {
   }
 
   async #fits(): Promise<boolean> {
-    const writes = this.#writesOf(this.#wholeChange);
+    const writes = this.#wholeChange;
     if (!fitsOneRevision(this.#context, writes)) return false;
     return writes.length <= LIMITS.operations || (await hasLevel(this.#context, KEY_OPS.txn.level));
   }
@@ -149,17 +138,17 @@ export class ImportWriter {
   /** Stages before 4 have no transactions, so there the keys are written one by one. */
   async #commit(
     changes: readonly Write[],
-    options: WriteMessage,
-    conditions?: readonly Condition[],
+    options: ApplyOptions,
+    conditions: Plan['conditions'] = [],
   ): Promise<boolean> {
     const { isReviewed, counts, onProgress } = this.#writes;
-    const writes = this.#writesOf(changes);
     try {
-      const txn = { ...transactionOf(writes), if: conditions, ...options };
-      if (writes.length > 0 && !(await this.#context.request('txn', txn)).succeeded) return false;
+      if (changes.length > 0) await commit(this.#context, { writes: changes, conditions }, options);
     } catch (error) {
+      if (isRangeConflict(error)) return false;
       if (isReviewed || !hasCode(error, 'WRONG_STAGE')) throw error;
-      for (const { op, ...fields } of writes) await this.#context.request(op, { ...fields, ...options });
+      for (const { op, ...fields } of changes.map(operationOf))
+        await this.#context.request(op, { ...fields, ...options });
     }
     for (const { after } of changes) counts[after === undefined ? 'removed' : 'imported'] += 1;
     onProgress();

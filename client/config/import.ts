@@ -3,7 +3,7 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
-import type { ImportGoal, Plan, Version, Write } from '../../src/config/plan.ts';
+import type { ImportGoal, Plan, Target, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
 import type { StoredSecret } from '../../src/config/planning/goals.ts';
 import type { PlanFinding } from '../../src/config/planning/warnings.ts';
@@ -12,23 +12,22 @@ import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
 import { directoriesOf, isOutline } from '../../src/document/outline.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import type { Condition } from '../../src/wire/key-ops.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { Client } from '../client.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { hasCode, ignoring } from '../errors.ts';
 import { batchesOf } from '../recipes/batches.ts';
 import { backOff, type ClientContext } from '../recipes/context.ts';
-import { rangeOfPrefix } from '../recipes/key-ranges.ts';
+import { rangeOfPrefix } from '../recipes/key-selection.ts';
 import type { Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
-import { hasLevel } from './commit.ts';
-import { type ImportCounts, ImportWriter, type WriteMessage } from './import-writer.ts';
+import { type ApplyOptions, hasLevel } from './commit.ts';
+import { type ImportCounts, ImportWriter } from './import-writer.ts';
 import {
   comparedCharsOf,
-  conditionsOnMembers,
   firstSegmentAfter,
   MAX_COMPARED_CHARS,
+  rangesOfMembers,
   readEntries,
   readMembers,
 } from './stored-members.ts';
@@ -41,7 +40,6 @@ import {
   loadPolicies,
   withoutReencryptions,
 } from './target.ts';
-import { unchangedSince } from './target-guard.ts';
 
 /** How often an import is planned while other clients keep changing what it was merged with. */
 const MAX_ATTEMPTS = 50;
@@ -143,7 +141,7 @@ export class Importer {
    * Resolves with false, and writes nothing, if another client has changed the document since it was read. The caller
    * then parses and plans again, so that concurrent imports take effect one after the other.
    */
-  async apply(plan: ImportPlan, writer: ImportWriter, options: WriteMessage): Promise<boolean> {
+  async apply(plan: ImportPlan, writer: ImportWriter, options: ApplyOptions): Promise<boolean> {
     const { counts, conditions, isReviewed } = plan;
     this.#attempts += 1;
     const mayRetry = !isReviewed && this.#attempts < MAX_ATTEMPTS;
@@ -202,7 +200,6 @@ export class ImportPlan {
   readonly #findingCounts = new Map<string, number>();
   #removals: readonly Write[] = [];
   #prunesKeys = false;
-  #conditions: readonly Condition[] = [];
   /** Undefined for bulk data. */
   #document: { readonly plan: Plan; readonly keys: readonly string[] } | undefined;
 
@@ -222,8 +219,8 @@ export class ImportPlan {
   }
 
   /** These hold while the compared keys are unchanged. Empty if the last writer of each key may win. */
-  get conditions(): readonly Condition[] {
-    return this.#conditions;
+  get conditions(): Plan['conditions'] {
+    return this.#document?.plan.conditions ?? [];
   }
 
   /** Whether the prefix has keys to prune, even if they are secrets that will be kept. */
@@ -268,12 +265,15 @@ export class ImportPlan {
     this.#prunesKeys = entries.size + (pruned?.others.length ?? 0) > 0;
     let planned: Plan;
     if (values === undefined || members === undefined)
-      planned = await this.#plan(base, entries, {
-        values: new Map(),
-        removes,
-        prunedSecrets,
-        isVerbatim: true,
-      });
+      planned = await this.#plan(
+        { base, entries },
+        {
+          values: new Map(),
+          removes,
+          prunedSecrets,
+          isVerbatim: true,
+        },
+      );
     else {
       // The prefix itself is a key without a segment.
       const own = await readEntries(context, values.has(base) ? [base] : []);
@@ -281,13 +281,18 @@ export class ImportPlan {
         entries.set(entry.key, entry);
       const masked = new Set(request.maskedKeys);
       const keeps = (key: string) => masked.has(key);
-      planned = await this.#plan(base, entries, { values, removes, prunedSecrets, keeps });
-      this.#document = { plan: planned, keys: [...values.keys()] };
       const rev = Math.min(members.rev, parsedAgainst?.rev ?? members.rev);
-      if (pruned !== undefined)
-        this.#conditions = [unchangedSince(rev, rangeOfPrefix(base), pruned.storedCount)];
-      else if ([...values].some(([key, { value }]) => isOutline(key, value)))
-        this.#conditions = conditionsOnMembers(base, segments, { ...members, rev });
+      const isExact = [...values].some(([key, { value }]) => isOutline(key, value));
+      const ranges = pruned
+        ? [{ ...rangeOfPrefix(base), count: pruned.storedCount }]
+        : isExact
+          ? rangesOfMembers(base, segments)
+          : [];
+      planned = await this.#plan(
+        { base, entries, guarded: { rev, ranges } },
+        { values, removes, prunedSecrets, keeps },
+      );
+      this.#document = { plan: planned, keys: [...values.keys()] };
     }
     this.#addFindings(planned);
     // The stored members are all in the plan, which may keep one that the source lacks.
@@ -318,22 +323,21 @@ export class ImportPlan {
       else if (request.keepSecrets && summary.secrets.length > 0)
         planned.set(key, showsValues ? entry : summary);
       else {
-        others.push({ key, before: showsValues ? entry : undefined, after: undefined });
+        const guard = request.isReviewed ? entry.mod : undefined;
+        others.push({ key, before: showsValues ? entry : undefined, after: undefined, guard });
         if (!comparedKeys.has(key)) secrets.push(...summary.secrets);
       }
     }
     return { planned, others, secrets, storedCount };
   }
 
-  async #plan(
-    base: string,
-    entries: ReadonlyMap<string, Version>,
-    goal: Omit<ImportGoal, 'kind'>,
-  ): Promise<Plan> {
-    const { policies, identity, request } = this.#attempt;
-    const target = { base, entries, policies };
+  async #plan(stored: Omit<Target, 'policies'>, goal: Omit<ImportGoal, 'kind'>): Promise<Plan> {
+    const { policies, identity, request, parsedAgainst } = this.#attempt;
+    const { keepSecrets, isReviewed } = request;
+    const target = { ...stored, policies };
     const values = await withoutReencryptions(target, goal.values, identity);
-    return plan(target, { ...goal, kind: 'import', values, keepSecrets: request.keepSecrets });
+    const mergedMods = parsedAgainst?.objectMods;
+    return plan(target, { ...goal, kind: 'import', values, keepSecrets, isReviewed, mergedMods });
   }
 
   async *#planBatches(): AsyncGenerator<Plan> {
@@ -341,7 +345,7 @@ export class ImportPlan {
     for await (const batch of batchesOf(request.keys(), ({ key, value }) => [{ op: 'set', key, value }])) {
       const values = new Map(batch.map(({ key, value }) => [key, { value }]));
       const entries = byKey(await readEntries(context, [...values.keys()]));
-      yield this.#plan('', entries, { values, isVerbatim: true });
+      yield this.#plan({ base: '', entries }, { values, isVerbatim: true });
     }
   }
 
@@ -350,19 +354,9 @@ export class ImportPlan {
     for await (const batch of this.#document === undefined ? this.#planBatches() : [this.#document.plan]) {
       if (this.#document === undefined) this.#addFindings(batch);
       this.counts.unchanged += (batch.unchanged?.size ?? 0) + (batch.kept?.length ?? 0);
-      for (const write of batch.writes) if (write.after !== undefined) yield this.#withGuard(write);
+      for (const write of batch.writes) if (write.after !== undefined) yield write;
       request.onProgress(this.counts);
     }
-  }
-
-  /** No concurrent write may be lost: neither one to a merged JSON object, nor a secret that should have been kept. */
-  #withGuard(write: Write): Write {
-    const { parsedAgainst, request } = this.#attempt;
-    const mergedWith = isJsonObject(write.after?.value ?? '')
-      ? parsedAgainst?.objectMods.get(write.key)
-      : undefined;
-    const guard = write.guard ?? mergedWith ?? (request.keepSecrets && (write.before?.mod ?? 0));
-    return guard === undefined ? write : { ...write, guard };
   }
 
   #addFindings({ findings }: Plan): void {

@@ -1,4 +1,5 @@
 /* Renames keys. They may not fit in memory and may keep changing, so they are read, planned and committed batch by batch. */
+
 import { partitionPoint } from '../../src/collections/partition-point.ts';
 import type { Plan, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
@@ -18,8 +19,7 @@ import type { ClientContext } from '../recipes/context.ts';
 import { isSelected } from '../recipes/key-selection.ts';
 import type { Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
-import { guardedWriteOf, hasLevel, MAX_WRITES_PER_REVISION, transactionOf } from './commit.ts';
-import type { WriteMessage } from './import-writer.ts';
+import { type ApplyOptions, commit, hasLevel, MAX_WRITES_PER_REVISION, operationOf } from './commit.ts';
 import { readEntries, streamEntries } from './stored-members.ts';
 import { readOuterOutlines, readSurroundings } from './surroundings.ts';
 import { byKey, contextOfClient, loadPolicies } from './target.ts';
@@ -143,7 +143,7 @@ export class KeyMover {
   }
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
-  async *run(options: WriteMessage): AsyncGenerator<MovedBatch> {
+  async *run(options: ApplyOptions): AsyncGenerator<MovedBatch> {
     const canNest = await hasLevel(this.#context, KEY_OPS.txn.level);
     const maxWrites = (canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations) - this.#outerWrites.length;
     for await (const batch of this.#batchesOf(this.originals(), maxWrites))
@@ -182,12 +182,7 @@ export class KeyMover {
       const value = (entry.value ?? '') + (isOutline(key, stored?.value) ? stored?.value : '');
       const guard = stored?.mod ?? (this.#overwrites ? undefined : 0);
       return [
-        operationOf({
-          key,
-          before: stored,
-          after: { ...entry, value },
-          ...(guard !== undefined && { guard }),
-        }),
+        operationOf({ key, before: stored, after: { value }, guard, lease: entry.lease }),
         operationOf({ key: entry.key, before: entry, after: undefined, guard: entry.mod }),
       ];
     };
@@ -195,7 +190,7 @@ export class KeyMover {
   }
 
   /** Renames a batch in one revision, retrying on conflict. Yields nothing if other clients have removed all its keys. */
-  async *#moveBatch(batch: readonly Entry[], options: WriteMessage): AsyncGenerator<MovedBatch> {
+  async *#moveBatch(batch: readonly Entry[], options: ApplyOptions): AsyncGenerator<MovedBatch> {
     let entries = batch;
     for (let attempt = 1; entries.length > 0; attempt += 1) {
       const writes = this.#writesFor(entries);
@@ -205,8 +200,9 @@ export class KeyMover {
         return;
       }
       try {
-        const { rev } = await this.#client.txn(
-          transactionOf([...this.#outerWrites, ...writes].map(operationOf)),
+        const { rev } = await commit(
+          this.#context,
+          { writes: [...this.#outerWrites, ...writes], conditions: [] },
           options,
         );
         this.#outerWrites = [];
@@ -262,12 +258,6 @@ class SortedNames {
     const names = this.#names;
     return names[partitionPoint(0, names.length, index => byCodePoint(names[index] as string, start) < 0)];
   }
-}
-
-/** A moved key keeps its lease. */
-function operationOf(write: Write): TxnOp {
-  const lease = write.after?.lease;
-  return { ...guardedWriteOf(write), ...(lease !== undefined && { lease }) };
 }
 
 function prefixOf(name: string): string {

@@ -11,10 +11,10 @@ import { Exclusion } from '../recipes/exclusion.ts';
 import { baseOf, isSelected, type KeySelection } from '../recipes/key-selection.ts';
 import { type KeyState, readPastState, readState } from '../recipes/key-state.ts';
 import { type SelectionOptions, selectScopes } from '../recipes/name-neighbours.ts';
-import { changePlanOf, type PlanWithFindings, type ReviewablePlan, targetOf } from './change-plan.ts';
+import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
 import { warnOfFindings } from './report.ts';
 import { readOuterOutlines, textsOf } from './surroundings.ts';
-import { contextOfClient, identityFrom } from './target.ts';
+import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {
   /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
@@ -163,7 +163,7 @@ async function planCopy(
     ...knownPathsOf(entries),
     ...skippedPaths.map(path => [path, null] as const),
   ]);
-  const target = await targetOf(context, state, callOptionsOf(settings));
+  const target = await targetOf(context, state, callOptionsOf(settings), exclusion);
   return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns });
 }
 

@@ -9,12 +9,11 @@ import { excerpt } from '../../src/wire/text.ts';
 import { encryptText } from '../encryption/age.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { ignoring, localError } from '../errors.ts';
-import type { CallOptions, TxnOp } from '../options.ts';
+import type { CallOptions } from '../options.ts';
 import { resolveScopes } from '../recipes/key-selection.ts';
 import { readState } from '../recipes/key-state.ts';
-import { type ApplyOptions, targetOf } from './change-plan.ts';
-import { checkFitsOneRevision, guardedWriteOf, transactionOf } from './commit.ts';
-import { contextOfClient, type IdentityOption, identityFrom } from './target.ts';
+import { type ApplyOptions, checkFitsOneRevision, commit } from './commit.ts';
+import { contextOfClient, type IdentityOption, identityFrom, targetOf } from './target.ts';
 
 export interface RotationPlan {
   /** How many keys it writes. */
@@ -53,18 +52,10 @@ export async function planRotation(
     for (const part of parts)
       if ((await isRecipient?.(recipientsOf(policies, part.key))) === false) unreadable.add(part.key);
   }
-  const { writes, findings } = plan({ base, entries, policies }, { kind: 'rotate', unreadable });
-  const operations = writes.map(
-    write =>
-      ({ ...guardedWriteOf(write), ...(write.before?.lease !== undefined && { keep: 'lease' }) }) as TxnOp,
-  );
-  checkFitsOneRevision(context, operations);
-  return {
-    count: writes.length,
-    findings,
-    apply: ({ message, ...callOptions }) =>
-      context.request('txn', { ...transactionOf(operations), message }, callOptions),
-  };
+  const planned = plan({ base, entries, policies }, { kind: 'rotate', unreadable });
+  const { writes, findings } = planned;
+  checkFitsOneRevision(context, writes);
+  return { count: writes.length, findings, apply: settings => commit(context, planned, settings) };
 }
 
 /** Tests whether an identity is among some recipients by decrypting a text for them, which works for every type of key. */

@@ -1,14 +1,14 @@
 /* Reads only the keys that an import can affect. The other keys of its prefix may be millions, busy or unreadable. */
+
 import { OUTLINE_NAME } from '../../src/document/outline.ts';
-import type { Condition } from '../../src/wire/key-ops.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
+import { type KeyRange, rangeOfKey, successorOf } from '../../src/wire/key-ranges.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { keyBytes } from '../../src/wire/text.ts';
 import { hasCode, ignoring } from '../errors.ts';
 import type { ClientContext } from '../recipes/context.ts';
-import { type KeyRange, rangeOfKey, rangeOfPrefix, successorOf } from '../recipes/key-ranges.ts';
+import { rangeOfPrefix } from '../recipes/key-selection.ts';
 import type { Entry } from '../results.ts';
-import { unchangedSince } from './target-guard.ts';
 
 /** Both sides are compared in memory. More than this is bulk data, which is imported batch by batch. */
 export const MAX_COMPARED_CHARS = 16 * 1_048_576;
@@ -71,23 +71,11 @@ export async function readMembers(
   return { rev: rev ?? 0, entries };
 }
 
-/** Conditions that hold while the members are as they were read. A transaction has room only for the first ones. */
-export function conditionsOnMembers(
-  prefix: string,
-  segments: Iterable<string>,
-  { rev, entries }: StoredMembers,
-): Condition[] {
-  const counts = new Map<string, number>();
-  for (const { key, lease } of entries) {
-    const segment = firstSegmentAfter(prefix, key);
-    const start = key === prefix + segment ? key : `${prefix}${segment}/`;
-    if (lease === undefined) counts.set(start, (counts.get(start) ?? 0) + 1);
-  }
+/** The ranges of the keys that `readMembers` reads. */
+export function rangesOfMembers(prefix: string, segments: Iterable<string>): KeyRange[] {
   return [...storableSegments(prefix, segments)]
     .filter(segment => segment !== '')
-    .flatMap(segment => [rangeOfKey(prefix + segment), rangeOfPrefix(`${prefix}${segment}/`)])
-    .slice(0, LIMITS.conditions)
-    .map(range => unchangedSince(rev, range, counts.get(range.key) ?? 0));
+    .flatMap(segment => [rangeOfKey(prefix + segment), rangeOfPrefix(`${prefix}${segment}/`)]);
 }
 
 function storableSegments(prefix: string, segments: Iterable<string>): Set<string> {

@@ -1,13 +1,19 @@
-/* What all plans need besides the keys: the policies, an identity, and the handling of a refusal. */
+/* Loads what `plan` compares a goal with: the stored keys, their surroundings and the policies. */
+
 import { describeFindings } from '../../src/config/findings.ts';
 import type { Target, Version } from '../../src/config/plan.ts';
 import { isRefusal, type PlanFinding } from '../../src/config/planning/warnings.ts';
+import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { Identity } from '../encryption/identity.ts';
 import { ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import { type ClientContext, contextsByClient } from '../recipes/context.ts';
+import { Exclusion } from '../recipes/exclusion.ts';
+import { rangesOf } from '../recipes/key-selection.ts';
+import { type KeyState, readState } from '../recipes/key-state.ts';
 import { listPolicies, type Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
+import { readSurroundings } from './surroundings.ts';
 
 export interface IdentityOption {
   /** The path or the text of an age identity file. Default: that of the client. */
@@ -25,6 +31,37 @@ export function identityFrom(context: ClientContext, { identity }: IdentityOptio
 /** Clusters before 0.5.0 have no policies. */
 export async function loadPolicies(context: ClientContext, options: CallOptions = {}): Promise<Policy[]> {
   return (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
+}
+
+/** Reads all keys with a prefix at one revision. */
+export async function loadTarget(
+  context: ClientContext,
+  prefix: string,
+  options: CallOptions = {},
+): Promise<Target> {
+  return targetOf(context, await readState(context, { keys: prefix, base: prefix }, options), options);
+}
+
+/** Adds the policies and the surroundings to the keys of a scope. Excluded keys may change all the time, and are not guarded. */
+export async function targetOf(
+  context: ClientContext,
+  state: KeyState,
+  options: CallOptions,
+  exclusion = new Exclusion(),
+): Promise<Target> {
+  const { keys, base, rev } = state;
+  const policies = await loadPolicies(context, options);
+  const entries = new Map<string, Version>();
+  for (const entry of await readSurroundings(context, base, options)) entries.set(entry.key, entry);
+  for (const [path, entry] of state.entries) entries.set(base + path, entry);
+  const ranges = exclusion.rangesAt(context, base).reduce(withoutRange, rangesOf(keys));
+  return {
+    base,
+    entries,
+    policies,
+    guarded: { rev, ranges },
+    canonicalKey: key => context.canonicalKey(key),
+  };
 }
 
 export function byKey(entries: Iterable<Entry>): Map<string, Entry> {

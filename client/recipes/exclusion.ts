@@ -1,7 +1,8 @@
 import { PathPatterns } from '../../src/document/path-patterns.ts';
+import { type KeyRange, rangeOfKey } from '../../src/wire/key-ranges.ts';
 import { localError } from '../errors.ts';
 import type { ClientContext } from './context.ts';
-import { type KeyRange, rangeOfKey, rangeOfPrefix } from './key-ranges.ts';
+import { rangeOfPrefix } from './key-selection.ts';
 
 /** A range that holds keys which a pattern matches. */
 export interface ExcludedRange extends KeyRange {

@@ -1,10 +1,13 @@
 /* Which keys the arguments of a diff or a plan stand for. The library and the CLI share these rules. */
+
+import { stemOfPrefix } from '../../src/wire/binary-key.ts';
+import { prefixEnd } from '../../src/wire/key-order.ts';
+import { type KeyRange, rangeOfKey, successorOf } from '../../src/wire/key-ranges.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { ClientError, ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from './context.ts';
 import { revisionAt } from './history.ts';
-import { type KeyRange, rangeOfKey, rangeOfPrefix } from './key-ranges.ts';
 
 /**
  * All keys with a prefix, or one `key`. With `recursive`, also the keys below that key, which begin with `key/`. A
@@ -30,6 +33,15 @@ export function baseOf(keys: KeySelection): string {
 export function isSelected(keys: KeySelection, key: string): boolean {
   if (typeof keys === 'string') return key.startsWith(keys);
   return key === keys.key || (keys.recursive === true && key.startsWith(`${keys.key}/`));
+}
+
+export function rangeOfPrefix(prefix: string): KeyRange {
+  // Paths are cut from keys as strings, which fails if the prefix ends inside a character.
+  if (stemOfPrefix(prefix) !== prefix)
+    throw localError('BAD_REQUEST', 'the prefix ends inside a UTF-8 character; use a shorter or longer one', {
+      op: 'range',
+    });
+  return { key: prefix || successorOf(''), to: prefixEnd(prefix) ?? '' };
 }
 
 export function rangesOf(keys: KeySelection): KeyRange[] {

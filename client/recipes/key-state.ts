@@ -2,13 +2,13 @@
 import { formatIsoTime } from '../../src/text/time.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { ceilingText } from '../../src/wire/key-order.ts';
+import { isInRange, type KeyRange, successorOf, withoutRange } from '../../src/wire/key-ranges.ts';
 import { ClientError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { ClientContext } from './context.ts';
 import { Exclusion } from './exclusion.ts';
 import { revisionAt } from './history.ts';
-import { isInRange, type KeyRange, successorOf, withoutRange } from './key-ranges.ts';
 import { baseOf, rangesOf, type Scope } from './key-selection.ts';
 
 /** The keys of a scope at one revision. */

@@ -2,13 +2,14 @@
  * In a diff or a plan, `/flags/checkout` is a name: that key and the keys below it. In 0.5.0 it was a plain prefix, which
  * also matches the neighbour `/flags/checkout.enabled`. A program that was written for that must not miss keys silently.
  */
+
+import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { endsWithName, excerpt } from '../../src/wire/text.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import { type ClientContext, warn } from './context.ts';
 import { revisionAt } from './history.ts';
-import { rangeOfPrefix, withoutRange } from './key-ranges.ts';
-import { type KeySelection, rangesOf, resolveScopes, type Scope } from './key-selection.ts';
+import { type KeySelection, rangeOfPrefix, rangesOf, resolveScopes, type Scope } from './key-selection.ts';
 
 export interface SelectionOptions extends CallOptions {
   /**

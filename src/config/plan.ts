@@ -2,11 +2,12 @@
  * Every change to a prefix is planned here. A command states its goal, and `plan` compares that with the stored keys. It
  * returns the writes, their guards, and the findings that the user should hear of.
  *
- * This is a pure function. `client/config` loads the target, decrypts, and applies the writes.
+ * This is a pure function. `client/config` loads the target, decrypts, and commits the plan.
  */
 
 import type {
   CopyGoal,
+  Draft,
   EditGoal,
   Goal,
   ImportGoal,
@@ -16,6 +17,7 @@ import type {
   Version,
   Write,
 } from './planning/goals.ts';
+import { withGuards } from './planning/guards.ts';
 import { planMove } from './planning/move-keys.ts';
 import { planValues } from './planning/set-values.ts';
 import type { HiddenKey } from './planning/warnings.ts';
@@ -25,21 +27,22 @@ import { hasEncryptedPart } from './secrets.ts';
 export type { CopyGoal, EditGoal, Goal, HiddenKey, ImportGoal, Plan, PlanPolicy, Target, Version, Write };
 
 export function plan(target: Target, goal: Goal): Plan {
-  const planned =
-    goal.kind === 'move'
-      ? planMove(target, goal)
-      : goal.kind === 'rotate'
-        ? planRotation(target)
-        : planValues(target, goal);
-  return { ...planned, findings: [...planned.findings, ...reviewSecrets(target, goal, planned.writes)] };
+  const draft = draftOf(target, goal);
+  const findings = [...draft.findings, ...reviewSecrets(target, goal, draft.writes)];
+  return { ...draft, ...withGuards(target, goal, draft.writes), findings };
 }
 
-function planRotation({ entries, policies }: Target): Plan {
+function draftOf(target: Target, goal: Goal): Draft {
+  if (goal.kind === 'move') return planMove(target, goal);
+  return goal.kind === 'rotate' ? planRotation(target) : planValues(target, goal);
+}
+
+function planRotation({ entries, policies }: Target): Draft {
   const writes: Write[] = [];
   for (const [key, before] of entries) {
     if (!hasEncryptedPart(policies, key, before.value)) continue;
     const after = { ...before, value: before.plain ?? before.value };
-    writes.push({ key, before, after, guard: before.mod ?? 0 });
+    writes.push({ key, before, after, lease: before.lease === undefined ? undefined : 'kept' });
   }
   return { writes, findings: [] };
 }

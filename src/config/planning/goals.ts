@@ -3,6 +3,8 @@
 import type { EncryptionPolicy } from '../../document/encrypted.ts';
 import type { PathPatterns } from '../../document/path-patterns.ts';
 import type { JsonParser } from '../../document/tree.ts';
+import type { Condition } from '../../wire/key-ops.ts';
+import type { KeyRange } from '../../wire/key-ranges.ts';
 import type { HiddenKey, PlanFinding } from './warnings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
@@ -38,6 +40,13 @@ export interface Target {
   readonly policies: readonly PlanPolicy[];
   /** How the policies spell a key. Only in a namespace can two strings name the same key. */
   readonly canonicalKey?: (key: string) => string;
+  /** The ranges whose keys without a lease must stay as they were at `rev`, when they were read. */
+  readonly guarded?: { readonly rev: number; readonly ranges: readonly GuardedRange[] };
+}
+
+interface GuardedRange extends KeyRange {
+  /** How many such keys it has, if `entries` lacks some. */
+  readonly count?: number;
 }
 
 interface NewValues {
@@ -54,6 +63,10 @@ interface NewValues {
 /** Stores the keys of a file. It alone replaces keys that have a lease, since those would expire. */
 export interface ImportGoal extends NewValues {
   readonly kind: 'import';
+  /** Whether the diff is shown for approval, so that no written key may change before it is applied. */
+  readonly isReviewed?: boolean;
+  /** The mod revisions of the JSON objects that the file's members may have been merged into, by key. */
+  readonly mergedMods?: ReadonlyMap<string, number> | undefined;
   /** Set if a blank, null or missing value leaves a stored secret alone. The parser must keep the digits of numbers. */
   readonly keepSecrets?: { readonly parseJson: JsonParser } | undefined;
   /** The secrets of the keys that the caller removes itself, because they are far from `values` and may be millions. */
@@ -63,6 +76,11 @@ export interface ImportGoal extends NewValues {
 /** Stores what a user has made of the stored values. */
 export interface EditGoal extends NewValues {
   readonly kind: 'edit';
+}
+
+/** Stores a file that holds its secrets as ciphertext, so whatever happens to them is intended. */
+export interface ApplyGoal extends NewValues {
+  readonly kind: 'apply';
 }
 
 /** Stores the values of a program, of another prefix, or of an earlier revision. */
@@ -99,7 +117,7 @@ export interface RotateGoal {
   readonly unreadable: ReadonlySet<string>;
 }
 
-export type ValuesGoal = ImportGoal | EditGoal | CopyGoal;
+export type ValuesGoal = ImportGoal | EditGoal | ApplyGoal | CopyGoal;
 export type Goal = ValuesGoal | MoveGoal | RotateGoal;
 
 /** Sets a key, or removes it if there is no `after`. A secret in `after` may be plain: the client encrypts every write. */
@@ -108,10 +126,18 @@ export interface Write {
   readonly before: Version | undefined;
   readonly after: Version | undefined;
   /** Set if the write is valid only while the key has this mod revision. 0 stands for an absent key. */
-  readonly guard?: number;
+  readonly guard?: number | undefined;
+  /** The lease of the key afterwards. */
+  readonly lease?: number | 'kept' | undefined;
 }
 
-export interface Plan {
+export interface Plan extends Draft {
+  /** These hold while the guarded ranges of the target are unchanged. */
+  readonly conditions: readonly (Condition & KeyRange)[];
+}
+
+/** A plan before its guards are added. */
+export interface Draft {
   /** Outlines come first, so that each batch of a large change is validated with them. Removals come last. */
   readonly writes: readonly Write[];
   readonly findings: readonly PlanFinding[];

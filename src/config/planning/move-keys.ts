@@ -15,12 +15,12 @@ import {
 } from '../../document/outline.ts';
 import { copyOuterOutlines, type ListedMember, OutlineIndex } from '../../document/outline-index.ts';
 import { rootKeyOf } from '../../document/paths.ts';
-import type { MoveGoal, Plan, Target, Write } from './goals.ts';
+import type { Draft, MoveGoal, Target, Write } from './goals.ts';
 import { withOrder } from './member-order.ts';
 import type { HiddenKey } from './warnings.ts';
 import { findingsOfHidden } from './warnings.ts';
 
-export function planMove(target: Target, goal: MoveGoal): Plan {
+export function planMove(target: Target, goal: MoveGoal): Draft {
   const { base, entries } = target;
   const newKeyOf = (key: string) => base + key.slice(goal.from.length);
   const writes = outerOutlineWrites(target, goal, newKeyOf);
@@ -32,10 +32,9 @@ export function planMove(target: Target, goal: MoveGoal): Plan {
     const after = isMerged
       ? { ...original, value: mergeOutlines(before?.value, original.value ?? '') }
       : original;
-    const guard = isMerged ? before?.mod : goal.overwrites ? undefined : 0;
     writes.push(
-      { key, before, after, ...(guard !== undefined && { guard }) },
-      { key: oldKey, before: original, after: undefined, guard: original.mod ?? 0 },
+      { key, before, after, lease: original.lease },
+      { key: oldKey, before: original, after: undefined },
     );
     oldKeys.set(key, oldKey);
   }
@@ -77,12 +76,7 @@ function outerOutlineWrites({ entries }: Target, goal: MoveGoal, newKeyOf: (key:
   }
   return [...index.toTexts()]
     .filter(([key, value]) => value !== entries.get(key)?.value)
-    .map(([key, value]) => ({
-      key,
-      before: entries.get(key),
-      after: { value },
-      guard: entries.get(key)?.mod ?? 0,
-    }));
+    .map(([key, value]) => ({ key, before: entries.get(key), after: { value } }));
 }
 
 /** The outline of an object into which the members of another are moved. */

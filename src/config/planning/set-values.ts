@@ -7,11 +7,11 @@ import { PathPatterns } from '../../document/path-patterns.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import { isLeftEncrypted, keepStoredSecrets } from '../secrets/rules.ts';
 import { reviewPromotion } from './canary-differences.ts';
-import type { CopyGoal, Plan, Target, ValuesGoal, Version, Write } from './goals.ts';
+import type { CopyGoal, Draft, Target, ValuesGoal, Version, Write } from './goals.ts';
 import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
 import { findingsOfHidden, type PlanFinding, type SkipReason } from './warnings.ts';
 
-export function planValues(target: Target, requested: ValuesGoal): Plan {
+export function planValues(target: Target, requested: ValuesGoal): Draft {
   const { goal, kept } =
     requested.kind === 'import'
       ? keepStoredSecrets(target, requested)
@@ -78,7 +78,7 @@ function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal
 }
 
 function isCopy(goal: ValuesGoal): goal is CopyGoal {
-  return goal.kind !== 'import' && goal.kind !== 'edit';
+  return 'exclusion' in goal;
 }
 
 /** The keys that a plan leaves alone. */
@@ -169,7 +169,7 @@ function writesOf(
   { values, isVerbatim }: ValuesGoal,
   resolved: ResolvedChange,
   isSkipped: (key: string) => boolean,
-): Pick<Plan, 'writes' | 'unchanged'> {
+): Pick<Draft, 'writes' | 'unchanged'> {
   const [outlines, others, removals]: [Write[], Write[], Write[]] = [[], [], []];
   const unchanged = new Map<string, string>();
   for (const key of new Set([...values.keys(), ...resolved.writes.keys()])) {
@@ -179,9 +179,7 @@ function writesOf(
     } else if (value === null) removals.push({ key, before, after: undefined });
     else {
       const after = wanted?.value === value ? wanted : { value };
-      // An outline was merged with the stored one.
-      if (!isVerbatim && isOutline(key, value))
-        outlines.push({ key, before, after, guard: before?.mod ?? 0 });
+      if (!isVerbatim && isOutline(key, value)) outlines.push({ key, before, after });
       else others.push({ key, before, after });
     }
   }

@@ -79,7 +79,7 @@ export function reviewSecrets(target: Target, goal: Goal, planned: readonly Writ
 
 /** A secret is emptied or removed, other than by moving it, or by a caller that names its key for removal. */
 function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
-  if (goal.kind === 'rotate') return;
+  if (goal.kind === 'rotate' || goal.kind === 'apply') return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const keys: string[] = [];
   const isLost = lossTestOf(policies, writes);
@@ -313,7 +313,7 @@ function* plainSources({ goal, policies, keyOf, base }: Change): Iterable<PlanFi
 
 /** Ciphertext is stored as it is. An age file does not name its recipients, so only its old key can tell what they are. */
 function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable<PlanFinding> {
-  if (goal.kind === 'rotate') return;
+  if (goal.kind === 'rotate' || goal.kind === 'apply') return;
   for (const { key, before, after } of writes) {
     const parts = ciphertextsOf(key, after?.value);
     if (parts.length === 0 || isEncryptedAgain(policies, goal, key, after)) continue;

@@ -1,6 +1,4 @@
-import { stemOfPrefix } from '../../src/wire/binary-key.ts';
-import { byCodePoint, prefixEnd } from '../../src/wire/key-order.ts';
-import { localError } from '../errors.ts';
+import { byCodePoint } from './key-order.ts';
 
 /** The keys from `key` up to, but excluding, `to`. An empty `to` means no end. */
 export interface KeyRange {
@@ -15,15 +13,6 @@ export function successorOf(key: string): string {
 
 export function rangeOfKey(key: string): KeyRange {
   return { key, to: successorOf(key) };
-}
-
-export function rangeOfPrefix(prefix: string): KeyRange {
-  // Paths are cut from keys as strings, which fails if the prefix ends inside a character.
-  if (stemOfPrefix(prefix) !== prefix)
-    throw localError('BAD_REQUEST', 'the prefix ends inside a UTF-8 character; use a shorter or longer one', {
-      op: 'range',
-    });
-  return { key: prefix || successorOf(''), to: prefixEnd(prefix) ?? '' };
 }
 
 export function isInRange(key: string, range: KeyRange): boolean {
