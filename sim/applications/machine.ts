@@ -56,6 +56,10 @@ export class Machine {
     return this.#node?.inspector?.view()?.term;
   }
 
+  get hashCount(): number | undefined {
+    return this.#node?.host.hashCount;
+  }
+
   get isLeader(): boolean {
     return !this.isFaulty && this.#node?.inspector?.view()?.role === 'leader';
   }

@@ -8,7 +8,7 @@ import { addEventsListener } from '../../src/ports/events.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import { checkLinearizable } from '../checks/linearizability.ts';
 import type { Violation } from '../checks/violation.ts';
-import { changeAccess, enableAccessControl } from './access.ts';
+import { changeAccess, changePassword, checkLoginAfterRestart, enableAccessControl } from './access.ts';
 import {
   Application,
   CLIENT_FAULTS,
@@ -123,7 +123,10 @@ class Deployment {
       if (hasNodeFaults && rng.chance(0.15))
         this.#inBackground('a fault', cluster.injectFault(this.#living.map(({ name }) => name)));
       if (run.hasAccessControl && rng.chance(0.1))
-        this.#inBackground('the administrator', changeAccess(run, auditor, cluster.addresses));
+        this.#inBackground(
+          'the administrator',
+          rng.pick([changeAccess, changePassword])(run, auditor, cluster.addresses),
+        );
     }
     this.#isActive = false;
     await Promise.all(this.#faults);
@@ -131,6 +134,8 @@ class Deployment {
     if (run.violation === undefined && rng.chance(0.2))
       await checkRestore(run, auditor, rng.pick(cluster.members));
     await auditor.close();
+    if (run.violation === undefined && run.hasAccessControl)
+      await checkLoginAfterRestart(run, cluster.members);
     await cluster.stop();
   }
 

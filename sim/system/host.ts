@@ -21,6 +21,8 @@ export class SimHost implements Platform, Endpoint {
   readonly clock: Clock;
   readonly network: Network;
   readonly random: () => number;
+  /** How many passwords this process has hashed. */
+  hashCount = 0;
   readonly #network: SimNetwork;
 
   constructor({ name, ip, loop }: Endpoint, network: SimNetwork, rng: Rng) {
@@ -44,6 +46,7 @@ export class SimHost implements Platform, Endpoint {
   readonly processName = (): string => this.name;
 
   readonly scrypt: Platform['scrypt'] = async (password, salt, length, { N = 1, r = 1, p = 1 }) => {
+    this.hashCount += 1;
     await sleep(this.clock, N * r * p * SCRYPT_MS_PER_UNIT);
     return scryptSync(password, salt, length, { N: Math.min(N, MAX_SCRYPT_N), r, p: 1 });
   };

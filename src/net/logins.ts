@@ -1,4 +1,4 @@
-import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import { randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Account } from '../memory/ledger.ts';
 import { sleep, type Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
@@ -8,6 +8,7 @@ import { type Failure, failure, rejectRequest } from '../wire/errors.ts';
 import { FAILED_LOGINS_BEFORE_WARNING } from '../wire/limits.ts';
 import { PasswordCache } from './password-cache.ts';
 import { SerialQueue } from './serial-queue.ts';
+import { fingerprintOf, VerifiedPasswords } from './verified-passwords.ts';
 
 /** 16 MiB and about 0.2 s of CPU time per hash, the minimum that OWASP recommends for scrypt. */
 const SCRYPT_COST = 'ln=14,r=8,p=5';
@@ -54,17 +55,17 @@ const BUSY = failure('BUSY', 'too many pending password checks; try again later'
  * because the same few threads sync the log.
  *
  * Addresses are served round-robin, with backoff per user and address after a wrong password. Correct passwords are
- * cached as HMACs under a per-process key, so a thousand clients of one user can connect at once. During a guessing
+ * cached (see `VerifiedPasswords`), so a thousand clients of one user can connect at once. During a guessing
  * attack the cache is bypassed (see `PasswordCache`), so correct passwords wait in the queue as well.
  */
 export class PasswordVerifier {
+  readonly verified: VerifiedPasswords;
   readonly #access: () => Access | undefined;
   readonly #platform: Platform;
   readonly #memory: Account;
-  readonly #fingerprintKey = randomBytes(32);
   /** Used for users who do not exist or have no password, so that their check takes the same time. */
   readonly #dummyHash = `$scrypt$${SCRYPT_COST}$${randomBytes(SALT_BYTES).toString('base64')}$`;
-  readonly #cache = new PasswordCache();
+  readonly #cache: PasswordCache;
   /** Queued attempts by address, in round-robin order. */
   readonly #attemptsByAddress = new Map<string, LoginAttempt[]>();
   #waitingCount = 0;
@@ -82,6 +83,8 @@ export class PasswordVerifier {
     this.#memory = memory;
     this.#access = access;
     this.#platform = platform;
+    this.verified = new VerifiedPasswords(access);
+    this.#cache = new PasswordCache(this.verified);
   }
 
   /**
@@ -91,19 +94,20 @@ export class PasswordVerifier {
   async logIn(name: string, password: string, remote: string, isTrusted = false): Promise<number | Failure> {
     const address = networkOf(remote);
     const user = this.#access()?.user(name);
-    const fingerprint = createHmac('sha256', this.#fingerprintKey).update(password).digest();
-    const isCached = () => user !== undefined && this.#cache.has(user.login, fingerprint);
+    const hash = user?.hash || this.#dummyHash;
+    const fingerprint = fingerprintOf(password, hash);
+    const isCached = () => this.verified.matches(hash, fingerprint);
     if (user !== undefined) {
       const isHit = isTrusted
         ? isCached()
-        : this.#cache.lookUp(user.login, fingerprint, address, this.#platform.clock.now());
+        : this.#cache.lookUp(user, fingerprint, address, this.#platform.clock.now());
       if (isHit) return user.login;
     }
-    const attempt = { source: `${address} ${name}`, password, hash: user?.hash || this.#dummyHash, isCached };
-    const isCorrect = await this.#check(attempt, address, fingerprint.toString('base64'));
+    const attempt = { source: `${address} ${name}`, password, hash, isCached };
+    const isCorrect = await this.#check(attempt, address, fingerprint);
     if (isCorrect === undefined) return BUSY;
     if (!isCorrect || user === undefined) return BAD_CREDENTIALS;
-    this.#cache.add(user.login, fingerprint, address);
+    this.#cache.add(user, fingerprint, address);
     return user.login;
   }
 
@@ -241,7 +245,11 @@ export class PasswordVerifier {
     const bytes = QUEUED_HASH_COST_BYTES + requestBytes;
     if (!this.#memory.reserve(bytes))
       rejectRequest('BUSY', 'too many new passwords are waiting to be hashed; try again later');
-    const hash = this.#hashQueue.run(() => hashPassword(this.#platform, password));
+    const hash = this.#hashQueue.run(async () => {
+      const newHash = await hashPassword(this.#platform, password);
+      this.verified.add(newHash, fingerprintOf(password, newHash));
+      return newHash;
+    });
     const release = (): void => this.#memory.release(bytes);
     void hash.then(release, release);
     return hash;

@@ -1,4 +1,5 @@
-import { timingSafeEqual } from 'node:crypto';
+import type { User } from '../state/access.ts';
+import type { VerifiedPasswords } from './verified-passwords.ts';
 
 /** The maximum number of entries in each table below. */
 const MAX_ENTRIES = 10_000;
@@ -15,7 +16,7 @@ const RATE_PER_ADDRESS: GuessRate = { burst: 10, intervalMs: 10_000 };
 const RATE_PER_USER: GuessRate = { burst: 100, intervalMs: 1_000 };
 
 /**
- * The fingerprints of passwords that were verified, so that further logins need no slow hash.
+ * Looks up clients' passwords among the verified ones, so that their logins need no slow hash.
  *
  * A lookup is itself a password check: a client that gets no immediate reply knows that its guess was wrong. So misses
  * are rate-limited, and beyond the limit the cache is not consulted, whether the password is right or wrong. A wrong
@@ -23,7 +24,7 @@ const RATE_PER_USER: GuessRate = { burst: 100, intervalMs: 1_000 };
  * down nobody else, however many they are and however often they retry.
  */
 export class PasswordCache {
-  readonly #fingerprints = new Map<number, Buffer>();
+  readonly #verified: VerifiedPasswords;
   /** The pairs of login and address from which the correct password was received. */
   readonly #knownSources = new Set<string>();
   /** The pairs of login and wrong-password fingerprint that were already counted. */
@@ -31,30 +32,32 @@ export class PasswordCache {
   readonly #missesPerAddress = new LeakyBuckets(RATE_PER_ADDRESS);
   readonly #missesPerUser = new LeakyBuckets(RATE_PER_USER);
 
-  add(login: number, fingerprint: Buffer, address: string): void {
-    if (this.#fingerprints.size >= MAX_ENTRIES) this.#fingerprints.clear();
-    this.#fingerprints.set(login, fingerprint);
+  constructor(verified: VerifiedPasswords) {
+    this.#verified = verified;
+  }
+
+  add({ login, hash }: Pick<User, 'login' | 'hash'>, fingerprint: string, address: string): void {
+    this.#verified.add(hash, fingerprint);
     addBounded(this.#knownSources, `${login} ${address}`);
   }
 
-  /** Whether this is the cached fingerprint. Not rate-limited, so the caller must throttle guesses itself. */
-  has(login: number, fingerprint: Buffer): boolean {
-    const cached = this.#fingerprints.get(login);
-    return cached !== undefined && timingSafeEqual(cached, fingerprint);
-  }
-
-  /** Like `has`, but always false while the rate limit is exceeded. `now` is in monotonic milliseconds. */
-  lookUp(login: number, fingerprint: Buffer, address: string, now: number): boolean {
-    if (!this.#fingerprints.has(login)) return false;
+  /** Always false while the rate limit is exceeded. `now` is in monotonic milliseconds. */
+  lookUp(
+    { login, hash }: Pick<User, 'login' | 'hash'>,
+    fingerprint: string,
+    address: string,
+    now: number,
+  ): boolean {
+    if (!this.#verified.has(hash)) return false;
     const source = `${login} ${address}`;
     const isNewSource = !this.#knownSources.has(source);
     if (this.#missesPerAddress.isFull(source, now)) return false;
     if (isNewSource && this.#missesPerUser.isFull(`${login}`, now)) return false;
-    if (this.has(login, fingerprint)) {
+    if (this.#verified.matches(hash, fingerprint)) {
       if (isNewSource) addBounded(this.#knownSources, source);
       return true;
     }
-    const missKey = `${login} ${fingerprint.toString('base64')}`;
+    const missKey = `${login} ${fingerprint}`;
     if (this.#countedMisses.has(missKey)) return false;
     addBounded(this.#countedMisses, missKey);
     this.#missesPerAddress.add(source, now);

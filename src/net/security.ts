@@ -1,4 +1,11 @@
-import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHmac,
+  hkdfSync,
+  randomBytes,
+  timingSafeEqual,
+} from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { Identity } from '../ports/requests.ts';
 import type { Frame } from '../ports/transport.ts';
@@ -107,6 +114,39 @@ class ClusterSecret {
     });
     return isValid ? (JSON.parse(statement) as RawFields) : undefined;
   }
+
+  /** Encrypts and authenticates a text for the other nodes. */
+  seal(text: string): string {
+    const iv = randomBytes(SEAL_IV_BYTES);
+    const cipher = createCipheriv(SEAL_CIPHER, sealingKeyOf(this.#secrets[0] ?? ''), iv);
+    return Buffer.concat([iv, cipher.update(text), cipher.final(), cipher.getAuthTag()]).toString('base64');
+  }
+
+  /** Undefined unless the text was sealed with one of the secrets. */
+  unseal(sealed: string): string | undefined {
+    const bytes = Buffer.from(sealed, 'base64');
+    if (bytes.length < SEAL_IV_BYTES + SEAL_TAG_BYTES) return undefined;
+    for (const secret of this.#secrets) {
+      const decipher = createDecipheriv(SEAL_CIPHER, sealingKeyOf(secret), bytes.subarray(0, SEAL_IV_BYTES));
+      decipher.setAuthTag(bytes.subarray(-SEAL_TAG_BYTES));
+      const text = decipher.update(bytes.subarray(SEAL_IV_BYTES, -SEAL_TAG_BYTES));
+      try {
+        return Buffer.concat([text, decipher.final()]).toString();
+      } catch {
+        // The tag does not match this secret.
+      }
+    }
+    return undefined;
+  }
+}
+
+const SEAL_CIPHER = 'aes-256-gcm';
+const SEAL_KEY_BYTES = 32;
+const SEAL_IV_BYTES = 12;
+const SEAL_TAG_BYTES = 16;
+
+function sealingKeyOf(secret: string): Buffer {
+  return Buffer.from(hkdfSync('sha256', secret, '', 'raftline seal', SEAL_KEY_BYTES));
 }
 
 function computeMac(secret: string, statement: string): Buffer {

@@ -8,6 +8,7 @@ import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import { RateLimiter } from '../net/request-rates.ts';
+import type { VerifiedPasswords } from '../net/verified-passwords.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Platform } from '../ports/platform.ts';
 import {
@@ -134,6 +135,10 @@ export class ClientRequests implements RaftService {
 
   stop(): void {
     this.#passwordVerifier.dropQueuedAttempts();
+  }
+
+  get verifiedPasswords(): VerifiedPasswords {
+    return this.#passwordVerifier.verified;
   }
 
   get isAccessControlOn(): boolean {

@@ -6,6 +6,7 @@ import type { HandshakeResult, PeerAcceptor, PeerConnection, RawFields, Security
 import { generateTokenKey } from '../net/signed-tokens.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { type MembershipView, targetMismatch } from '../peers/handshake.ts';
+import { PasswordSharing } from '../peers/password-sharing.ts';
 import { type Dial, Peers } from '../peers/peers.ts';
 import { emitEvent, hasListeners } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
@@ -442,7 +443,10 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const membership = supportsMembershipChanges(stage) ? dynamicMembership : fixedMembership;
     const account = replica.ledger.accounts.peers;
     const links = { dial, clock, account, electionTimeoutMs: electionTimeoutOf(this.#options.timing) };
-    const peers = new Peers({ id, cluster, level, ...links, ...membership }, codec, replica);
+    const { verifiedPasswords } = this.requests;
+    const passwords = new PasswordSharing(verifiedPasswords, this.#options.security?.secret);
+    const peers = new Peers({ id, cluster, level, passwords, ...links, ...membership }, codec, replica);
+    verifiedPasswords.onVerified = entry => peers.sharePassword(entry);
     peers.onSend = this.#onSend;
     const syncPeers = () => {
       const { isRemoved, peerAddresses } = replica.core.membership;

@@ -1,5 +1,5 @@
 import type { Account } from '../memory/ledger.ts';
-import { HandshakeInitiator, type Security } from '../net/security.ts';
+import { HandshakeInitiator, type RawFields, type Security } from '../net/security.ts';
 import type { Tls } from '../net/tls.ts';
 import type { Timer } from '../ports/clock.ts';
 import { emitEvent, logger } from '../ports/events.ts';
@@ -125,6 +125,7 @@ class Link<Encoded> implements PeerLink {
   #isPlaintext = false;
   #isUp = false;
   isRejected = false;
+  acceptsPasswords = false;
   /** Whether `send` queues frames while the link is down: in the first attempt, and after the peer dials this node. */
   #queuesWhileConnecting = true;
   #isClosed = false;
@@ -145,6 +146,10 @@ class Link<Encoded> implements PeerLink {
 
   get isUp(): boolean {
     return this.#isUp;
+  }
+
+  get isEncrypted(): boolean {
+    return this.#route.security.tls !== undefined && !this.#isPlaintext;
   }
 
   /**
@@ -221,8 +226,7 @@ class Link<Encoded> implements PeerLink {
             return;
           }
           if (next !== undefined) connection?.sendHandshake(next);
-          else if (connection !== undefined)
-            this.#onAccepted(connection.finishHandshake(reply), reply.control === true);
+          else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply), reply);
         }),
         onRejected: ifCurrentAttempt(({ reason, error }) => {
           if (error.retry !== true && !this.#isPlaintext)
@@ -254,13 +258,14 @@ class Link<Encoded> implements PeerLink {
     this.#events.onRejected?.({ message: `${id} at ${address} is not trusted: ${reason}` });
   }
 
-  #onAccepted(write: WriteBatch<Encoded>, offersControl: boolean): void {
+  #onAccepted(write: WriteBatch<Encoded>, welcome: RawFields): void {
     this.#connectTimer?.stop();
     log('up: %s at %s', this.#route.peer.id, this.#route.peer.address);
     this.#isUp = true;
     this.#backoff.onSuccess();
     this.#outbox.open(write);
-    if (offersControl) this.#openControlLink();
+    this.acceptsPasswords = welcome.passwords === true;
+    if (welcome.control === true) this.#openControlLink();
     this.#events.onUp();
   }
 
@@ -274,6 +279,7 @@ class Link<Encoded> implements PeerLink {
 
   #destroyConnection(): void {
     this.#attemptId += 1;
+    this.acceptsPasswords = false;
     this.#connectTimer?.stop();
     this.#connection?.destroy();
     this.#connection = undefined;

@@ -1,6 +1,7 @@
 import { getOwn } from '../collections/get-own.ts';
 import { type Account, Ledger } from '../memory/ledger.ts';
 import type { HandshakeResult, PeerConnection, PeerSession, RawFields } from '../net/security.ts';
+import type { VerifiedPassword } from '../net/verified-passwords.ts';
 import type { Clock } from '../ports/clock.ts';
 import { emitEvent, logger } from '../ports/events.ts';
 import { UNLIMITED_HEAP } from '../ports/memory.ts';
@@ -24,6 +25,7 @@ import {
   storeAnnouncedHold,
   targetMismatch,
 } from './handshake.ts';
+import type { PasswordSharing } from './password-sharing.ts';
 import { StallDetector } from './stall-detector.ts';
 
 /** How long connections to a removed node stay open, so that pending requests can complete. */
@@ -36,6 +38,9 @@ export interface PeerLink {
   readonly isUp: boolean;
   /** The last attempt reached the peer, but one side rejected the other. */
   readonly isRejected?: boolean;
+  readonly isEncrypted?: boolean;
+  /** Whether the link is up, and the peer knows the `passwords` message. Versions before 0.9.0 would disconnect. */
+  readonly acceptsPasswords?: boolean;
   /** Sends a frame. Returns false if it is known to have been dropped. */
   send(frame: Frame): boolean;
   /**
@@ -80,6 +85,8 @@ export interface PeersOptions {
   readonly electionTimeoutMs?: number;
   /** From stage 4: the cluster's feature level. Peers that do not support it are rejected. */
   readonly level?: () => number;
+  /** From stage 4, which has users. */
+  readonly passwords?: PasswordSharing;
   /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
   readonly founderOf?: (id: string) => string | undefined;
   /** From stage 8: returns this node's current view of the membership. */
@@ -238,6 +245,7 @@ export class Peers<Message> implements Transport<Message> {
         outbound.bypassedFrom = undefined;
         this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
+        this.#options.passwords?.send(link, peer.address);
         this.#listener.onLinkUp(peer.id);
       },
       onDown: wasUp => {
@@ -272,6 +280,11 @@ export class Peers<Message> implements Transport<Message> {
     const outbound = this.#links.get(to);
     if (this.#isBypassed(outbound) && this.#replyOnInbound(to, frame)) return true;
     return outbound?.link.send(frame) === true;
+  }
+
+  sharePassword(entry: VerifiedPassword): void {
+    for (const { link, address } of this.#links.values())
+      this.#options.passwords?.send(link, address, [entry]);
   }
 
   #isBypassed(outbound: OutboundLink | undefined): boolean {
@@ -365,7 +378,8 @@ export class Peers<Message> implements Transport<Message> {
     };
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
-    const welcome = this.#options.level === undefined ? outcome : { ...outcome, control: true };
+    const { level, passwords } = this.#options;
+    const welcome = { ...outcome, ...(level && { control: true }), ...(passwords && { passwords: true }) };
     const accepts = () => {
       main.frameCount += 1;
       return true;
@@ -447,6 +461,10 @@ export class Peers<Message> implements Transport<Message> {
         if (isReplaced()) {
           log('%s was re-added with a new data directory; closing its old connection', from);
           connection.destroy();
+          return;
+        }
+        if (frame.header.type === 'passwords') {
+          this.#options.passwords?.receive(frame.header, connection.socket);
           return;
         }
         message = this.#codec.decode(frame.header, frame.lines, frame.received);

@@ -266,11 +266,12 @@ export class IncomingCall implements PeerConnection {
       this.#reject(outcome);
       return;
     }
-    const { node, cluster, protocol, control, statement, mac } = outcome;
+    const { node, cluster, protocol, control, passwords, statement, mac } = outcome;
+    const welcome = { node, cluster, protocol, control, passwords, statement, mac };
     this.#session = session;
     this.#connection.becomePeer();
     // The handshake reply (`welcome`) must precede any queued messages.
-    this.#stream.write({ messages: [{ welcome: { node, cluster, protocol, control, statement, mac } }] });
+    this.#stream.write({ messages: [{ welcome }] });
     this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
   }
 

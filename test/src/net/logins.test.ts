@@ -4,6 +4,7 @@ import { Account } from '../../../src/memory/ledger.ts';
 import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-token.ts';
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
+import { fingerprintOf, VerifiedPasswords } from '../../../src/net/verified-passwords.ts';
 import { addEventsListener, type NodeEvent } from '../../../src/ports/events.ts';
 import { systemPlatform } from '../../../src/ports/platform.ts';
 import { timeoutOf } from '../../../src/ports/requests.ts';
@@ -190,16 +191,17 @@ describe(
     );
 
     it('guesses from many addresses share a rate limit, which exempts addresses the user has logged in from', () => {
-      const cache = new PasswordCache();
-      const fingerprint = (n: number) => Buffer.alloc(32, n);
+      const cache = new PasswordCache(new VerifiedPasswords(() => access));
+      const user = { login: 1, hash: 'hash' };
+      const fingerprint = (n: number) => fingerprintOf(`${n}`, user.hash);
       const right = fingerprint(255);
-      cache.add(1, right, 'known');
-      for (let n = 0; n < 99; n += 1) cache.lookUp(1, fingerprint(n), `address ${n}`, 0);
-      expect(cache.lookUp(1, right, 'early', 0)).to.equal(true);
-      cache.lookUp(1, fingerprint(99), 'address 99', 0);
-      const hits = ['late', 'early', 'known'].map(address => cache.lookUp(1, right, address, 0));
+      cache.add(user, right, 'known');
+      for (let n = 0; n < 99; n += 1) cache.lookUp(user, fingerprint(n), `address ${n}`, 0);
+      expect(cache.lookUp(user, right, 'early', 0)).to.equal(true);
+      cache.lookUp(user, fingerprint(99), 'address 99', 0);
+      const hits = ['late', 'early', 'known'].map(address => cache.lookUp(user, right, address, 0));
       expect(hits).to.deep.equal([false, true, true]);
-      expect(cache.lookUp(1, right, 'late', 1_000), 'a second later').to.equal(true);
+      expect(cache.lookUp(user, right, 'late', 1_000), 'a second later').to.equal(true);
     });
 
     long.it('repeated wrong passwords are reported with their address, but without the user', async () => {

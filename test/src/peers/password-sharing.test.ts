@@ -1,0 +1,210 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { Security } from '../../../src/net/security.ts';
+import { fingerprintOf, VerifiedPasswords } from '../../../src/net/verified-passwords.ts';
+import { PasswordSharing } from '../../../src/peers/password-sharing.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
+import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
+import { advance, now, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+// biome-ignore lint/suspicious/noExplicitAny: partial fakes
+type Any = any;
+
+const SECRET = 'the secret of this cluster';
+const OTHER_SECRET = 'quite another secret';
+
+describe('the passwords message', () => {
+  const files = TestCluster.forEachTest();
+  const REMOTE = '10.0.0.2';
+  const fingerprint = fingerprintOf('password', 'hash');
+
+  /** A node whose users have these hashes. */
+  function createNode(secrets?: string, hashes = ['hash']) {
+    const passwords = new VerifiedPasswords(
+      () => ({ users: () => hashes.map(hash => [hash, { hash }]) }) as Any,
+    );
+    const { secret } = new Security('n1', secrets ? { secretFile: files.write('secret', secrets) } : {});
+    const sharing = new PasswordSharing(passwords, secret);
+    const sendAll = (host: string, link = {}) => {
+      const headers: Any[] = [];
+      const send = ({ header }: Any) => headers.push(header);
+      sharing.send({ acceptsPasswords: true, send, ...link } as Any, `${host}:7001`);
+      return headers;
+    };
+    return { passwords, sharing, sendAll };
+  }
+
+  function sent(secrets: string | undefined, host: string, link = {}) {
+    const { passwords, sendAll } = createNode(secrets);
+    passwords.add('hash', fingerprint);
+    return sendAll(host, link);
+  }
+
+  function isAccepted([header]: Any[], secrets: string | undefined, remoteAddress: string) {
+    const { passwords, sharing } = createNode(secrets);
+    sharing.receive(header, { remoteAddress } as Any);
+    return passwords.matches('hash', fingerprint);
+  }
+
+  it('is not sent to a version that does not know it', () => {
+    expect(sent(SECRET, REMOTE, { acceptsPasswords: false, isEncrypted: true })).to.deep.equal([]);
+  });
+
+  it('is readable only with one of the secrets, if the link has no TLS', () => {
+    const message = sent(SECRET, REMOTE);
+    expect(message[0].content + atob(message[0].content)).not.to.include(fingerprint);
+    expect({
+      duringRotation: isAccepted(message, `${OTHER_SECRET}\n${SECRET}`, REMOTE),
+      otherSecret: isAccepted(message, OTHER_SECRET, REMOTE),
+      noSecret: isAccepted(message, undefined, '127.0.0.1'),
+    }).to.deep.equal({ duringRotation: true, otherSecret: false, noSecret: false });
+  });
+
+  it('stays on one machine, if the nodes have neither TLS nor a secret', () => {
+    expect(sent(undefined, REMOTE)).to.deep.equal([]);
+    const message = sent(undefined, '127.0.0.1');
+    expect({
+      local: isAccepted(message, undefined, '127.0.0.1'),
+      remote: isAccepted(message, undefined, REMOTE),
+      atNodeWithSecret: isAccepted(message, SECRET, '127.0.0.1'),
+    }).to.deep.equal({ local: true, remote: false, atNodeWithSecret: false });
+  });
+
+  it('is ignored if it is malformed', () => {
+    for (const content of [undefined, '', '{}', 'null', '[1,["hash"],["hash","short"]]'])
+      for (const secret of [undefined, SECRET])
+        expect(isAccepted([{ content }], secret, '127.0.0.1')).to.equal(false);
+  });
+
+  it('carries every current password in several frames, and no replaced one', () => {
+    const hashes = Array.from({ length: 600 }, (_, n) => `hash ${n}`);
+    const { passwords, sendAll } = createNode(undefined, hashes);
+    for (const hash of hashes) passwords.add(hash, fingerprint);
+    for (let n = 0; n < 11_000; n += 1) passwords.add(`replaced ${n}`, fingerprint);
+    expect(passwords.has('replaced 0'), 'a full table drops it').to.equal(false);
+    const frames = sendAll('127.0.0.1').map(({ content }) => JSON.parse(content));
+    expect(frames).to.have.length(3);
+    expect(frames.flat().map(([hash]) => hash)).to.deep.equal(hashes);
+  });
+});
+
+describe(
+  'verified passwords in a cluster',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+    const HASH_MS = 190;
+
+    beforeEach(async () => {
+      const secretFile = cluster.write('secret', SECRET);
+      const ids = ['n1', 'n2', 'n3'];
+      for (const id of ids) await cluster.start(id, { security: new Security(id, { secretFile }) });
+      await cluster.initialise(...ids);
+    });
+
+    async function logIn(id: string, password: string) {
+      const startedAt = now();
+      const { ok } = await cluster.request(id, { op: 'auth', user: 'app', password });
+      return { ok, isHashed: now() - startedAt >= HASH_MS };
+    }
+
+    async function change(request: object) {
+      expect(await cluster.request('n1', { user: 'app', ...request })).to.include({ ok: true });
+      await advance(100);
+    }
+
+    async function restart(id: string) {
+      await cluster.node(id).restart();
+      await advance(1_000);
+    }
+
+    it('after all nodes were down at once, only one of them hashes a password', async () => {
+      await change({ op: 'set-user', password: 'first' });
+      for (const node of cluster.nodes) node.kill();
+      for (const node of cluster.nodes) await node.start();
+      await advance(3_000);
+      expect(await logIn('n2', 'first')).to.deep.equal({ ok: true, isHashed: true });
+      await advance(10);
+      for (const id of cluster.ids)
+        expect(await logIn(id, 'first'), id).to.deep.equal({ ok: true, isHashed: false });
+    });
+
+    it('no node accepts a replaced password or a removed user, even if it was down at the time', async () => {
+      await change({ op: 'set-user', password: 'first' });
+      await cluster.stop('n3');
+      await change({ op: 'set-user', password: 'second' });
+      await restart('n3');
+      for (const id of cluster.ids) {
+        expect(await logIn(id, 'first'), id).to.deep.equal({ ok: false, isHashed: true });
+        expect(await logIn(id, 'second'), id).to.deep.equal({ ok: true, isHashed: false });
+      }
+      await change({ op: 'remove-user' });
+      for (const id of cluster.ids) expect(await logIn(id, 'second'), id).to.include({ ok: false });
+    });
+
+    it('a fingerprint is no password, and is in no data directory or backup', async () => {
+      const hash = cheapHash('first');
+      const fingerprint = fingerprintOf('first', hash);
+      await change({ op: 'set-user', hash });
+      expect(await logIn('n1', 'first')).to.include({ ok: true });
+      expect(await logIn('n2', fingerprint)).to.include({ ok: false });
+      await cluster.request('n2', { op: 'snapshot' });
+      await cluster.run('backup', cluster.path('backup.ndjson'));
+      for (const directory of [cluster.temporaryDirectory, ...cluster.nodes.map(node => node.directory)]) {
+        const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter(file =>
+          file.isFile(),
+        );
+        const text = files.map(file => readFileSync(join(file.parentPath, file.name), 'utf8')).join();
+        expect(text).to.include(hash).and.not.to.include(fingerprint);
+      }
+    });
+
+    long.it('200 users keep their locks through a rolling restart, and a crash after it', async () => {
+      const users = Array.from({ length: 200 }, (_, n) => `app${n}`);
+      for (const user of users)
+        await cluster.request('n1', { op: 'set-user', user, password: user, all: true });
+      await cluster.client(cluster.ids, { user: 'app0', password: 'app0' }).request('access', { on: true });
+      const clients = users.map(user => cluster.client(cluster.ids, { user, password: user, shuffle: true }));
+      const locks = await Promise.all(clients.map((client, n) => client.lock(`job${n}`)));
+      for (const id of cluster.ids)
+        await Promise.all([restart(id), ...clients.map(client => client.get('/a'))]);
+      cluster.node('n1').kill();
+      await advance(11_000);
+      expect(locks.filter(lock => !lock.isHeld).map(({ name }) => name)).to.deep.equal([]);
+    });
+  }),
+);
+
+describe('verified passwords over TLS', () => {
+  const cluster = TestCluster.forEachTest();
+  let certificates: TestCertificates;
+
+  before(async () => {
+    certificates = await TestCertificates.make();
+  });
+  after(() => certificates.remove());
+
+  for (const transport of ['lines', 'grpc'] as const)
+    long.it(`a restarted node gets them over ${transport}, and hashes nothing`, async () => {
+      let hashCount = 0;
+      const scrypt: typeof systemPlatform.scrypt = (...args) => {
+        hashCount += 1;
+        return systemPlatform.scrypt(...args);
+      };
+      const platform = { ...systemPlatform, scrypt };
+      const login = { op: 'auth', user: 'app', password: 'first' };
+      cluster.connect = address => certificates.connect(address);
+      await cluster.bootstrapPinned(2, id => ({ transport, platform, security: certificates.security(id) }));
+      await cluster.request('n1', { op: 'set-user', user: 'app', hash: cheapHash('first') });
+      await cluster.request('n1', login);
+      await cluster.node('n2').restart();
+      // The entry follows the passwords on the same connection.
+      await cluster.request('n1', { op: 'set', key: '/a', value: '', timeout: 60_000 });
+      await cluster.waitForEqualState('n1', 'n2');
+      expect(await cluster.request('n2', login)).to.include({ ok: true });
+      expect(hashCount).to.equal(1);
+    });
+});
