@@ -231,7 +231,9 @@ async function readSettings(
 }
 
 /** The text of a file that is not UTF-8, in the traditional encoding of properties files. */
-async function readIfLatin1(chunks: AsyncIterable<Buffer>): Promise<string | undefined> {
+export async function readIfLatin1(
+  chunks: AsyncIterable<Buffer> | Iterable<Buffer>,
+): Promise<string | undefined> {
   let text = '';
   for await (const chunk of chunks) {
     text += chunk.toString('latin1');

@@ -35,7 +35,7 @@ const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>>
 };
 
 /** In the other formats every value is text, and a name may stand for a whole path. */
-const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
+export const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
 
 export interface SettingsOptions extends ParseOptions {
   /** Whether to add the outlines from which the same document can be read back. */
@@ -92,7 +92,6 @@ export async function parseSettings(
   format: SettingFormat,
   options: SettingsOptions,
 ): Promise<Map<string, string>> {
-  const { parse } = await PARSERS[format]();
   const {
     isExact = false,
     keepsOrder = false,
@@ -104,9 +103,7 @@ export async function parseSettings(
   const isTyped = TYPED_FORMATS.includes(format);
   if (isExact && !isTyped)
     throw new SettingsError(`${exactFlagOf(options)} needs a format with types: yaml, json or toml`);
-  const layers = asSettingsError(() =>
-    selectDocuments(parseText(text.replace(/\r\n?/g, '\n'), parse, options), options.documents),
-  );
+  const layers = selectDocuments(await parseDocuments(text, format, options), options.documents);
   const segments = layers.flatMap(layer =>
     [...layer.keys()].flatMap(name => [firstSegmentOf(name), escapeName(name)]),
   );
@@ -153,6 +150,16 @@ export async function parseSettings(
       `a backslash in a Windows path was read as an escape; write \\\\ or / in ${formatTruncatedList(paths)}`,
     );
   return settings;
+}
+
+/** The syntax trees of a text. Throws a SettingsError if it is invalid or ambiguous. */
+export async function parseDocuments(
+  text: string,
+  format: SettingFormat,
+  options: ParseOptions,
+): Promise<ConfigDocument[]> {
+  const { parse } = await PARSERS[format]();
+  return asSettingsError(() => parseText(text.replace(/\r\n?/g, '\n'), parse, options));
 }
 
 /** The flag that has asked for an exact import. */

@@ -1,6 +1,6 @@
 import { parse as parseDotenv } from 'dotenv';
 import type { ConfigMap } from '../../../src/document/tree.ts';
-import { type ConfigDocument, rejectDuplicate, rejectLine } from './tree.ts';
+import { type ConfigDocument, type ParseOptions, rejectDuplicate, rejectLine } from './tree.ts';
 
 /** The first line of a setting: its name, the opening quote of its value, and the rest. */
 const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
@@ -13,7 +13,7 @@ const UNKNOWN_ESCAPE = /\\[A-Za-mo-qsv-z]/;
 const NON_PATH_CHARACTER = /[?<>|^+[]/;
 
 /** Reads values as dotenv does, and rejects syntax that a shell or Docker Compose would read differently. */
-export function parse(text: string): ConfigDocument[] {
+export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const root: ConfigMap = new Map();
   const lines = text.split('\n');
   for (let index = 0; index < lines.length; index += 1) {
@@ -37,6 +37,7 @@ export function parse(text: string): ConfigDocument[] {
     if (!quote) checkUnquoted(firstLine, lines[index + 1] ?? '', line);
     if (root.has(name)) rejectDuplicate(line, name);
     root.set(name, value);
+    options?.onMember?.(root, name, line);
   }
   return [{ line: 1, root }];
 }

@@ -3,6 +3,7 @@ import { LIMITS } from '../../../src/wire/limits.ts';
 import {
   type ConfigDocument,
   hasInvisibleEdge,
+  type ParseOptions,
   rejectDuplicate,
   rejectInvisibleSpace,
   rejectLine,
@@ -14,7 +15,7 @@ const SETTING = /^([^=:]*)=(.*)$/;
 const QUOTED_VALUE = /^(["'])((?:(?!\1).)*)\1\s*(?:[#;].*)?$/;
 
 /** INI has no standard, so syntax that parsers interpret differently is rejected. */
-export function parse(text: string): ConfigDocument[] {
+export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const root: ConfigMap = new Map();
   let section = '';
   let indent = Number.POSITIVE_INFINITY;
@@ -43,6 +44,7 @@ export function parse(text: string): ConfigDocument[] {
     if (hasInvisibleEdge(name)) rejectInvisibleSpace(line);
     if (root.has(section + name)) rejectDuplicate(line, section + name);
     root.set(section + name, parseValue(raw, line));
+    options?.onMember?.(root, section + name, line);
   }
   return [{ line: 1, root }];
 }

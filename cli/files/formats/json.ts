@@ -2,13 +2,13 @@ import { visit } from 'jsonc-parser';
 import { withFloatTag } from '../../../src/document/plain-scalar.ts';
 import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../../src/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../../src/text/json-fault.ts';
-import { type ConfigDocument, rejectDuplicate, SettingsError } from './tree.ts';
+import { type ConfigDocument, type ParseOptions, rejectDuplicate, SettingsError } from './tree.ts';
 
 /**
  * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would reject those,
  * lose the original spelling of numbers, and hide duplicate keys.
  */
-export function parse(text: string): ConfigDocument[] {
+export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const values: ConfigNode[] = [];
   const containers: (ConfigNode[] | ConfigMap)[] = [values];
   let name = '';
@@ -16,15 +16,16 @@ export function parse(text: string): ConfigDocument[] {
   const nonStandardRanges: [offset: number, length: number][] = [];
   let pendingComma: number | undefined;
 
-  function add(node: ConfigNode): void {
+  function add(node: ConfigNode, lineIndex: number): void {
     const parent = containers.at(-1) ?? values;
+    options?.onMember?.(parent, Array.isArray(parent) ? parent.length : name, lineIndex + 1);
     if (Array.isArray(parent)) parent.push(node);
     else parent.set(name, node);
     pendingComma = undefined;
   }
-  function open(container: ConfigNode[] | ConfigMap): void {
+  function open(container: ConfigNode[] | ConfigMap, lineIndex: number): void {
     checkDepth(containers.length);
-    add(container);
+    add(container, lineIndex);
     containers.push(container);
   }
   function close(): void {
@@ -36,19 +37,20 @@ export function parse(text: string): ConfigDocument[] {
   visit(
     text,
     {
-      onObjectBegin: () => open(new Map()),
-      onArrayBegin: () => open([]),
+      onObjectBegin: (_offset, _length, lineIndex) => open(new Map(), lineIndex),
+      onArrayBegin: (_offset, _length, lineIndex) => open([], lineIndex),
       onObjectEnd: close,
       onArrayEnd: close,
       onObjectProperty(property, offset) {
         if ((containers.at(-1) as ConfigMap).has(property)) rejectDuplicate(lineAt(text, offset), property);
         name = property;
       },
-      onLiteralValue(value, offset, length) {
+      onLiteralValue(value, offset, length, lineIndex) {
         add(
           typeof value === 'string' || value === null
             ? value
             : withFloatTag(new Literal(text.substr(offset, length))),
+          lineIndex,
         );
       },
       onSeparator(character, offset) {

@@ -19,6 +19,7 @@ const UNESCAPED_WINDOWS_PATH = /^[A-Za-z]\\?:\\[^\\ntrf]/;
 export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   let root: ConfigMap = new Map();
   const sections = [{ line: 1, root }];
+  const lines = new Map<string, number>();
   for (const node of parseNodes(text)) {
     if (node.type === 'comment' && DOCUMENT_SEPARATOR.test(node.rawLine)) {
       root = new Map();
@@ -40,6 +41,7 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
     if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
       options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
     root.set(name, value);
+    lines.set(name, line);
   }
   const documents = sections.filter(section => section.root.size > 0);
   if (options.documents !== undefined) return documents;
@@ -47,6 +49,7 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   // activation conditions.
   const entries = documents.flatMap(document => [...document.root]);
   const merged = new Map(entries);
+  for (const [name, line] of lines) options.onMember?.(merged, name, line);
   const hasAlternatives =
     merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
   return hasAlternatives ? documents : [{ line: 1, root: merged }];

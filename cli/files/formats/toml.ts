@@ -1,18 +1,23 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
 import { isTimeOfDay, plainScalar, withFloatTag } from '../../../src/document/plain-scalar.ts';
-import { type ConfigNode, checkDepth, StrictLiteral } from '../../../src/document/tree.ts';
-import { type ConfigDocument, SettingsError } from './tree.ts';
+import { type ConfigMap, type ConfigNode, checkDepth, StrictLiteral } from '../../../src/document/tree.ts';
+import { type ConfigDocument, type ParseOptions, SettingsError } from './tree.ts';
 
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */
 const TOKEN =
   /#[^\n]*|"""(?:[^\\]|\\.)*?"{3,5}|'''.*?'{3,5}|"(?:[^"\\]|\\.)*"|'[^']*'|[\w+.:-]+(?: \d[\w+.:-]*)?|[=,[\]{}\n]/gs;
+
+interface Scalar {
+  readonly spelling: string;
+  readonly line: number;
+}
 
 /**
  * The TOML library loses the original spelling of numbers and dates, and returns objects, which reorder names such as
  * `404`. So this function validates the original text, and then parses a rewritten copy that preserves spelling and
  * order.
  */
-export function parse(text: string): ConfigDocument[] {
+export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   try {
     // TOML allows leap seconds, but the library does not.
     parseToml(text.replace(/(?<=\d\d:\d\d:)60/g, '59'), { integersAsBigInt: true });
@@ -22,19 +27,22 @@ export function parse(text: string): ConfigDocument[] {
     const [reason = ''] = error.message.replace('Invalid TOML document: ', '').split('\n', 1);
     throw new SettingsError(`${reason} at line ${error.line}, character ${error.column}`);
   }
-  const { copy, spellings } = protectSpellings(text);
-  return [{ line: 1, root: toNode(parseToml(copy), spellings, 0) }];
+  const { copy, scalars } = protectSpellings(text);
+  return [{ line: 1, root: toNode(parseToml(copy), scalars, 0, options) }];
 }
 
-/** Prefixes each name with `_`, and replaces each unquoted value with its index in `spellings`. */
-function protectSpellings(text: string): { copy: string; spellings: string[] } {
-  const spellings: string[] = [];
+/** Prefixes each name with `_`, and replaces each value with its index in `scalars`. */
+function protectSpellings(text: string): { copy: string; scalars: Scalar[] } {
+  const scalars: Scalar[] = [];
   const brackets: string[] = [];
   let isValue = false;
+  let nextLine = 1;
   const copy = text.replace(TOKEN, token => {
-    if (/^["']/.test(token)) return isValue ? token : `${token[0]}_${token.slice(1)}`;
-    if (/^[\w+.:-]/.test(token))
-      return isValue ? String(spellings.push(token) - 1) : token.replace(/[\w-]+/g, '_$&');
+    const line = nextLine;
+    nextLine += token.split('\n').length - 1;
+    if (isValue && /^["'\w+.:-]/.test(token)) return String(scalars.push({ spelling: token, line }) - 1);
+    if (/^["']/.test(token)) return `${token[0]}_${token.slice(1)}`;
+    if (/^[\w+.:-]/.test(token)) return token.replace(/[\w-]+/g, '_$&');
     if (token === '{' || (token === '[' && isValue)) brackets.push(token);
     else if (token === '}' || token === ']') brackets.pop();
     if (token === '=') isValue = true;
@@ -42,21 +50,30 @@ function protectSpellings(text: string): { copy: string; spellings: string[] } {
       isValue = brackets.at(-1) === '[';
     return token;
   });
-  return { copy, spellings };
+  return { copy, scalars };
 }
 
-function toNode(value: unknown, spellings: readonly string[], depth: number): ConfigNode {
+function toNode(
+  value: unknown,
+  scalars: readonly Scalar[],
+  depth: number,
+  options?: ParseOptions,
+): ConfigNode {
   checkDepth(depth);
-  if (typeof value === 'string') return value;
-  if (typeof value === 'number') {
-    const node = plainScalar(spellings[value] ?? '');
-    return isTimeOfDay(node) ? new StrictLiteral(node.text, node.spelling) : withFloatTag(node);
+  if (typeof value === 'number') return parseScalar((scalars[value] as Scalar).spelling);
+  const parent: ConfigMap | ConfigNode[] = Array.isArray(value) ? [] : new Map();
+  for (const [key, child] of Object.entries(value as object)) {
+    const name = Array.isArray(parent) ? parent.length : key.slice(1);
+    if (typeof child === 'number') options?.onMember?.(parent, name, (scalars[child] as Scalar).line);
+    const node = toNode(child, scalars, depth + 1, options);
+    if (Array.isArray(parent)) parent.push(node);
+    else parent.set(String(name), node);
   }
-  if (Array.isArray(value)) return value.map(item => toNode(item, spellings, depth + 1));
-  return new Map(
-    Object.entries(value as object).map(([name, child]) => [
-      name.slice(1),
-      toNode(child, spellings, depth + 1),
-    ]),
-  );
+  return parent;
+}
+
+function parseScalar(spelling: string): ConfigNode {
+  if (/^["']/.test(spelling)) return parseToml(`value = ${spelling}`).value as string;
+  const node = plainScalar(spelling);
+  return isTimeOfDay(node) ? new StrictLiteral(node.text, node.spelling) : withFloatTag(node);
 }

@@ -1,6 +1,6 @@
 import type { Misfit } from '../../../src/document/flatten.ts';
 import type { Shape } from '../../../src/document/shape.ts';
-import type { ConfigNode } from '../../../src/document/tree.ts';
+import type { ConfigMap, ConfigNode } from '../../../src/document/tree.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 
 /* What the parsers of all configuration formats share: their interface, and their errors. */
@@ -19,6 +19,8 @@ export interface ParseOptions {
   readonly shape?: Shape | undefined;
   /** Reports a null or an empty object that the schemas reject. */
   onMisfit?(misfit: Misfit): void;
+  /** Reports the line of a member or a list item. A TOML table or list has none, nor has a merged YAML entry. */
+  onMember?(parent: ConfigMap | ConfigNode[], name: string | number, line: number): void;
   /** Reports something that does not prevent the import, but that the user may not expect. */
   warn(message: string): void;
 }

@@ -23,6 +23,7 @@ import { decodeBase64 } from '../base64.ts';
 import {
   type ConfigDocument,
   hasInvisibleEdge,
+  type ParseOptions,
   rejectDuplicate,
   rejectInvisibleSpace,
   rejectLine,
@@ -63,11 +64,11 @@ const MAX_MERGED_ENTRIES = 500_000;
 /** Heap used by the parser's syntax tree, measured on a list of one-digit numbers. */
 const HEAP_BYTES_PER_TOKEN = 300;
 
-export function parse(text: string): ConfigDocument[] {
+export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   checkHeapLimit(text);
   const lines = new LineCounter();
   const documents = parseDocuments(text, lines);
-  const builder = new TreeBuilder(text, lines);
+  const builder = new TreeBuilder(text, lines, options?.onMember);
   return documents.flatMap(({ contents, range }) => {
     const root = contents === null ? null : builder.buildDocument(contents);
     const isEmpty = root === null || (root instanceof Literal && root.text === '');
@@ -133,12 +134,14 @@ function describeProblem({ code, message, pos }: YAMLError, lines: LineCounter):
 class TreeBuilder {
   readonly #text: string;
   readonly #lines: LineCounter;
+  readonly #onMember: ParseOptions['onMember'];
   readonly #anchors = new Map<string, ConfigNode>();
   #mergedEntries = 0;
 
-  constructor(text: string, lines: LineCounter) {
+  constructor(text: string, lines: LineCounter, onMember: ParseOptions['onMember']) {
     this.#text = text;
     this.#lines = lines;
+    this.#onMember = onMember;
   }
 
   buildDocument(contents: ParsedNode): ConfigNode {
@@ -161,10 +164,7 @@ class TreeBuilder {
     if (isScalar(node)) result = this.#buildScalar(node);
     else if (isMap(node) || node.tag === 'tag:yaml.org,2002:omap')
       result = this.#buildMap(node.items as ParsedPair[], depth);
-    else
-      result = (node.items as (ParsedNode | ParsedPair)[]).map(item =>
-        isPair(item) ? this.#buildMap([item], depth + 1) : this.#build(item, depth + 1),
-      );
+    else result = this.#buildList(node.items, depth);
     if (node.anchor !== undefined) this.#anchors.set(node.anchor, result);
     return result;
   }
@@ -187,6 +187,15 @@ class TreeBuilder {
     return tag === undefined ? plainScalar(source) : withFloatTag(plainScalar(source));
   }
 
+  #buildList(items: readonly (ParsedNode | ParsedPair)[], depth: number): ConfigNode[] {
+    const list: ConfigNode[] = [];
+    for (const item of items) {
+      this.#onMember?.(list, list.length, this.#lineOf(isPair(item) ? item.key : item));
+      list.push(isPair(item) ? this.#buildMap([item], depth + 1) : this.#build(item, depth + 1));
+    }
+    return list;
+  }
+
   #buildMap(pairs: readonly ParsedPair[], depth: number): ConfigMap {
     const map: ConfigMap = new Map();
     const ownNames = new Set<string>();
@@ -207,6 +216,7 @@ class TreeBuilder {
         if (ownNames.has(name)) rejectDuplicate(this.#lineOf(key), name);
         ownNames.add(name);
         map.set(name, child);
+        this.#onMember?.(map, name, this.#lineOf(key));
       }
     }
     return map;
