@@ -82,7 +82,7 @@ spec:
   replicas: 3
   # They need each other to become ready, so they start together. Upgrades still go one by one.
   podManagementPolicy: Parallel
-  # A restarted node that cannot catch up turns unready within this time, which stops the rollout.
+  # A restarted node is ready once it has caught up. If it stalls within this time, the rollout stops too.
   minReadySeconds: 30
   selector:
     matchLabels: { app: raftline }
@@ -142,6 +142,8 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: http }
+            # The node takes up to two seconds to try a linearizable read.
+            timeoutSeconds: 3
             periodSeconds: 5
           # Node.js sizes its heap by the limit, and a node accepts data until that heap is full. With a lower request, the
           # pod could be placed where that memory does not exist, and be evicted.

@@ -1,5 +1,5 @@
+import type { RaftService } from '../net/raft-service.ts';
 import { ownResponder, type Service } from '../ports/requests.ts';
-import { MAX_APPLY_BACKLOG } from '../wire/limits.ts';
 import type { Outcome } from '../wire/reply.ts';
 import { type Stall, type Status, tolerableFailures } from '../wire/status.ts';
 
@@ -26,18 +26,40 @@ export function localStatus(service: Service): Status {
 }
 
 /**
- * Why a node should not receive traffic; undefined if it is ready. The health checks of all protocols share this
- * definition. The cause may lie with other nodes, so being unready is no reason to restart this node.
+ * A node is ready if it can serve a linearizable read. The health checks of all protocols share this definition. The
+ * cause may lie with other nodes, so being unready is no reason to restart this node.
  */
-export function unreadyReason(status: Status): string | undefined {
-  const { node, role, removed, leader, members, commit, applied, notice, stalled } = status;
+export class Readiness {
+  readonly #service: RaftService;
+  /** Concurrent checks share one read, since anybody may send them. */
+  #read: Promise<unknown> | undefined;
+
+  constructor(service: RaftService) {
+    this.#service = service;
+  }
+
+  /** Resolves with why this node should not receive traffic, or with undefined if it is ready. */
+  async check(): Promise<string | undefined> {
+    const status = localStatus(this.#service);
+    const problem = problemIn(status);
+    if (problem !== undefined) return problem;
+    // The status cannot show a lag: a follower's commit index is never ahead of its own log.
+    this.#read ??= this.#service.catchUp().finally(() => {
+      this.#read = undefined;
+    });
+    if ((await this.#read) === undefined) return undefined;
+    return problemIn(localStatus(this.#service)) ?? `${status.node} has not caught up with its cluster`;
+  }
+}
+
+/** Why a node is not ready, as far as it knows without asking the leader. */
+export function problemIn(status: Status): string | undefined {
+  const { node, role, removed, leader, members, notice, stalled } = status;
   if (role === 'single') return undefined;
   if (removed === true) return `${node} was removed from its cluster`;
   if (role === 'uninitialised') return notice ?? `${node} waits for a cluster`;
   if (leader === null) return `${node} knows no leader`;
   if (role === 'leader' && tolerableFailures(members) < 0)
     return `${node} is the leader, but cannot reach a majority`;
-  if (stalled !== undefined) return stalled.map(stall => STALL_REASONS[stall](node)).join('; ');
-  if (commit - applied > MAX_APPLY_BACKLOG) return `${node} has ${commit - applied} entries to apply`;
-  return undefined;
+  return stalled?.map(stall => STALL_REASONS[stall](node)).join('; ');
 }

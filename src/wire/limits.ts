@@ -210,8 +210,6 @@ export const FULL_MEMORY_RATIO = 0.65;
  * default timeout are failing by then.
  */
 export const NODE_STALLED_AFTER_MS = 5_000;
-/** Committed entries that a node may have left to apply and still be ready. */
-export const MAX_APPLY_BACKLOG = 10_000;
 /** Time without a leader after which a node logs a warning. A normal election is shorter. */
 export const NO_LEADER_WARNING_MS = 5_000;
 /** Silence of a member after which the leader logs a warning. A restart is shorter. */

@@ -5,7 +5,7 @@ import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchang
 import type { Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
-import { unreadyReason } from '../readiness.ts';
+import { problemIn, type Readiness } from '../readiness.ts';
 import { ensureRoomToDecode, parseRequestJson } from '../request-memory.ts';
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
@@ -51,32 +51,30 @@ export class JsonServer {
   readonly #node: Pick<EtcdNode, 'status'>;
   readonly #endpoints: ReadonlyMap<string, Endpoint>;
   readonly #dispatcher: CallDispatcher;
+  readonly #readiness: Readiness;
 
   constructor(
     node: Pick<EtcdNode, 'status'>,
     endpoints: ReadonlyMap<string, Endpoint>,
     dispatcher: CallDispatcher,
+    readiness: Readiness,
   ) {
     this.#node = node;
     this.#endpoints = endpoints;
     this.#dispatcher = dispatcher;
+    this.#readiness = readiness;
   }
 
   serve(exchange: Exchange, head: RequestHead, connection: ClientConnection): void {
-    const [path = ''] = (head.get(':path') ?? '').split('?');
+    const [path = '', query] = (head.get(':path') ?? '').split('?');
     const endpoint = this.#endpoints.get(path.replace(/^\/v3(?:alpha|beta)\//, '/v3/'));
     connection.protocol = 'http';
     if (head.get('origin') !== undefined) sendError(exchange, crossOriginError());
     else if (path === '/version') exchange.respond(200, JSON_HEADERS, JSON.stringify(VERSIONS));
     else if (path === '/livez') exchange.respond(200, TEXT_HEADERS, 'ok\n');
-    else if (path === '/readyz') {
-      const reason = this.#unreadyReason();
-      exchange.respond(reason === undefined ? 200 : 503, TEXT_HEADERS, `${reason ?? 'ok'}\n`);
-    } else if (path === '/health') {
-      const reason = this.#unreadyReason();
-      const health = { health: String(reason === undefined), reason: reason ?? '' };
-      exchange.respond(reason === undefined ? 200 : 503, JSON_HEADERS, JSON.stringify(health));
-    } else if (endpoint === undefined) sendError(exchange, new EtcdError('NOT_FOUND', 'Not Found'));
+    else if (path === '/readyz' || path === '/health')
+      void this.#reportReadiness(exchange, path, new URLSearchParams(query));
+    else if (endpoint === undefined) sendError(exchange, new EtcdError('NOT_FOUND', 'Not Found'));
     else if (head.get(':method') !== 'POST')
       sendError(exchange, new EtcdError('UNIMPLEMENTED', 'Method Not Allowed'));
     else {
@@ -86,10 +84,22 @@ export class JsonServer {
     }
   }
 
-  #unreadyReason(): string | undefined {
+  async #reportReadiness(exchange: Exchange, path: string, query: URLSearchParams): Promise<void> {
+    // Liveness probes use these parameters of etcd, and must not restart a node for catching up.
+    const isLocal =
+      query.get('serializable') === 'true' || query.getAll('exclude').includes('linearizable_read');
+    const reason = this.#localProblem ?? (isLocal ? undefined : await this.#readiness.check());
+    if (exchange.isClosed) return;
+    const status = reason === undefined ? 200 : 503;
+    const health = { health: String(reason === undefined), reason: reason ?? '' };
+    if (path === '/health') exchange.respond(status, JSON_HEADERS, JSON.stringify(health));
+    else exchange.respond(status, TEXT_HEADERS, `${reason ?? 'ok'}\n`);
+  }
+
+  get #localProblem(): string | undefined {
     const { status } = this.#node;
     if (status.leader === null) return 'this node knows no leader';
-    return unreadyReason(status) ?? heldLevelProblem(status);
+    return problemIn(status) ?? heldLevelProblem(status);
   }
 }
 

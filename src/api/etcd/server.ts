@@ -5,6 +5,7 @@ import type { Headers } from '../../net/http2-fields.ts';
 import type { Stream } from '../../net/http2-stream.ts';
 import type { Address } from '../../wire/address.ts';
 import { acceptHttp1 } from '../http1-server.ts';
+import { Readiness } from '../readiness.ts';
 import { createAuthService } from './auth.ts';
 import { CallDispatcher } from './call-dispatcher.ts';
 import { createElectionService } from './election.ts';
@@ -79,7 +80,7 @@ export function openEtcdPort(
   endpoints: ReadonlyMap<string, Endpoint>,
   dispatcher: CallDispatcher,
 ): Promise<number> {
-  const json = new JsonServer(node, endpoints, dispatcher);
+  const json = new JsonServer(node, endpoints, dispatcher, new Readiness(server.service));
   const protocolName = 'gRPC, and JSON over HTTP, for clients of etcd';
   const main = acceptHttp1(server, protocolName, (exchange, connection) =>
     json.serve(exchange, exchange, connection),

@@ -1,6 +1,7 @@
 /* Health checks and server reflection. Libraries implement both, and this file bounds the memory that they use. */
 import type {
   handleServerStreamingCall,
+  handleUnaryCall,
   Server,
   ServerDuplexStream,
   ServerWritableStream,
@@ -11,7 +12,7 @@ import { HealthImplementation } from 'grpc-health-check';
 import type { Frontend } from '../../net/frontend.ts';
 import { failure, RaftlineError } from '../../wire/errors.ts';
 import { CLIENT_SERVICES } from '../../wire/grpc.ts';
-import { localStatus, unreadyReason } from '../readiness.ts';
+import { Readiness } from '../readiness.ts';
 import { reflectionSchema } from './reflection.ts';
 
 export const HEALTH_SERVICE = 'grpc.health.v1.Health';
@@ -29,33 +30,55 @@ const TOO_LONG = failure('LINE_TOO_LONG', `the request exceeds ${MAX_REQUEST_BYT
  * calls. `Kv` is healthy while this node is ready, so that a load balancer picks nodes that can serve.
  */
 export class HealthService {
-  readonly #server: Frontend;
+  readonly #readiness: Readiness;
   readonly #health = new HealthImplementation({
     '': 'SERVING',
     [CLUSTER_SERVICE]: 'SERVING',
     [KV_SERVICE]: 'NOT_SERVING',
   });
-  #isServing: boolean | undefined;
+  #isServing = false;
+  /** Open `Watch` calls for `Kv`. Without any, nothing is polled, since a check wakes an idle cluster. */
+  #watchCount = 0;
   #isShutDown = false;
 
   constructor(server: Frontend, grpc: Server) {
-    this.#server = server;
+    this.#readiness = new Readiness(server.service);
     this.#health.addToServer({
-      addService(definition, handlers) {
-        const watch = (call: ServerWritableStream<{ service: string }, object>): void => {
+      addService: (definition, handlers) => {
+        const afterUpdate =
+          (handler: unknown): handleUnaryCall<{ service?: string }, object> =>
+          async (call, reply) => {
+            // `List` names no service, and reports all.
+            if ((call.request.service ?? KV_SERVICE) === KV_SERVICE) await this.#update();
+            (handler as handleUnaryCall<object, object>)(call, reply);
+          };
+        const watch = async (call: ServerWritableStream<{ service: string }, object>): Promise<void> => {
           // The library keeps each name that was ever watched, so all unknown ones are made the same.
           if (!CHECKED_SERVICES.includes(call.request.service)) call.request.service = 'unknown';
-          (handlers.watch as handleServerStreamingCall<{ service: string }, object>)(call);
+          if (call.request.service === KV_SERVICE) {
+            this.#watchCount += 1;
+            call.once('cancelled', () => {
+              this.#watchCount -= 1;
+            });
+            await this.#update();
+          }
+          if (!call.cancelled)
+            (handlers.watch as handleServerStreamingCall<{ service: string }, object>)(call);
         };
-        grpc.addService(withRequestLimit(definition as ServiceDefinition), { ...handlers, watch });
+        const methods = { check: afterUpdate(handlers.check), list: afterUpdate(handlers.list), watch };
+        grpc.addService(withRequestLimit(definition as ServiceDefinition), methods);
       },
     });
   }
 
+  /** Called periodically. */
   check(): void {
-    if (this.#isShutDown) return;
-    const isServing = unreadyReason(localStatus(this.#server.service)) === undefined;
-    if (isServing === this.#isServing) return;
+    if (this.#watchCount > 0) void this.#update();
+  }
+
+  async #update(): Promise<void> {
+    const isServing = (await this.#readiness.check()) === undefined;
+    if (this.#isShutDown || isServing === this.#isServing) return;
     this.#isServing = isServing;
     this.#health.setStatus(KV_SERVICE, isServing ? 'SERVING' : 'NOT_SERVING');
   }

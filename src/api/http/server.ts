@@ -5,7 +5,7 @@ import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Http1Exchange } from '../../net/http1-exchange.ts';
 import { type Address, isLoopback } from '../../wire/address.ts';
 import { acceptHttp1 } from '../http1-server.ts';
-import { localStatus, unreadyReason } from '../readiness.ts';
+import { Readiness } from '../readiness.ts';
 import { type KeyPath, KeyRoutes } from './keys.ts';
 import { Metrics } from './metrics.ts';
 
@@ -28,12 +28,14 @@ export class HttpListener implements ProtocolListener {
   readonly #server: Frontend;
   readonly #keyRoutes: KeyRoutes;
   readonly #metrics: Metrics;
+  readonly #readiness: Readiness;
   #listensOnLoopback = true;
 
   constructor(server: Frontend, node: string, dataDir?: string) {
     this.#server = server;
     this.#keyRoutes = new KeyRoutes(server);
     this.#metrics = new Metrics(server.clock, node, dataDir);
+    this.#readiness = new Readiness(server.service);
     server.meter = this.#metrics;
   }
 
@@ -77,7 +79,8 @@ export class HttpListener implements ProtocolListener {
       case '/livez':
         return exchange.respond(200, TEXT_HEADERS, 'ok\n');
       case '/readyz': {
-        const reason = unreadyReason(localStatus(this.#server.service));
+        const reason = await this.#readiness.check();
+        if (exchange.isClosed) return;
         return exchange.respond(reason === undefined ? 200 : 503, TEXT_HEADERS, `${reason ?? 'ok'}\n`);
       }
       case '/metrics': {

@@ -32,7 +32,12 @@ long.describe(
       [methods, host] = [new ScriptedMethods(), new TestHost({ requests: 4 * MIB })];
       connection = host.connect();
       stream = new RecordingExchange(connection.flow, 0);
-      const server = new JsonServer({ status } as Any, methods.endpoints, methods as Any);
+      const server = new JsonServer(
+        { status } as Any,
+        methods.endpoints,
+        methods as Any,
+        { check() {} } as Any,
+      );
       server.serve(stream, new Map(Object.entries(headers)), connection);
       await advance(1);
     }

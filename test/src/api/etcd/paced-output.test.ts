@@ -19,7 +19,7 @@ class Fixture {
   constructor(chunks: Iterable<string> = ['chunk 1,', 'chunk 2,']) {
     const connection = this.host.connect();
     this.exchange = new RecordingExchange(connection.flow, 0);
-    const server = new JsonServer({} as Any, this.methods.endpoints, this.methods as Any);
+    const server = new JsonServer({} as Any, this.methods.endpoints, this.methods as Any, {} as Any);
     server.serve(
       this.exchange,
       new Map(Object.entries({ ':method': 'POST', ':path': '/v3/watch' })),
