@@ -21,6 +21,7 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import type { RequestId } from '../../src/wire/ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
+import { isMain } from './is-main.ts';
 import { idOf, OPERATIONS, type Request, validate } from './request.ts';
 import { stop, stopWithoutPort } from './stop.ts';
 
@@ -137,7 +138,7 @@ export function execute(keys: Keyspace, request: Request): Outcome {
   }
 }
 
-if (process.argv[1] === import.meta.filename) {
+if (isMain(import.meta)) {
   const port = process.argv[2] ?? '7001';
   if (!/^\d+$/.test(port) || Number(port) > 65_535)
     stop(`"${port}" is not a port; usage: server.js [PORT]`, 2);

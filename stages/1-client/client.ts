@@ -13,6 +13,8 @@ import ndjson from 'ndjson';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { failed, type Outcome, type Success } from '../../src/wire/reply.ts';
+import { isMain } from '../0-kv/is-main.ts';
+import { stop } from '../0-kv/stop.ts';
 
 export interface Request {
   readonly op: string;
@@ -141,10 +143,21 @@ class Connection {
   }
 }
 
-async function main([port = '7001', ...lines]: readonly string[]): Promise<void> {
+const USAGE = `usage: client.js PORT REQUEST…, as in client.js 7001 '{"op":"get","key":"/app/db"}'`;
+
+function parseRequest(line: string, offset: number): Request {
+  try {
+    return JSON.parse(line);
+  } catch {
+    return stop(`request ${offset + 1} is not valid JSON, so nothing was sent\n${USAGE}`);
+  }
+}
+
+async function main([port = '', ...lines]: readonly string[]): Promise<void> {
+  if (!/^\d+$/.test(port) || Number(port) > 65_535 || lines.length === 0) stop(USAGE, 2);
   const client = new KvClient({ port: Number(port) });
-  for (const line of lines) {
-    const reply = await client.request(JSON.parse(line));
+  for (const request of lines.map(parseRequest)) {
+    const reply = await client.request(request);
     process.stdout.write(`${JSON.stringify(reply)}\n`);
     if (!reply.ok) process.exitCode = 1;
   }
@@ -152,4 +165,4 @@ async function main([port = '7001', ...lines]: readonly string[]): Promise<void>
 }
 
 // With a top-level `await`, `require` could not load this file.
-if (process.argv[1] === import.meta.filename) void main(process.argv.slice(2));
+if (isMain(import.meta)) void main(process.argv.slice(2));

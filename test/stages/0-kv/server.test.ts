@@ -1,7 +1,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, rmSync, symlinkSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { expect } from 'chai';
@@ -16,6 +17,7 @@ import { expectRejection } from '../../shared/conformance/subject.ts';
 import { strings } from '../../shared/conformance/text.ts';
 import { kvConformance, type Listening, listenInSimulation, portOf } from '../../shared/kv-conformance.ts';
 import { runInProcess } from '../../shared/program.ts';
+import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { simulated } from '../../shared/simulated.ts';
 
 const DIST = new URL('../../../', import.meta.url);
@@ -145,10 +147,20 @@ describe('the small server on real sockets', () => {
       await once(server.close(), 'close');
     }
   });
+});
 
-  it('the small server and the small client both run as standalone processes, and a second server reports the taken port', async () => {
-    const run = (file: string, ...args: string[]) =>
-      spawn(process.execPath, [fileURLToPath(new URL(`stages/${file}`, DIST)), ...args]);
+describe('the small server and the small client as programs', () => {
+  let directory = '';
+  before(() => {
+    directory = makeScratchDirectory();
+    symlinkSync(fileURLToPath(new URL('stages', DIST)), join(directory, 'link'), 'junction');
+  });
+  after(() => rmSync(directory, { recursive: true }));
+
+  const run = (file: string, ...args: string[]) =>
+    spawn(process.execPath, [join(directory, 'link', file), ...args]);
+
+  it('both run through a symlink, and a second server reports the taken port', async () => {
     const program = run('0-kv/server.js', '0');
     try {
       const [banner] = await once(program.stdout, 'data');

@@ -1,4 +1,6 @@
+import { spawnSync } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import ndjson from 'ndjson';
 import { failure } from '../../../src/wire/errors.ts';
@@ -122,4 +124,20 @@ describe('the small client', () => {
     server = await listenOnLoopback(createKvServer(), port);
     expect(await write).to.include({ mod: 1 });
   });
+});
+
+long.describe('the command line of the small client', () => {
+  const program = fileURLToPath(new URL('../../../stages/1-client/client.js', import.meta.url));
+
+  for (const [mistake, args, status] of [
+    ['no arguments', [], 2],
+    ['a request without a port', ['{"op":"ping"}'], 2],
+    ['a port above 65535', ['70000', '{"op":"ping"}'], 2],
+    ['a request that is not JSON', ['0', 'get', '/app/db'], 1],
+  ] as const)
+    it(`it prints its usage for ${mistake}`, () => {
+      const result = spawnSync(process.execPath, [program, ...args], { encoding: 'utf8' });
+      expect(result).to.include({ status, stdout: '' });
+      expect(result.stderr).to.match(/^(?:.*\n)?usage: client\.js PORT REQUEST.*\n$/);
+    });
 });
