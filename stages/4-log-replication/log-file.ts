@@ -6,6 +6,7 @@
  *     {"entries":[{"index":1,"term":1,"command":{"op":"set","key":"/app/db","value":"pg"},"size":41}]}
  */
 import {
+  accessSync,
   appendFileSync,
   closeSync,
   fsyncSync,
@@ -47,6 +48,7 @@ export class LogFile {
    * have dropped the data, so a retry that succeeds would prove nothing.
    */
   append(record: LogRecord): void {
+    accessSync(this.path); // appending would create a deleted file again, without its earlier records
     appendFileSync(this.path, `${JSON.stringify(record)}\n`, { flush: true });
   }
 

@@ -15,6 +15,7 @@ import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from './leadership.ts';
 import { LogFile, replay } from './log-file.ts';
 import { LogId } from './log-id.ts';
+import { explainLostData } from './lost-data.ts';
 import { Raft } from './raft.ts';
 import { ReadyLoop } from './ready-loop.ts';
 import { Writes } from './writes.ts';
@@ -27,6 +28,7 @@ const peers = new Peers<Message>(flags);
 const records = logFile.recover();
 const raft = new Raft(replay(flags, records), flags.nodes[0].id);
 const logId = new LogId(raft.state, logFile, records);
+explainLostData(logFile);
 
 // What comes out of the core.
 const loop = new ReadyLoop(raft, {

@@ -17,6 +17,7 @@ import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from '../4-log-replication/leadership.ts';
 import { LogFile, replay } from '../4-log-replication/log-file.ts';
 import { LogId } from '../4-log-replication/log-id.ts';
+import { explainLostData } from '../4-log-replication/lost-data.ts';
 import { ReadyLoop } from '../4-log-replication/ready-loop.ts';
 import { Writes } from '../4-log-replication/writes.ts';
 import { Raft } from './raft.ts';
@@ -30,6 +31,7 @@ const peers = new Peers<Message>(flags);
 const records = logFile.recover();
 const raft = new Raft(replay(flags, records), DEFAULT_TIMING, flags.nodes[0].id);
 const logId = new LogId(raft.state, logFile, records);
+explainLostData(logFile);
 
 // What comes out of the core.
 const loop = new ReadyLoop(raft, {

@@ -16,6 +16,7 @@ import { readFlags } from '../2-naive-replication/flags.ts';
 import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from '../4-log-replication/leadership.ts';
 import { LogFile, replay } from '../4-log-replication/log-file.ts';
+import { explainLostData } from '../4-log-replication/lost-data.ts';
 import { ReadyLoop } from '../4-log-replication/ready-loop.ts';
 import { Writes } from '../4-log-replication/writes.ts';
 import { Reads } from '../5-heartbeats/reads.ts';
@@ -29,6 +30,7 @@ const logFile = new LogFile(flags.data);
 const peers = new Peers<Message>(flags);
 const raft = new Raft(replay(flags, logFile.recover()), DEFAULT_TIMING, Math.random);
 const reportLeader = leaderReporter(raft.state);
+explainLostData(logFile);
 
 // What comes out of the core.
 const loop = new ReadyLoop(raft, {

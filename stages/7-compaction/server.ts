@@ -15,6 +15,7 @@ import { readFlags } from '../2-naive-replication/flags.ts';
 import { Peers } from '../2-naive-replication/peers.ts';
 import { statusOf } from '../4-log-replication/leadership.ts';
 import { LogFile } from '../4-log-replication/log-file.ts';
+import { explainLostData } from '../4-log-replication/lost-data.ts';
 import { ReadyLoop } from '../4-log-replication/ready-loop.ts';
 import { Writes } from '../4-log-replication/writes.ts';
 import { Reads } from '../5-heartbeats/reads.ts';
@@ -30,6 +31,7 @@ const peers = new Peers<Message>(flags);
 const raft = new Raft(recoverWithSnapshot(flags, logFile, keys), DEFAULT_TIMING, Math.random);
 const compaction = new Compaction(raft, logFile, keys);
 const reportLeader = leaderReporter(raft.state);
+explainLostData(logFile);
 
 // What comes out of the core.
 const loop = new ReadyLoop(raft, {

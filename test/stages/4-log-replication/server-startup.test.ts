@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { appendOf, startWithScriptedPeers } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
 const logOf = (cluster: SmallServers) => join(cluster.dataOf('n1'), 'log.ndjson');
@@ -108,3 +109,37 @@ for (const stage of [4, 5])
       },
     );
   });
+
+long.describe('a small follower that has lost data stops, and says why in one line:', () => {
+  const start = SmallServers.forEachTest(5);
+
+  async function lastWordsOf({ output }: SmallServers): Promise<string> {
+    await eventually('n2 has stopped', () => output.includes('n2 exited with status 1'));
+    expect(output, 'the address, the reason and the exit').to.have.length(3);
+    return output[1] ?? '';
+  }
+
+  for (const [what, name] of [
+    ['directory', ''],
+    ['log file', 'log.ndjson'],
+  ] as const)
+    it(`its ${what} is deleted while it runs`, async () => {
+      const { cluster, n1 } = await startWithScriptedPeers(start);
+      rmSync(join(cluster.dataOf('n2'), name), { recursive: true });
+      n1.send(appendOf(1, 'x'));
+      expect(await lastWordsOf(cluster)).to.include('log.ndjson was deleted');
+    });
+
+  it('it has started without entries that it had acknowledged', async () => {
+    const { cluster, n1 } = await startWithScriptedPeers(start);
+    n1.send({ type: 'heartbeat', term: 1, commit: 3, round: 1 });
+    expect(await lastWordsOf(cluster)).to.include('lacks entries that this node has acknowledged');
+  });
+
+  it('its leader has forgotten a committed entry', async () => {
+    const { cluster, n1 } = await startWithScriptedPeers(start);
+    n1.send(appendOf(1, 'x'));
+    n1.send({ ...appendOf(2, 'y'), prevTerm: 2 });
+    expect(await lastWordsOf(cluster)).to.include('the leader lacks an entry that this node has committed');
+  });
+});
