@@ -6,6 +6,9 @@ import { DEFAULT_FIRST_PORT } from './lab-settings.ts';
 export interface BannerFacts {
   /** The port that was asked for. */
   readonly firstPort: number;
+  /** The node for `nc` and `telnet`, which follow no redirect. It must accept writes. */
+  readonly contact: string;
+  readonly isInteractive: boolean;
   /** The line that says where the data is. */
   readonly dataLine: string;
   readonly pageUrl: string;
@@ -20,10 +23,10 @@ export function formatTitle({ stage, nodes }: Cluster, server: string): string {
   return `raftline lab, stage ${stage.number} (${stage.title}), ${size} of ${server}`;
 }
 
-/** What a lab prints below its title. Scripts wait for the last line. */
+/** What a lab prints below its title. Scripts wait for the last line, so its wording in a pipe is fixed. */
 export function formatBanner(
   { stage, nodes, addresses }: Cluster,
-  { firstPort, dataLine, pageUrl, consoleUrl, certificate }: BannerFacts,
+  { firstPort, contact, isInteractive, dataLine, pageUrl, consoleUrl, certificate }: BannerFacts,
 ): string {
   const rows = nodes.map(node => [node.id, node.address, String(node.pid)]);
   const etcd = nodes.flatMap(({ etcdAddress = [] }) => etcdAddress).join(',');
@@ -41,10 +44,17 @@ export function formatBanner(
     ...(consoleUrl === undefined ? [] : [`browse and edit its keys in the console: ${consoleUrl}`]),
     ...(etcd === '' ? [] : [`for etcdctl and all other clients of etcd: ${etcd}`]),
     'from another terminal:',
-    ...connectionExamples(addresses, certificate).map(line => `  ${line}`),
-    'here: help lists the commands, quit ends it all',
+    ...connectionExamples({ addresses, contact, certificate }).map(line => `  ${line}`),
+    ...(certificate === undefined
+      ? [`or type such JSON lines yourself: telnet ${hostAndPortOf(contact)}`]
+      : []),
+    `here: help lists the commands, ${isInteractive ? 'and quit stops the cluster' : 'quit ends it all'}`,
     '',
   ].join('\n');
+}
+
+function hostAndPortOf(address: string): string {
+  return address.replace(':', ' ');
 }
 
 const EXAMPLE_REQUESTS = [
@@ -53,12 +63,15 @@ const EXAMPLE_REQUESTS = [
 ] as const;
 
 /**
- * Example commands for connecting from another terminal. `certificate` holds the environment variables for TLS, if any. Windows
- * has no `nc`, and cmd and PowerShell set variables differently, so its example uses flags instead.
+ * Example commands for connecting from another terminal. They have no comments, which an interactive zsh would take for
+ * arguments. Windows has no `nc`, and cmd and PowerShell set variables differently, so its example uses flags instead.
  */
 export function connectionExamples(
-  addresses: readonly string[],
-  certificate: Readonly<Record<string, string>> = {},
+  {
+    addresses,
+    contact,
+    certificate = {},
+  }: Pick<Cluster, 'addresses'> & Pick<BannerFacts, 'contact' | 'certificate'>,
   platform: NodeJS.Platform = process.platform,
 ): readonly string[] {
   const addressEnv = addresses.includes(DEFAULT_ADDRESS) ? {} : { RAFTLINE_ADDRESS: addresses.join(',') };
@@ -69,12 +82,10 @@ export function connectionExamples(
     return [`npx raftline repl${flags.join('')}`, ...EXAMPLE_REQUESTS];
   }
   const text = EXAMPLE_REQUESTS.map(line => `${line}\\n`).join('');
-  const [first = ''] = addresses;
   const tlsFlags = '-cert $RAFTLINE_TLS_CERT -key $RAFTLINE_TLS_KEY';
   const request =
     Object.keys(certificate).length === 0
-      ? `printf '${text}' | nc -N ${first.replace(':', ' ')}`
-      : `printf '${text}quit\\n' | openssl s_client -quiet -connect ${first} ${tlsFlags} 2>/dev/null`;
-  const commentFor = (name: string) => (name === 'RAFTLINE_ADDRESS' ? '    # for npx raftline' : '');
-  return [...settings.map(([name, value]) => `export ${name}=${value}${commentFor(name)}`), request];
+      ? `printf '${text}' | nc -N ${hostAndPortOf(contact)}`
+      : `printf '${text}quit\\n' | openssl s_client -quiet -connect ${contact} ${tlsFlags} 2>/dev/null`;
+  return [...settings.map(([name, value]) => `export ${name}=${value}`), request, 'npx raftline get /app/db'];
 }

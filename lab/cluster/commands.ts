@@ -358,15 +358,21 @@ function describeProcessState({ state, exit }: LabNode): string {
 function describeCuts(cluster: LabCluster): string[] {
   const pairs = cluster.cuts.map(([from, to]) => `${from} → ${to}`);
   if (pairs.length === 0) return [];
-  return [`cut: ${partitionSidesOf(cluster)?.join(' | ') ?? pairs.join(', ')}`];
+  return [
+    `cut: ${
+      partitionSidesOf(cluster)
+        ?.map(side => side.join(','))
+        .join(' | ') ?? pairs.join(', ')
+    }`,
+  ];
 }
 
 /** The sides of a partition. Undefined when the cuts are another pattern, such as a cut in one direction. */
-function partitionSidesOf({ ids, cuts }: LabCluster): string[] | undefined {
+export function partitionSidesOf({ ids, cuts }: LabCluster): string[][] | undefined {
   const isCut = (a: string, b: string) => cuts.some(([from, to]) => from === a && to === b);
   const sideOf = (a: string) => ids.filter(b => !isCut(a, b)).join(',');
   const isPartition = ids.every(a => ids.every(b => isCut(a, b) === (sideOf(a) !== sideOf(b))));
-  return isPartition ? [...new Set(ids.map(sideOf))] : undefined;
+  return isPartition ? [...new Set(ids.map(sideOf))].map(parseIds) : undefined;
 }
 
 /** Describes the slow motion and background load that are in effect. */

@@ -24,9 +24,12 @@ export class LiveCluster implements LiveFeed {
 
   constructor(cluster: Cluster, onCommand: (line: string, reply: string) => void) {
     this.#cluster = cluster;
-    this.#session = new Session(cluster, (line, reply) => {
-      onCommand(line, reply);
-      this.recordCommand(line, reply);
+    this.#session = new Session(cluster, {
+      onDone: (line, reply) => {
+        onCommand(line, reply);
+        this.recordCommand(line, reply);
+      },
+      showsBothSides: true,
     });
   }
 

@@ -102,19 +102,32 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
         addressFile.update();
         liveCluster.recordCommand(line, reply);
       };
-      const session = new Session(cluster, onCommand, new CliCommands());
+      const { isInteractive } = prompt;
+      const session = new Session(cluster, {
+        onDone: onCommand,
+        externalCommands: new CliCommands(),
+        showsBothSides: isInteractive,
+      });
       const urls = { pageUrl: await page.open(), consoleUrl: await labConsole?.open() };
       await Promise.race([cluster.waitForLeader(LEADER_TIMEOUT_MS), shutdownRequested]);
       if (stage.number >= OPS.access.stage) await certificates?.enableAccessControl(cluster.addresses);
-      if (prompt.isInteractive && stage.hasPeers) {
+      if (isInteractive && stage.hasPeers) {
         cluster.watch();
         // The narration tells what has changed since a node's first report, so the first command must come after that.
         await poll(() => cluster.ids.every(id => output.hasViewOf(id)), FIRST_REPORT_TIMEOUT_MS);
       }
       const dataLine = kind.describeData(stage, data, temporaryData !== undefined);
+      const contact = await findContact(cluster);
       output.open(
         formatTitle(cluster, kind.describeServer(stage)),
-        formatBanner(cluster, { ...urls, firstPort, dataLine, certificate: certificates?.env }),
+        formatBanner(cluster, {
+          ...urls,
+          firstPort,
+          contact,
+          isInteractive,
+          dataLine,
+          certificate: certificates?.env,
+        }),
       );
       await Promise.race([prompt.run(session), shutdownRequested]);
     } finally {
@@ -132,6 +145,12 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
   } finally {
     cleanUp();
   }
+}
+
+/** The address of a node that accepts writes: the first one, or the leader if followers do not forward them. */
+async function findContact(cluster: Cluster): Promise<string> {
+  const leader = cluster.asksLeaderFirst ? await cluster.leaderId() : undefined;
+  return cluster.node(leader ?? 'n1').address;
 }
 
 /** The file from which CLI commands without an address discover the nodes. Only one lab can use the default ports. */

@@ -3,7 +3,7 @@ import { formatColumns } from '../../cli/program/layout.ts';
 import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
-import { COMMANDS, type LabCluster, type LabNode, NoReplyError } from './commands.ts';
+import { COMMANDS, type LabCluster, type LabNode, NoReplyError, partitionSidesOf } from './commands.ts';
 
 /** Slightly longer than the node's own timeout. */
 const DEFAULT_TIMEOUT_MS = 5_000;
@@ -27,25 +27,37 @@ export interface ExternalCommands {
 
 const NO_EXTERNAL_COMMANDS: ExternalCommands = { names: [], run: async () => {}, interrupt: () => false };
 
+interface SessionOptions {
+  /** Receives every line and its result. */
+  readonly onDone?: (line: string, reply: string) => void;
+  readonly externalCommands?: ExternalCommands;
+  /** Whether a request that goes to the minority of a partition shows the majority too. A script expects one reply. */
+  readonly showsBothSides?: boolean;
+}
+
 /** Executes the lines that are typed at the lab's prompt. */
 export class Session {
   readonly #cluster: LabCluster;
   readonly #externalCommands: ExternalCommands;
   readonly #onDone: (line: string, reply: string) => void;
+  readonly #showsBothSides: boolean;
   /** The default node, for lines that do not name one. */
   #defaultNode: LabNode | undefined;
   /** True once `quit` has been typed. */
   hasQuit = false;
 
-  /** `onDone` receives every line and its result. */
   constructor(
     cluster: LabCluster,
-    onDone: (line: string, reply: string) => void = () => {},
-    externalCommands: ExternalCommands = NO_EXTERNAL_COMMANDS,
+    {
+      onDone = () => {},
+      externalCommands = NO_EXTERNAL_COMMANDS,
+      showsBothSides = false,
+    }: SessionOptions = {},
   ) {
     this.#cluster = cluster;
     this.#onDone = onDone;
     this.#externalCommands = externalCommands;
+    this.#showsBothSides = showsBothSides;
   }
 
   get prompt(): string {
@@ -62,7 +74,7 @@ export class Session {
     const reply = await this.#execute(line.trim()).catch(error =>
       error instanceof Error ? error.message : String(error),
     );
-    if (line.trim() !== '') this.#onDone(line.trim().replace(PASSWORD_PATTERN, '$1"…"'), reply);
+    if (line.trim() !== '') this.#onDone(hidePasswords(line.trim()), reply);
     return reply;
   }
 
@@ -135,12 +147,18 @@ export class Session {
     const [name = '', rest] = splitCommand(text);
     if (asksForHelp(name, rest)) return helpFor(name);
     const kvCommand = getOwn(KV_COMMANDS, resolveAlias(name));
-    if (kvCommand !== undefined) return this.#request(node, requestLine(name, kvCommand, rest));
+    if (kvCommand !== undefined) {
+      const line = requestLine(name, kvCommand, rest);
+      return node === undefined
+        ? this.#requestAnywhere(text, line, kvCommand.isRead)
+        : this.#request(node, line);
+    }
     if (this.#externalCommands.names.includes(name)) {
       await this.#externalCommands.run(text, node === undefined ? this.#runningNodes : [node]);
       return '';
     }
-    if (text.startsWith('{')) return this.#request(node, text);
+    if (text.startsWith('{'))
+      return node === undefined ? this.#requestAnywhere(text, text) : this.#request(node, text);
     if (['help', 'hello', 'status'].includes(text))
       return this.#request(node, JSON.stringify({ op: text }), formatJson);
     if (text === '')
@@ -157,6 +175,28 @@ export class Session {
   async #runningNodesLeaderFirst(): Promise<readonly LabNode[]> {
     const leader = await this.#cluster.leaderId();
     return this.#runningNodes.toSorted((a, b) => Number(b.id === leader) - Number(a.id === leader));
+  }
+
+  /**
+   * Sends a request that names no node. If the first node is in the minority of a partition, its error alone would look
+   * like an outage. So a read goes to the majority too. Anything else is sent only once, since it may still take effect.
+   */
+  async #requestAnywhere(typed: string, line: string, isRead = false): Promise<string> {
+    const majorityNode = this.#showsBothSides ? this.#findBypassedMajority() : undefined;
+    const reply = await this.#request(undefined, line);
+    if (majorityNode === undefined) return reply;
+    const note = `${reply}\nThat node is in the minority of the partition.`;
+    return isRead
+      ? `${note} The majority replies:\n${await this.#request(majorityNode, line)}`
+      : `${note} To ask the majority: @${majorityNode.id} ${hidePasswords(typed)}`;
+  }
+
+  /** A running node in the majority of a partition, unless requests find the majority anyway. */
+  #findBypassedMajority(): LabNode | undefined {
+    const { ids, asksLeaderFirst } = this.#cluster;
+    const majority = partitionSidesOf(this.#cluster)?.find(side => side.length > ids.length / 2);
+    const node = this.#runningNodes.find(({ id }) => majority?.includes(id));
+    return asksLeaderFirst || node?.id === this.#runningNodes[0]?.id ? undefined : node;
   }
 
   async #request(
@@ -193,6 +233,10 @@ export class Session {
     const matching = candidates.filter(candidate => candidate.startsWith(word));
     return [matching.map(candidate => `${candidate} `), word];
   }
+}
+
+function hidePasswords(line: string): string {
+  return line.replace(PASSWORD_PATTERN, '$1"…"');
 }
 
 /** The line without its comment. JSON lines have no comments, and stay unchanged. */
@@ -288,6 +332,7 @@ function formatHelp(defaultTarget: string, externalCommands: readonly string[]):
 }
 
 interface KvCommand extends Usage {
+  readonly isRead?: boolean;
   /** Flags, and whether each takes a value. */
   readonly flags: Readonly<Record<string, boolean>>;
   readonly request: (args: readonly string[], flags: ReadonlyMap<string, string>) => object | undefined;
@@ -300,6 +345,7 @@ export const KV_COMMANDS: Readonly<Record<string, KvCommand>> = {
   get: {
     usage: 'get KEY [--stale]',
     about: 'reads a key; --stale reads from this node, without asking the leader',
+    isRead: true,
     flags: { '--stale': false },
     request: ([key, ...extra], flags) =>
       key === undefined || extra.length > 0 ? undefined : { op: 'get', key, ...readModeOf(flags) },
@@ -341,6 +387,7 @@ export const KV_COMMANDS: Readonly<Record<string, KvCommand>> = {
   list: {
     usage: 'list [PREFIX] [--depth N] [--values] [--stale]',
     about: 'lists keys in order',
+    isRead: true,
     flags: { '--depth': true, '--values': false, '--stale': false },
     request: ([prefix, ...extra], flags) => {
       if (extra.length > 0) return undefined;

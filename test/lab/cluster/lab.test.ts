@@ -119,19 +119,11 @@ describe('raftline lab', () => {
     long.it('the lab does not show passwords', async () => {
       const output: string[] = [];
       const node = { id: 'n1', state: 'running', request: async () => '{"ok":true,"rev":1}' };
-      const session = new Session({ nodes: [node] } as unknown as LabCluster, line => output.push(line));
+      const session = new Session({ nodes: [node] } as unknown as LabCluster, {
+        onDone: line => output.push(line),
+      });
       await session.execute('{"op":"auth","user":"root","password":"a \\"b"}');
       expect(output).to.deep.equal(['{"op":"auth","user":"root","password":"…"}']);
-    });
-
-    long.it('the lab prints a command for nc that works', async () => {
-      const program = await lab(['0']);
-      const [, text = '', host = '', port = ''] =
-        /printf '(.*)' \| nc -N (\S+) (\d+)/.exec(program.output) ?? [];
-      const lines = text.split('\\n').filter(line => line !== '');
-      expect(lines).to.have.length(2);
-      for (const line of lines)
-        expect(await requestOnce(`${host}:${port}`, line, 30_000)).to.contain('"ok":true');
     });
 
     long.it('the lab prints the endpoint for etcd clients', async () => {
@@ -330,11 +322,6 @@ describe('raftline lab', () => {
     });
   });
 
-  long.it('on non-default ports, the lab prints the flags that npx raftline needs', () => {
-    const [setting] = connectionExamples(['127.0.0.1:7101', '127.0.0.1:7102'], {}, 'linux');
-    expect(setting).to.equal('export RAFTLINE_ADDRESS=127.0.0.1:7101,127.0.0.1:7102    # for npx raftline');
-  });
-
   long.it(
     'on Windows, the lab suggests a way to connect that needs neither nc nor a Unix shell',
     async () => {
@@ -342,7 +329,10 @@ describe('raftline lab', () => {
       const variables = program.output.matchAll(/^ {2}export (RAFTLINE_TLS_\w+)=(.+)$/gm);
       const certificate = Object.fromEntries(Array.from(variables, ([, name, value]) => [name, value]));
       const addresses = program.nodes.map(({ address }) => address);
-      const [command = '', ...lines] = connectionExamples(addresses, certificate, 'win32');
+      const [command = '', ...lines] = connectionExamples(
+        { addresses, contact: addresses[0] ?? '', certificate },
+        'win32',
+      );
       const args = Array.from(
         command.matchAll(/"([^"]+)"|(\S+)/g),
         ([, quoted, word]) => quoted ?? word ?? '',

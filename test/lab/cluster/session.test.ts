@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import type { LabCluster } from '../../../lab/cluster/commands.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 
@@ -41,10 +42,12 @@ describe("help at the lab's prompt", () => {
   let session: Session;
 
   before(() => {
-    session = new Session(new Sandbox({ stage: 2, size: 1, seed: 1 }), undefined, {
-      names: ['watch'],
-      run: async line => void externalLines.push(line),
-      interrupt: () => false,
+    session = new Session(new Sandbox({ stage: 2, size: 1, seed: 1 }), {
+      externalCommands: {
+        names: ['watch'],
+        run: async line => void externalLines.push(line),
+        interrupt: () => false,
+      },
     });
   });
 
@@ -73,5 +76,39 @@ describe("help at the lab's prompt", () => {
 
   it('help for a misspelt command suggests the right one', async () => {
     expect(await session.execute('help partiton')).to.include('did you mean partition?');
+  });
+});
+
+describe('a request during a partition', () => {
+  /** Executes a line while one of three nodes is isolated. Each node replies with the name of the operation. */
+  function execute(line: string, isolated: string, showsBothSides = true): Promise<string> {
+    const ids = ['n1', 'n2', 'n3'];
+    const nodes = ids.map(id => ({
+      id,
+      state: 'running',
+      request: async (json: string) => JSON.parse(json).op,
+    }));
+    const cuts = ids
+      .filter(id => id !== isolated)
+      .flatMap(id => [
+        [id, isolated],
+        [isolated, id],
+      ]);
+    const cluster = { ids, nodes, cuts, node: (id: string) => nodes[ids.indexOf(id)] };
+    return new Session(cluster as unknown as LabCluster, { showsBothSides }).execute(line);
+  }
+
+  it('a read that goes to the minority goes to the majority too', async () => {
+    expect(await execute('get /a', 'n1')).to.match(/^n1 {2}get\n.*minority.*\nn2 {2}get$/);
+  });
+
+  it('a write that goes to the minority is not repeated, but says how to reach the majority', async () => {
+    expect(await execute('set /a 1', 'n1')).to.match(/^n1 {2}set\n.*majority: @n2 set \/a 1$/);
+  });
+
+  it('there is one reply if the request goes to the majority, names its node, or comes from a script', async () => {
+    expect(await execute('get /a', 'n3')).to.equal('n1  get');
+    expect(await execute('@n1 get /a', 'n1')).to.equal('n1  get');
+    expect(await execute('get /a', 'n1', false)).to.equal('n1  get');
   });
 });

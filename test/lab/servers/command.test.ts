@@ -61,7 +61,10 @@ long.describe('npm run cluster', () => {
 
   it('npm start narrates at a terminal too, and takes start and leader', async function () {
     if (!hasTerminal()) skip(this, NO_TERMINAL);
-    const lab = await startLab(['4', '--nodes', '2'], { isTerminal: true, program: [PROGRAM, 'lab'] });
+    const lab = await startLab(['4', '--nodes', '2'], {
+      isTerminal: true,
+      program: [process.execPath, PROGRAM, 'lab'],
+    });
     expect(lab.output).to.match(/^raftline lab, stage 4 .* 2 nodes of the production server\n/);
     expect(lab.output).to.match(/guided tour of this stage: http:\S+#tour-4\n/);
     await lab.sendAndWait('set /a 1', /n1 appends entr[\s\S]*n2 stores entr[\s\S]*n1 commits entr/);

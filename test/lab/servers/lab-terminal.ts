@@ -1,35 +1,49 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { exec, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { randomFirstPort } from '../../../lab/cluster/ports.ts';
 import { ProgramRun } from '../../shared/program.ts';
 
+export const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
 export const CLUSTER_MAIN = fileURLToPath(new URL('../../../lab/servers/main.js', import.meta.url));
 
 export const NO_TERMINAL = 'needs script from util-linux';
 export const hasTerminal = () => spawnSync('script', ['-qec', 'true', '/dev/null']).status === 0;
+export const NO_NETCAT = 'needs the OpenBSD nc';
+export const hasNetcat = () => /^\s*-N\b/m.test(String(spawnSync('nc', ['-h']).stderr));
 
 interface LabOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Whether the lab runs at a terminal, and not between pipes. */
   readonly isTerminal?: boolean;
-  /** The program and its first arguments; by default those of `npm run cluster`. */
+  /** The command and its first arguments; by default the program of `npm run cluster`. */
   readonly program?: readonly string[];
+  /** The clone in which the lab and the second terminal run. */
+  readonly cwd?: string;
 }
 
 /** A lab on free ports, as a user runs it. */
 export class RunningLab extends ProgramRun {
-  private constructor(args: readonly string[], { env, isTerminal, program = [CLUSTER_MAIN] }: LabOptions) {
-    const words = [process.execPath, ...program, ...args, '--port', String(randomFirstPort())];
+  readonly #shellOptions: { readonly cwd: string; readonly env: NodeJS.ProcessEnv };
+
+  private constructor(
+    args: readonly string[],
+    { env, isTerminal, program = [process.execPath, CLUSTER_MAIN], cwd = ROOT }: LabOptions,
+  ) {
+    const words = [...program, ...args, '--port', String(randomFirstPort())];
     const [command = '', ...rest] = isTerminal
       ? ['script', '-qefc', `exec ${words.map(word => `'${word}'`).join(' ')}`, '/dev/null']
       : words;
-    const child = spawn(command, rest, { env: { ...process.env, DEBUG: '', ...env } });
+    const child = spawn(command, rest, { cwd, env: { ...process.env, DEBUG: '', ...env } });
     super(
       child,
       once(child, 'close').then(([status, signal]) => ({ status, signal })),
     );
+    this.#shellOptions = {
+      cwd,
+      env: { ...process.env, ...env, DEBUG: '', npm_config_update_notifier: 'false' },
+    };
   }
 
   /** Returns a function that starts a lab, which is stopped after the test. */
@@ -55,6 +69,26 @@ export class RunningLab extends ProgramRun {
   /** Empty at the stages without files. */
   get data(): string {
     return /files are in (\S+),/.exec(this.output)?.[1] ?? '';
+  }
+
+  /** Replaces the default ports, which the manual assumes, with those of this lab. */
+  withOwnPorts(command: string): string {
+    return command.replace(/\b700(\d)\b/g, (_, digit) => String(this.firstPort + Number(digit) - 1));
+  }
+
+  /**
+   * Runs a command in a second terminal, after the banner's `export` lines, and resolves with all that it prints. `typed`
+   * is its input, which stays open until a reply has arrived: telnet would not wait for one.
+   */
+  runInShell(command: string, typed = ''): Promise<string> {
+    const script = [...(this.output.match(/^ {2}export .*/gm) ?? []), command].join('\n');
+    return new Promise(resolve => {
+      const { stdin, stdout } = exec(script, { ...this.#shellOptions, timeout: 40_000 }, (_error, out, err) =>
+        resolve(out + err),
+      );
+      stdin?.on('error', () => {}).write(typed);
+      stdout?.on('data', (text: string) => text.includes('}') && stdin?.end());
+    });
   }
 
   /** Types a command, and resolves with all output until it has finished. */

@@ -1,15 +1,12 @@
 /** Follows "Try it" and "What still breaks" of each stage's README at a terminal, and compares what they show. */
-import { exec, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
-import { hasTerminal, NO_TERMINAL, RunningLab } from './lab-terminal.ts';
+import { hasNetcat, hasTerminal, NO_NETCAT, NO_TERMINAL, ROOT, RunningLab } from './lab-terminal.ts';
 
-const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
 const LESSONS = readdirSync(join(ROOT, 'stages')).filter(name => /^\d-/.test(name));
 const FIRST_STAGE_WITH_ELECTIONS = 6;
 
@@ -55,19 +52,11 @@ function patternOf(line: string, stage: number): string {
   return stage < FIRST_STAGE_WITH_ELECTIONS ? pattern : pattern.replace(/\bn\d\b/g, 'n\\d');
 }
 
-function runInShell(command: string): Promise<string> {
-  return new Promise(resolve => {
-    exec(command, { cwd: ROOT, timeout: 40_000 }, (_error, stdout, stderr) => resolve(stdout + stderr));
-  });
-}
-
 /** Reads wait for a follower to catch up, and plain writes for a leader. Nothing else may be sent twice. */
 const REPEATABLE = /^(?:@\w+ )?(?:get|set) |^(?:grep|head) |"op":"get"[^{]*$|\bseq \d+ /;
 
 async function follow(lab: RunningLab, stage: number, { prompt, command, shown }: Step): Promise<void> {
-  const line = command
-    .replace(/\b700(\d)\b/g, (_, digit) => String(lab.firstPort + Number(digit) - 1))
-    .replace(/\bDIR\b/g, lab.data);
+  const line = lab.withOwnPorts(command).replace(/\bDIR\b/g, lab.data);
   const replies = shown.filter(text => !isNarration(text) && !isDebugLine(text));
   const patterns = replies.map(text => patternOf(text, stage));
   // The shell's output is shown whole. At the prompt, other lines may come in between.
@@ -77,7 +66,7 @@ async function follow(lab: RunningLab, stage: number, { prompt, command, shown }
   await eventually(
     () => `${line} prints ${expected}, and not\n${output}`,
     async () => {
-      output = await (prompt === '$' ? runInShell(line) : lab.type(line));
+      output = await (prompt === '$' ? lab.runInShell(line) : lab.type(line));
       if (!REPEATABLE.test(command)) expect(output, line).to.match(expected);
       return expected.test(output);
     },
@@ -108,12 +97,12 @@ async function waitForLines(
 describe('the lessons', () => {
   const startLab = RunningLab.forEachTest();
 
-  it('each starts its own stage in the lab, and uses neither the production server nor its CLI', () => {
+  it('each starts its own stage in the lab, and never the production server', () => {
     expect(LESSONS).to.have.length(9);
     for (const lesson of LESSONS) {
       const [first, ...others] = stepsOf(lesson).map(({ command }) => command);
       expect(first).to.match(new RegExp(`npm run cluster ${lesson[0]}$`));
-      expect(others.join('\n'), lesson).not.to.match(/\bnp[mx]\b/);
+      expect(others.join('\n'), lesson).not.to.match(/\bnpm\b|\braftline (?:serve|lab)\b/);
     }
   });
 
@@ -124,8 +113,7 @@ describe('the lessons', () => {
       const [first, ...steps] = stepsOf(lesson);
       if (!hasTerminal()) skip(this, NO_TERMINAL);
       const needsNc = steps.some(({ command }) => command.includes('| nc '));
-      if (needsNc && !/^\s*-N\b/m.test(String(spawnSync('nc', ['-h']).stderr)))
-        skip(this, 'needs the OpenBSD nc');
+      if (needsNc && !hasNetcat()) skip(this, NO_NETCAT);
       const [, debug = ''] = /^DEBUG='(.*)' /.exec(first?.command ?? '') ?? [];
       const lab = await startLab([String(stage)], { isTerminal: true, env: { DEBUG: debug } });
       await waitForLines(lab, stage, first?.shown ?? [], 0);

@@ -1,0 +1,143 @@
+/**
+ * Pastes the commands of the README's first screen and of the lab's banners into a clone in which nothing is built. The
+ * clone shares the installed packages, and its labs take free ports.
+ */
+import { execFileSync, spawnSync } from 'node:child_process';
+import { cpSync, existsSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { long } from '../shared/long.ts';
+import { makeScratchDirectory } from '../shared/scratch.ts';
+import { skip } from '../shared/skip.ts';
+import { hasNetcat, hasTerminal, NO_NETCAT, NO_TERMINAL, ROOT, RunningLab } from './servers/lab-terminal.ts';
+
+const VALUE = '"value":"pg"';
+
+/** The README up to its picture: two blocks of shell commands, and a paragraph of commands for the lab's prompt. */
+function readFirstScreen() {
+  const [screen = ''] = readFileSync(join(ROOT, 'README.md'), 'utf8').split('![');
+  const [, npmBlock = '', , transcript = '', paragraph = '', ...otherBlocks] = screen.split('```\n');
+  const [start = '', test = '', ...otherLines] = npmBlock.trim().split('\n');
+  expect([...otherBlocks, ...otherLines], 'commands that no test runs').to.deep.equal([]);
+  const steps = Array.from(transcript.matchAll(/^\$ (.*)\n([^$]*)/gm), ([, command = '', shown]) => ({
+    command,
+    shown,
+  }));
+  const promptLines = Array.from(paragraph.matchAll(/`(.+?)`/g), ([, line = '']) => line);
+  return { start: start.replace(/ +#.*/, ''), test, steps, promptLines };
+}
+
+async function pasteBanner(lab: RunningLab): Promise<void> {
+  const [, block = ''] = /^from another terminal:\n((?: {2}.*\n)+)/m.exec(lab.output) ?? [];
+  expect(await lab.runInShell(block), block).to.match(
+    /^\{"ok":true,.*\n\{"ok":true,.*"value":"pg".*\n(?:\{"ok":true.*\n)?pg\n$/,
+  );
+}
+
+async function pasteTelnetOfBanner(lab: RunningLab): Promise<void> {
+  const [telnet = ''] = /telnet .*/.exec(lab.output) ?? [];
+  expect(await lab.runInShell(telnet, '{"op":"set","key":"/typed","value":"1"}\n')).to.include('{"ok":true,');
+}
+
+long.describe('the first steps in a fresh clone', function () {
+  this.timeout(300_000);
+  const startLab = RunningLab.forEachTest();
+  let scratch = '';
+  let cwd = '';
+
+  before(function () {
+    if (!hasTerminal()) skip(this, NO_TERMINAL);
+    if (!hasNetcat()) skip(this, NO_NETCAT);
+    for (const tool of ['telnet', 'openssl', 'git'])
+      if (spawnSync('sh', ['-c', `command -v ${tool}`]).status !== 0) skip(this, `needs ${tool}`);
+    if (!existsSync(join(ROOT, '.git'))) skip(this, 'needs a git clone');
+    scratch = makeScratchDirectory();
+    cwd = join(scratch, 'raftline');
+    const files = execFileSync('git', ['ls-files', '-z', '--cached', '--others', '--exclude-standard'], {
+      cwd: ROOT,
+      encoding: 'utf8',
+    });
+    for (const file of files.split('\0').slice(0, -1))
+      if (existsSync(join(ROOT, file))) cpSync(join(ROOT, file), join(cwd, file));
+    symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
+  });
+  after(() => rmSync(scratch, { recursive: true, force: true }));
+
+  /** Each npm command builds only what it needs, so each must work as the first one. */
+  const removeBuild = () => rmSync(join(cwd, 'dist'), { recursive: true, force: true });
+
+  function start(command: string, ...flags: string[]): Promise<RunningLab> {
+    // npx records the clone in npm's cache, and must find the program without the registry.
+    const env = { npm_config_cache: join(scratch, 'npm'), npm_config_offline: 'true' };
+    return startLab(['--', ...flags], { program: command.split(' '), isTerminal: true, cwd, env });
+  }
+
+  describe('npm start', () => {
+    before(removeBuild);
+
+    it('the commands of the README and of the banner do what they say', async () => {
+      const { start: startCommand, steps, promptLines } = readFirstScreen();
+      const lab = await start(startCommand);
+      expect(steps.map(({ command }) => /\b(?:nc|raftline|telnet)\b/.exec(command)?.[0])).to.deep.equal([
+        'nc',
+        'raftline',
+        'telnet',
+      ]);
+      for (const { command, shown } of steps) {
+        const [, ...typed] = /# type (.*), and then (.*)/.exec(command) ?? [];
+        const output = await lab.runInShell(
+          lab.withOwnPorts(command),
+          typed.map(line => `${line}\n`).join(''),
+        );
+        if (typed.length > 0) expect(output, command).to.include(VALUE);
+        else expect(output, command).to.equal(shown);
+      }
+      await pasteBanner(lab);
+      await pasteTelnetOfBanner(lab);
+
+      const replies = [
+        /running +leader/,
+        /n\d is killed/,
+        /n\d {2}\{"ok":true,.*"value":"pg"/,
+        /n\d is started/,
+        /cut: n1,n2 \| n3,n4,n5/,
+        /n1 {2}\{"ok":false,.*\n.*minority.*\nn3 {2}\{"ok":true,.*"value":"pg"/,
+        /no link is cut/,
+      ];
+      for (const reply of replies) expect(await lab.type(promptLines.shift() ?? '')).to.match(reply);
+      expect(promptLines).to.deep.equal(['quit']);
+      expect(await lab.quit()).to.equal(0);
+    });
+
+    it('with --secure, the commands of the banner use TLS', async () => {
+      const lab = await start('npm start', '--nodes', '1', '--secure');
+      await pasteBanner(lab);
+      expect(lab.output).not.to.include('telnet');
+    });
+  });
+
+  describe('npm run cluster', () => {
+    before(removeBuild);
+
+    // A single server, gRPC on the clients' port, and the stages at which any node may lead.
+    for (const stage of [0, 3, 6, 8])
+      it(`the commands of the banner work at stage ${stage}`, async () => {
+        const lab = await start(`npm run cluster ${stage}`);
+        await pasteBanner(lab);
+        await pasteTelnetOfBanner(lab);
+      });
+  });
+
+  it("the README's test command passes, and shows the rules of its stage", () => {
+    removeBuild();
+    const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
+    const { status, stdout, stderr } = spawnSync(readFirstScreen().test, {
+      shell: true,
+      cwd,
+      env,
+      encoding: 'utf8',
+    });
+    expect(status, stdout + stderr).to.equal(0);
+    expect(stdout).to.include('the nodes elect a leader, and replace it when it dies');
+  });
+});
