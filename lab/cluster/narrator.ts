@@ -1,7 +1,14 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
-import type { LogView } from '../../src/replica/view.ts';
+import { type ConfigurationView, type LogView, logViewUpTo } from '../../src/replica/view.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { diffViews, firstReplacedIndex, type ObservedView, termAt, type ViewChange } from './view-changes.ts';
+import {
+  diffViews,
+  firstReplacedIndex,
+  type ObservedView,
+  termAt,
+  type ViewChange,
+  votersOf,
+} from './view-changes.ts';
 
 /** Longer than the interval between a node's reports, so that all nodes have reported on one event before it is told. */
 const QUIET_MS = 300;
@@ -30,6 +37,13 @@ interface Line {
   readonly election?: number;
 }
 
+/** A node before and after some writes. */
+interface Writes {
+  readonly id: string;
+  readonly before: ObservedView;
+  readonly after: ObservedView;
+}
+
 /**
  * Tells elections and writes as a few lines of text, from the nodes' reports. Nodes report independently, so the lines
  * are collected until the cluster is at rest, and then put in causal order. A stream of writes is summarised when it
@@ -41,6 +55,7 @@ export class Narrator {
   readonly #views = new Map<string, ObservedView>();
   /** For each node with writes that are not told yet, its view before the first of them. */
   readonly #viewsBeforeWrites = new Map<string, ObservedView>();
+  readonly #leadersByTerm = new Map<number, string>();
   #lines: Line[] = [];
   /** A restarted leader learns again what is committed, which is no news. */
   #toldCommitIndex = 0;
@@ -60,6 +75,7 @@ export class Narrator {
   onView(id: string, view: ObservedView): void {
     const before = this.#views.get(id) ?? this.#viewBeforeFirstReport(view);
     this.#views.set(id, view);
+    if (view.leader !== null) this.#leadersByTerm.set(view.term, view.leader);
     const lines = [...changesOf(id, before, view)];
     const hasWrites = progressOf(before) !== progressOf(view);
     if (lines.length === 0 && !hasWrites) return;
@@ -68,7 +84,9 @@ export class Narrator {
     this.#quietTimer?.stop();
     this.#quietTimer = this.#clock.after(QUIET_MS, () => this.#flush());
     if (lines.some(({ kind }) => kind !== 'snapshot'))
-      this.#maxDelayTimer ??= this.#clock.after(MAX_DELAY_MS, () => this.#tell(this.#takeLines()));
+      this.#maxDelayTimer ??= this.#clock.after(MAX_DELAY_MS, () =>
+        this.#tell([...this.#takeConfigurations(), ...this.#takeLines()]),
+      );
   }
 
   /** A founder's first report may come after its election, which is still told. Any later node has started empty. */
@@ -83,7 +101,12 @@ export class Narrator {
 
   /** Tells everything that has been reported so far. */
   #flush(): void {
-    this.#tell([...this.#takeLines(), ...this.#takeWrites(), ...this.#takeSnapshotLines()]);
+    this.#tell([
+      ...this.#takeConfigurations(),
+      ...this.#takeLines(),
+      ...this.#takeWrites(),
+      ...this.#takeSnapshotLines(),
+    ]);
   }
 
   #tell(lines: readonly string[]): void {
@@ -99,12 +122,61 @@ export class Narrator {
     return [...new Map(snapshots.map(({ id, text }) => [id, text])).values()];
   }
 
-  /** All lines but those about snapshots, which belong to the writes. */
-  #takeLines(): string[] {
+  /**
+   * Tells each committed configuration as a step of its own. A leader appends the next one only after that commit (§6), so
+   * a summary of both would show an unsafe order.
+   */
+  *#takeConfigurations(): Generator<string> {
+    for (const { log = EMPTY_LOG, leader } of this.#views.values()) {
+      for (const configuration of log.configurations ?? []) {
+        const { index } = configuration;
+        if (this.#toldCommitIndex < index && index <= log.commit)
+          yield* this.#takeConfiguration(configuration, log, leader);
+      }
+    }
+  }
+
+  /** `log` may be a follower's: a leader that removes itself can be gone before its next report. */
+  *#takeConfiguration(
+    configuration: ConfigurationView,
+    log: LogView,
+    latestLeader: string | null,
+  ): Generator<string> {
+    const { index, term } = configuration;
+    const author = this.#leadersByTerm.get(term);
+    // An entry that was told earlier has waited for its majority, perhaps until another node was elected.
+    const hasWaited = [...this.#views.keys()].some(
+      id => termAt(this.#toldViewOf(id)?.log ?? EMPTY_LOG, index) === term,
+    );
+    this.#lines = this.#lines.filter(({ kind }) => kind !== 'members'); // the commit names the voters
+    yield* this.#takeLines(line => hasWaited || line.term < term || line.election === term);
+
+    const writes: Writes[] = [];
+    for (const [id, view] of this.#views) {
+      const before = this.#toldViewOf(id) ?? view;
+      if (termAt(before.log ?? EMPTY_LOG, index) === term) continue;
+      const after: ObservedView =
+        id === author
+          ? { ...view, role: 'leader', term, log: logViewUpTo(log, index) }
+          : { ...view, role: 'follower', log: logViewUpTo(view.log ?? EMPTY_LOG, index) };
+      writes.push({ id, before, after });
+      this.#viewsBeforeWrites.set(id, after);
+    }
+    yield* describeWrites(writes);
+    const committer = (hasWaited ? latestLeader : author) ?? 'the leader';
+    yield `${committer} commits ${this.#takeCommits(index)} with a majority of ${votersOf(configuration)}`;
+  }
+
+  #toldViewOf(id: string): ObservedView | undefined {
+    return this.#viewsBeforeWrites.get(id) ?? this.#views.get(id);
+  }
+
+  /** The lines that are due, except for those about snapshots, which belong to the writes. */
+  #takeLines(isDue = (_line: Line) => true): string[] {
     this.#maxDelayTimer?.stop();
     this.#maxDelayTimer = undefined;
-    const lines = this.#lines.filter(({ kind }) => kind !== 'snapshot');
-    this.#lines = this.#lines.filter(({ kind }) => kind === 'snapshot');
+    const lines = this.#lines.filter(line => line.kind !== 'snapshot' && isDue(line));
+    this.#lines = this.#lines.filter(line => !lines.includes(line));
     const rankOf = ({ kind }: Line) => CAUSAL_ORDER.indexOf(kind);
     // A node that asks for pre-votes is worth a line only while nothing comes of it.
     const hasElection = lines.some(({ kind }) => kind === 'vote');
@@ -114,37 +186,49 @@ export class Narrator {
       .map(({ text }) => text);
   }
 
-  #takeWrites(): string[] {
-    const appends: string[] = [];
-    const commits: string[] = [];
-    /** The nodes that have stored the same thing share a line. */
-    const storers = new Map<string, string[]>();
-    for (const [id, before] of [...this.#viewsBeforeWrites].sort(([a], [b]) => a.localeCompare(b))) {
-      const after = this.#views.get(id) ?? before;
-      const { log, role, term } = after;
-      let stored: string | undefined;
-      if (log === undefined || before.log === undefined) stored = describeApplied(before, after);
-      else {
-        const first = Math.max(firstNewIndex(before.log, log), (after.sentSnapshot ?? 0) + 1);
-        if (first <= log.last && role === 'leader' && termAt(log, log.last) === term)
-          appends.push(`${id} appends ${describeRange(first, log.last)}${describeContents(log, first)}`);
-        else if (first <= log.last) stored = describeRange(first, log.last);
-        if (role === 'leader' && log.commit > this.#toldCommitIndex) {
-          const range = describeRange(this.#toldCommitIndex + 1, log.commit);
-          commits.push(`${id} commits ${range}, which a majority has stored`);
-          this.#toldCommitIndex = log.commit;
-        }
-      }
-      if (stored !== undefined) storers.set(stored, [...(storers.get(stored) ?? []), id]);
-    }
+  *#takeWrites(): Generator<string> {
+    const writes = [...this.#viewsBeforeWrites].map(([id, before]) => ({
+      id,
+      before,
+      after: this.#views.get(id) ?? before,
+    }));
     this.#viewsBeforeWrites.clear();
-    const hasLogs = [...this.#views.values()].some(({ log }) => log !== undefined);
-    const verbs = hasLogs ? ['stores', 'store'] : ['applies', 'apply'];
-    const stores = [...storers].map(
-      ([stored, ids]) => `${ids.join(', ')} ${verbs[ids.length === 1 ? 0 : 1]} ${stored}`,
-    );
-    return [...appends, ...stores, ...commits];
+    yield* describeWrites(writes);
+    for (const { id, after } of writes) {
+      const { role, log = EMPTY_LOG } = after;
+      if (role === 'leader' && log.commit > this.#toldCommitIndex)
+        yield `${id} commits ${this.#takeCommits(log.commit)}, which a majority has stored`;
+    }
   }
+
+  /** Names the entries up to `index` whose commit is not told yet. */
+  #takeCommits(index: number): string {
+    const range = describeRange(this.#toldCommitIndex + 1, index);
+    this.#toldCommitIndex = index;
+    return range;
+  }
+}
+
+/** What the leader has appended, and then what the others have stored. */
+function* describeWrites(writes: readonly Writes[]): Generator<string> {
+  /** The nodes that have stored the same thing share a line. */
+  const storers = new Map<string, string[]>();
+  for (const { id, before, after } of writes.toSorted((a, b) => a.id.localeCompare(b.id))) {
+    const { log, role, term } = after;
+    let stored: string | undefined;
+    if (log === undefined || before.log === undefined) stored = describeApplied(before, after);
+    else {
+      const first = Math.max(firstNewIndex(before.log, log), (after.sentSnapshot ?? 0) + 1);
+      if (first <= log.last && role === 'leader' && termAt(log, log.last) === term)
+        yield `${id} appends ${describeRange(first, log.last)}${describeContents(log, first)}`;
+      else if (first <= log.last) stored = describeRange(first, log.last);
+    }
+    if (stored !== undefined) storers.set(stored, [...(storers.get(stored) ?? []), id]);
+  }
+  const verbs = writes.some(({ after }) => after.log !== undefined)
+    ? ['stores', 'store']
+    : ['applies', 'apply'];
+  for (const [stored, ids] of storers) yield `${ids.join(', ')} ${verbs[ids.length === 1 ? 0 : 1]} ${stored}`;
 }
 
 function* changesOf(id: string, before: ObservedView, after: ObservedView): Generator<Line> {

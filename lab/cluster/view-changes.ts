@@ -33,12 +33,21 @@ export function* diffViews(id: string, before: ObservedView, after: ObservedView
   if (before.role === 'leader' && after.role !== 'leader')
     yield { kind: 'leader', text: `${id} no longer leads` };
   yield* diffLogs(id, before, after);
-  const [votersBefore, votersAfter] = [before, after].map(votersOf);
-  if (votersBefore !== votersAfter && after.role === 'leader')
-    yield { kind: 'members', text: `${id} needs a majority of ${votersAfter}` };
+  if (after.role === 'leader') yield* diffVoters(id, before, after);
 }
 
-function votersOf({ voters = [], old }: NodeView): string {
+/** A joint configuration often comes and goes between two reports, but the log still has it. */
+function* diffVoters(id: string, before: NodeView, after: NodeView): Generator<ViewChange> {
+  const appended = after.log?.configurations?.filter(({ index }) => index > (before.log?.last ?? 0)) ?? [];
+  let previous = votersOf(before);
+  for (const voters of [...appended, after].map(votersOf)) {
+    if (voters !== previous) yield { kind: 'members', text: `${id} needs a majority of ${voters}` };
+    previous = voters;
+  }
+}
+
+/** Completes "a majority of". */
+export function votersOf({ voters = [], old }: Pick<NodeView, 'voters' | 'old'>): string {
   return old === undefined ? voters.join(', ') : `${old.join(', ')}, and of ${voters.join(', ')}`;
 }
 

@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import type { NodeReport, ReportRequest } from '../../src/ports/parent-messages.ts';
 import { isConfiguration } from '../../src/raft/configuration.ts';
 import {
+  configurationsView,
   entryView,
   MAX_VIEW_CHARACTERS,
   MAX_VIEW_KEYS,
@@ -156,6 +157,7 @@ export class Observer {
         commit: Math.min(status.commit ?? 0, lastIndex),
         last: lastIndex,
         entries: entries.map(({ term, command }) => entryView(term, command)),
+        ...configurationsView(entries),
       },
       members: ids,
       ...(latest?.old === undefined ? { voters } : { voters: latest.voters, old: latest.old }),

@@ -1,5 +1,6 @@
 import { isConfiguration } from '../raft/configuration.ts';
 import type { Chapters, LogCore } from '../raft/core.ts';
+import type { Entry, Position } from '../raft/log.ts';
 import type { State } from '../raft/state.ts';
 import type { Store } from '../state/store.ts';
 import { truncateText } from '../wire/text.ts';
@@ -15,6 +16,12 @@ type EntryView = readonly [
   set?: { readonly key: string; readonly value: string },
 ];
 
+/** A configuration entry. A joint one has the `old` voters, too. */
+export interface ConfigurationView extends Position {
+  readonly voters: readonly string[];
+  readonly old?: readonly string[];
+}
+
 /** The tail of a log. */
 export interface LogView {
   /** The index just before the first log entry. */
@@ -25,6 +32,8 @@ export interface LogView {
   readonly last: number;
   /** The latest entries, up to `last`. */
   readonly entries: readonly EntryView[];
+  /** The configurations among `entries`, if there are any. */
+  readonly configurations?: readonly ConfigurationView[];
 }
 
 /** What the lab's web page shows of a node. Its size is bounded. */
@@ -79,10 +88,21 @@ export function keysView(store: Store): Pick<NodeView, 'rev' | 'size' | 'keys'> 
 
 /** The part of a log that survives a crash. */
 export function durableLogView(state: State): LogView {
-  const view = logView(state);
-  const last = Math.max(view.base, state.durableIndex);
-  const entries = view.entries.slice(0, Math.max(0, view.entries.length - (view.last - last)));
-  return { ...view, commit: Math.min(view.commit, last), last, entries };
+  return logViewUpTo(logView(state), Math.max(state.log.base.index, state.durableIndex));
+}
+
+/** A log without the entries after `last`. */
+export function logViewUpTo(view: LogView, last: number): LogView {
+  if (view.last <= last) return view;
+  const entries = view.entries.slice(0, last - view.last);
+  const configurations = view.configurations?.filter(({ index }) => index <= last);
+  return {
+    ...view,
+    commit: Math.min(view.commit, last),
+    last,
+    entries,
+    ...(configurations && { configurations }),
+  };
 }
 
 function logView({ log, commitIndex, snapshot }: State): LogView {
@@ -94,7 +114,23 @@ function logView({ log, commitIndex, snapshot }: State): LogView {
     const term = log.termAt(firstIndex + offset) ?? 0;
     return entry === undefined ? [term, ''] : entryView(term, entry.command);
   });
-  return { base: log.base.index, snapshot: snapshot.index, commit: commitIndex, last, entries };
+  return {
+    base: log.base.index,
+    snapshot: snapshot.index,
+    commit: commitIndex,
+    last,
+    entries,
+    ...configurationsView(cached),
+  };
+}
+
+export function configurationsView(entries: readonly Entry[]): Pick<LogView, 'configurations'> {
+  const configurations = entries.flatMap(({ index, term, command }) =>
+    isConfiguration(command)
+      ? [{ index, term, voters: command.voters, ...(command.old && { old: command.old }) }]
+      : [],
+  );
+  return configurations.length === 0 ? {} : { configurations };
 }
 
 export function entryView(term: number, command: unknown): EntryView {

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
 import { Narrator } from '../../../lab/cluster/narrator.ts';
 import type { ObservedView } from '../../../lab/cluster/view-changes.ts';
-import type { LogView } from '../../../src/replica/view.ts';
+import { configurationsView, entryView, type LogView } from '../../../src/replica/view.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 
 /** A log whose entries have these terms. */
@@ -99,6 +99,58 @@ describe(
         'n2 stores entries 2 to 30',
         'n1 commits entries 2 to 30, which a majority has stored',
       ]);
+    });
+
+    describe('of a change of voters', () => {
+      const voters = ['n2', 'n3'];
+      const old = ['n1', 'n2', 'n3'];
+      const ENTRIES = [
+        { index: 1, term: 1, size: 1, command: null },
+        { index: 2, term: 1, size: 1, command: { op: 'configure', voters, old } },
+        { index: 3, term: 1, size: 1, command: { op: 'configure', voters } },
+        { index: 4, term: 2, size: 1, command: null },
+      ];
+      const STEPS = [
+        'n1 appends entry 2: voters n1,n2,n3 and n2,n3',
+        'n2, n3 store entry 2',
+        'n1 commits entry 2 with a majority of n1, n2, n3, and of n2, n3',
+        'n1 appends entry 3: voters n2,n3',
+        'n2, n3 store entry 3',
+        'n1 commits entry 3 with a majority of n2, n3',
+      ];
+
+      function logUpTo(last: number, commit = last): LogView {
+        const stored = ENTRIES.slice(0, last);
+        const entries = stored.map(({ term, command }) => entryView(term, command));
+        return { base: 0, snapshot: 0, commit, last, entries, ...configurationsView(stored) };
+      }
+
+      it('the joint configuration is committed before the new one is appended, even if one report has both', async () => {
+        for (const id of old) report(id, { log: logUpTo(3), voters });
+        expect(await told()).to.deep.equal(STEPS);
+      });
+
+      it('a joint configuration that waits for its majorities is appended only once', async () => {
+        report('n1', { log: logUpTo(2, 1), voters, old });
+        expect(await told()).to.deep.equal(['n1 needs a majority of n1, n2, n3, and of n2, n3', STEPS[0]]);
+        for (const id of old) report(id, { log: logUpTo(3) });
+        expect(await told()).to.deep.equal(STEPS.slice(1));
+      });
+
+      it('a leader that removes itself takes both steps before the election, even if it never reports them', async () => {
+        const elected = { log: logUpTo(4), term: 2, votedFor: 'n2', leader: 'n2', voters };
+        report('n2', { ...elected, role: 'leader' });
+        report('n3', elected);
+        expect(await told()).to.deep.equal([
+          ...STEPS,
+          'n2 is a candidate and asks for votes in term 2',
+          'n3 votes for n2 in term 2',
+          'n2 leads term 2',
+          'n2 appends entry 4: no-op',
+          'n3 stores entry 4',
+          'n2 commits entry 4, which a majority has stored',
+        ]);
+      });
     });
 
     it('a restarted leader does not commit its entries a second time', async () => {

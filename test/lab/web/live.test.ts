@@ -47,6 +47,22 @@ describe('the web page of a running lab', () => {
     expect(describeLeadership(lab.scene)).to.equal('n1 leads term 2.');
   });
 
+  it('the event list shows a joint configuration that came and went between two reports', () => {
+    const lab = labWith({ n1: 'running' });
+    const log = { base: 0, snapshot: 0, commit: 0, last: 0, entries: [] };
+    const voters = ['n1', 'n2'];
+    const configurations = [
+      { index: 1, term: 2, voters, old: ['n1'] },
+      { index: 2, term: 2, voters },
+    ];
+    lab.handleEvent(view('n1', { ...LEADER_VIEW, log, voters: ['n1'] }));
+    lab.handleEvent(view('n1', { ...LEADER_VIEW, log: { ...log, last: 2, configurations }, voters }));
+    expect(lab.scene.events.map(({ text }) => text)).to.deep.equal([
+      'n1 needs a majority of n1, and of n1, n2',
+      'n1 needs a majority of n1, n2',
+    ]);
+  });
+
   it('the event list shows an election in causal order, even if node reports arrive out of order', () => {
     const lab = labWith({ n1: 'running', n2: 'running', n3: 'running' });
     for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWER_VIEW));
