@@ -18,7 +18,8 @@ export class LiveCluster implements LiveFeed {
   readonly #watchers = new Set<(event: string) => void>();
   readonly #views = new Map<string, unknown>();
   /** The latest commands, numbered so that a page that reconnects can skip those it already has. */
-  readonly #recentCommands: { readonly number: number; readonly text: string }[] = [];
+  readonly #recentCommands: { readonly number: number; readonly text: string; readonly at: number }[] = [];
+  readonly #startedAt = performance.now();
   #timer: NodeJS.Timeout | undefined;
   #lastStateJson = '';
 
@@ -63,7 +64,7 @@ export class LiveCluster implements LiveFeed {
     const truncated = truncateText(line, MAX_COMMAND_CHARS);
     const text = outcome === undefined ? truncated : `${truncated}: ${outcome}`;
     const command = { number: (this.#recentCommands.at(-1)?.number ?? 0) + 1, text };
-    this.#recentCommands.push(command);
+    this.#recentCommands.push({ ...command, at: this.#now });
     if (this.#recentCommands.length > MAX_RECENT_COMMANDS) this.#recentCommands.shift();
     this.#broadcast({ type: 'told', ...command });
     if (this.#timer !== undefined) this.#pollState();
@@ -92,9 +93,14 @@ export class LiveCluster implements LiveFeed {
     this.#broadcast(state);
   }
 
+  /** Milliseconds since the lab started. All pages show this time, whenever they were opened. */
+  get #now(): number {
+    return Math.round(performance.now() - this.#startedAt);
+  }
+
   #broadcast(event: object): void {
     if (this.#watchers.size === 0) return;
-    const text = JSON.stringify(event);
+    const text = JSON.stringify({ ...event, now: this.#now });
     for (const listener of this.#watchers) listener(text);
   }
 }

@@ -25,7 +25,13 @@ type LabEvent =
       readonly counts: Readonly<Record<string, number>>;
       readonly delays: Readonly<Record<string, number>>;
     }
-  | { readonly type: 'told'; readonly number: number; readonly text: string };
+  | {
+      readonly type: 'told';
+      readonly number: number;
+      readonly text: string;
+      /** When the command ran, if that was before this page connected. */
+      readonly at?: number;
+    };
 
 export interface Connection {
   /** Runs a command, and resolves with the text to print. */
@@ -77,8 +83,11 @@ export class LiveLab implements SceneSource {
     this.scene.addEvent('alarm', 'the lab does not respond');
   }
 
-  handleEvent(event: LabEvent): void {
+  handleEvent(event: LabEvent & { readonly now?: number }): void {
     const { scene } = this;
+    // Frames advance the time smoothly, but only while the page is open and shows the lab.
+    const { now = scene.now } = event;
+    if (Math.abs(now - scene.now) > MAX_REPORT_LAG_MS) scene.now = now;
     switch (event.type) {
       case 'state':
         scene.noReportsReason = undefined;
@@ -108,7 +117,7 @@ export class LiveLab implements SceneSource {
       case 'told':
         if (event.number <= this.#lastCommandNumber) return; // after a lost connection, the lab sends all events again
         this.#lastCommandNumber = event.number;
-        scene.addEvent('told', event.text);
+        scene.addEvent('told', event.text, { at: event.at ?? scene.now });
     }
   }
 

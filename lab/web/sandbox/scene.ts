@@ -200,7 +200,7 @@ export class Scene {
     this.version += 1;
   }
 
-  addEvent(kind: EventKind, text: string, details: Omit<SceneEvent, 'at' | 'kind' | 'text'> = {}): void {
+  addEvent(kind: EventKind, text: string, details: Partial<Omit<SceneEvent, 'kind' | 'text'>> = {}): void {
     const { election } = details;
     const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(kind, election);
     const insertAt = laterIndex === -1 ? this.events.length : laterIndex;

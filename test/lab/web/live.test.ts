@@ -63,6 +63,15 @@ describe('the web page of a running lab', () => {
     ]);
   });
 
+  it("a page that is opened late shows earlier and later commands at the lab's time", () => {
+    const lab = labWith({});
+    lab.handleEvent({ ...stateOf({}), now: 60_000 });
+    lab.handleEvent({ type: 'told', number: 1, text: 'kill n1', at: 7_000 });
+    lab.advance(100);
+    lab.handleEvent({ type: 'told', number: 2, text: 'start', now: 60_110 });
+    expect(lab.scene.events.map(({ at }) => at)).to.deep.equal([7_000, 60_100]);
+  });
+
   it('the event list shows an election in causal order, even if node reports arrive out of order', () => {
     const lab = labWith({ n1: 'running', n2: 'running', n3: 'running' });
     for (const id of ['n1', 'n2', 'n3']) lab.handleEvent(view(id, FOLLOWER_VIEW));
