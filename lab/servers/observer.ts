@@ -13,6 +13,7 @@ import { truncateText } from '../../src/wire/text.ts';
 import { fetchReply, type NodeProcess } from '../cluster/node-process.ts';
 import type { ObservedView } from '../cluster/view-changes.ts';
 import { LogTail } from './log-tail.ts';
+import { ObservedProgress, type ReplicationStatus } from './observed-progress.ts';
 import type { PeerMessage } from './wiretap.ts';
 
 /** Each look at a node costs it a connection, so even slow motion looks no more often than this. */
@@ -22,14 +23,13 @@ const MAX_REPORTED_MESSAGES = 100;
 const FIRST_STAGE_WITH_ELECTIONS = 6;
 
 /** A small server's reply to `status`. That of stage 0 has only the first three fields. */
-export interface SmallStatus {
+export interface SmallStatus extends ReplicationStatus {
   readonly rev: number;
   readonly keys: number;
   readonly role: 'single' | 'leader' | 'candidate' | 'follower';
-  readonly term?: number;
   readonly leader?: { readonly id: string } | null;
   readonly commit?: number;
-  readonly members?: readonly { readonly id: string; readonly role: string }[];
+  readonly members?: readonly { readonly id: string; readonly role: string; readonly lag?: number }[];
 }
 
 interface ListReply {
@@ -45,6 +45,7 @@ export class Observer {
   readonly #stage: number;
   readonly #onReport: (report: NodeReport) => void;
   readonly #log: LogTail | undefined;
+  readonly #progress = new ObservedProgress();
   #timers: NodeJS.Timeout[] = [];
   #isDetailed = false;
   #isLooking = false;
@@ -72,7 +73,7 @@ export class Observer {
 
   /** Starts over with a report of the whole state, or stops if `every` is 0. */
   configure({ every, isDetailed }: ReportRequest): void {
-    this.stop();
+    this.#stop();
     if (every === 0) return;
     this.#isDetailed = isDetailed;
     this.#lastViewJson = '';
@@ -82,7 +83,12 @@ export class Observer {
     ];
   }
 
-  stop(): void {
+  onDown(): void {
+    this.#stop();
+    this.#progress.reset();
+  }
+
+  #stop(): void {
     for (const timer of this.#timers.splice(0)) clearInterval(timer);
     this.#messages = [];
     this.#counts = {};
@@ -90,6 +96,7 @@ export class Observer {
 
   onSent(to: string, message: PeerMessage): void {
     if (message.type === 'request-vote') this.#asksForPreVotes = message.pre === true;
+    this.#progress.onSent(to, message);
     if (this.#timers.length === 0) return;
     this.#counts[to] = (this.#counts[to] ?? 0) + 1;
     if (this.#isDetailed && this.#messages.length < MAX_REPORTED_MESSAGES)
@@ -97,7 +104,8 @@ export class Observer {
   }
 
   /** Called with the messages that other nodes send to this one. */
-  onAddressed(message: PeerMessage): void {
+  onAddressed(from: string, message: PeerMessage): void {
+    this.#progress.onAddressed(from, message);
     if (message.type === 'install') this.#sentSnapshot = Number(message.lastIndex);
   }
 
@@ -159,6 +167,7 @@ export class Observer {
         entries: entries.map(({ term, command }) => entryView(term, command)),
         ...configurationsView(entries),
       },
+      ...(status.role === 'leader' && { progress: this.#progress.viewOf(status) }),
       members: ids,
       ...(latest?.old === undefined ? { voters } : { voters: latest.voters, old: latest.old }),
       ...(latest !== undefined && !ids.includes(this.#node.id) && { isRemoved: true }),

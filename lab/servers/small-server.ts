@@ -50,7 +50,7 @@ export class SmallServer extends NodeProcess {
   }
 
   protected override onUpOrDown(): void {
-    if (!this.isListening) this.observer.stop();
+    if (!this.isListening) this.observer.onDown();
     this.#options.onUpOrDown();
   }
 }

@@ -89,7 +89,7 @@ export class SmallServers implements Servers {
       onMessage: (message, isFromCaller) => {
         const [sender, receiver] = isFromCaller ? [from, to] : [to, from];
         this.#nodes.get(sender)?.observer.onSent(receiver, message);
-        this.#nodes.get(receiver)?.observer.onAddressed(message);
+        this.#nodes.get(receiver)?.observer.onAddressed(sender, message);
       },
     });
   }

@@ -4,7 +4,13 @@ import { MS } from '../../sim/world/event-loop.ts';
 import type { SimNode } from '../../sim/world/sim-node.ts';
 import { type SimulateOptions, simulate } from '../../sim/world/simulate.ts';
 import type { World } from '../../sim/world/world.ts';
-import { type MessageView, messageViewOf, type NodeView, viewOf } from '../../src/replica/view.ts';
+import {
+  type MessageView,
+  messageViewOf,
+  type NodeView,
+  progressView,
+  viewOf,
+} from '../../src/replica/view.ts';
 import { type ProcessState, Scene, type SceneSource, type TimeControl } from './sandbox/scene.ts';
 
 const FRAME_INTERVAL_MS = 10;
@@ -162,8 +168,9 @@ function fingerprintOf(node: SimNode): string {
   const { state, election } = node.raft ?? {};
   const { term, role, leader, votedFor, commitIndex, log } = state ?? {};
   const rev = node.replica?.store.rev;
+  const progress = state && JSON.stringify(progressView(state));
   const logAndTimer = `${log?.base.index} ${log?.last.index} ${log?.last.term} ${election?.timer.elapsed}`;
-  return `${processOf(node)} ${term} ${role} ${leader} ${votedFor} ${commitIndex} ${logAndTimer} ${rev}`;
+  return `${processOf(node)} ${term} ${role} ${leader} ${votedFor} ${commitIndex} ${logAndTimer} ${rev} ${progress}`;
 }
 
 function viewOfNode({ raft, replica }: SimNode): NodeView | undefined {

@@ -36,6 +36,13 @@ export interface LogView {
   readonly configurations?: readonly ConfigurationView[];
 }
 
+/** What a leader knows of a follower's log (Figure 2). An outside observer cannot always tell `nextIndex`. */
+export interface ProgressView {
+  readonly id: string;
+  readonly matchIndex: number;
+  readonly nextIndex: number | undefined;
+}
+
 /** What the lab's web page shows of a node. Its size is bounded. */
 export interface NodeView {
   readonly role: State['role'];
@@ -46,6 +53,8 @@ export interface NodeView {
   readonly timer?: { readonly elapsed: number; readonly timeout: number };
   /** From stage 4. */
   readonly log?: LogView;
+  /** From stage 4, on a leader. */
+  readonly progress?: readonly ProgressView[];
   /** The voters, and in a joint configuration the `old` voters, too. The other members are learners. */
   readonly voters?: readonly string[];
   readonly old?: readonly string[];
@@ -69,12 +78,17 @@ export function viewOf({ state, election, membership }: LogCore & Partial<Chapte
     leader,
     ...(election?.timer && role !== 'leader' && { timer: election.timer }),
     log: logView(state),
+    ...(role === 'leader' && { progress: progressView(state) }),
     voters,
     ...(old && { old }),
     members: Object.keys(nodes),
     ...(membership?.isRemoved && { isRemoved: true }),
     ...keysView(store),
   };
+}
+
+export function progressView({ progress }: State): ProgressView[] {
+  return Array.from(progress, ([id, { matchIndex, nextIndex }]) => ({ id, matchIndex, nextIndex }));
 }
 
 export function keysView(store: Store): Pick<NodeView, 'rev' | 'size' | 'keys'> {

@@ -28,6 +28,11 @@ export function showHelp(): void {
       {},
       'Click a link to cut it. Draw a line across the ring to divide the cluster into two sides. Every button runs a command, and shows that command.',
     ),
+    html(
+      'p',
+      {},
+      "The marks on a follower's log are what the leader knows of it. ● is matchIndex: the logs are known to agree up to there. ▲ is nextIndex: the entry that the leader sends next. A small server does not report nextIndex, so ▲ is missing while the lab cannot infer it.",
+    ),
     html('ul', {}, ...Object.values(GLOSSARY).map(text => html('li', {}, text))),
     html('table', {}, ...rows),
   );

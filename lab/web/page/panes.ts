@@ -1,4 +1,4 @@
-import type { LogView } from '../../../src/replica/view.ts';
+import type { LogView, ProgressView } from '../../../src/replica/view.ts';
 import { termAt } from '../../cluster/view-changes.ts';
 import type { Scene, SceneEvent, SceneNode } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';
@@ -8,7 +8,10 @@ const ENTRY_WIDTH_PX = 26;
 const NAME_WIDTH_PX = 44;
 const MAX_EVENTS_SHOWN = 60;
 
-/** Draws the logs as rows of boxes, one row per node, as in Figure 7 of the Raft paper. */
+/**
+ * Draws the logs as rows of boxes, one row per node, as in Figure 7 of the Raft paper. Each follower's row has marks for the
+ * `matchIndex` and `nextIndex` that the latest leader keeps for it.
+ */
 export class LogsPane {
   readonly #pane = elementById('logs');
   /** Cells by row and column; the first row has the indexes. */
@@ -38,7 +41,7 @@ export class LogsPane {
     elementById('logs-card').hidden = scene.stage < 4;
     const columns = Math.max(6, Math.floor((this.#pane.clientWidth - NAME_WIDTH_PX) / ENTRY_WIDTH_PX));
     const last = Math.max(0, ...logs.map(log => log.last));
-    const first = Math.max(1, last - columns + 1);
+    const first = Math.max(1, last + 2 - columns); // the last column is for `nextIndex`
     this.#firstIndex = first;
     const rowNames = ['', ...nodes.map(({ id }) => id)];
     for (const [name, { row }] of this.#rows) {
@@ -48,7 +51,14 @@ export class LogsPane {
     }
     for (const name of rowNames) this.#ensureRow(name, columns);
     this.#drawIndexes(first);
-    for (const node of nodes) this.#drawLog(node, first);
+    const [leader] = scene.leaders.toSorted((a, b) => b.term - a.term);
+    const progress = leader && scene.nodes.get(leader.id)?.view?.progress;
+    for (const node of nodes)
+      this.#drawLog(
+        node,
+        first,
+        progress?.find(({ id }) => id === node.id),
+      );
   }
 
   #ensureRow(name: string, columns: number): void {
@@ -78,7 +88,7 @@ export class LogsPane {
       setText(cell, (first + column) % step === 0 ? String(first + column) : '');
   }
 
-  #drawLog(node: SceneNode, first: number): void {
+  #drawLog(node: SceneNode, first: number, progress: ProgressView | undefined): void {
     const { id, view } = node;
     const log = logOf(node);
     const { row, cells = [] } = this.#rows.get(id) ?? {};
@@ -87,7 +97,7 @@ export class LogsPane {
     const endsBeforeFirstColumn = log !== undefined && log.last > 0 && log.last < first;
     setAttributes(row, {
       class: view === undefined ? 'log down' : 'log',
-      'aria-label': log === undefined ? name : describeLog(name, log),
+      'aria-label': log === undefined ? name : `${describeLog(name, log)}${describeProgress(progress)}`,
       'data-note': endsBeforeFirstColumn ? `← ends at entry ${log.last}` : undefined,
     });
     for (const [column, cell] of cells.entries()) {
@@ -104,6 +114,8 @@ export class LogsPane {
             : 'open';
       setAttributes(cell, {
         class: `${state} ${state === 'none' || isCompacted ? '' : termClass(term)}`.trim(),
+        'data-match': index === progress?.matchIndex ? '' : undefined,
+        'data-next': index === progress?.nextIndex ? '' : undefined,
       });
       setText(cell, isCompacted || term === undefined ? '' : String(term));
     }
@@ -125,6 +137,12 @@ function describeLog(id: string, { base, last, commit, entries }: LogView): stri
   const terms = entries.map(([term]) => term);
   const snapshot = base > 0 ? `, a snapshot up to ${base}` : '';
   return `${id}: entries up to ${last}, committed up to ${commit}${snapshot}; latest terms ${terms.slice(-8).join(' ')}`;
+}
+
+function describeProgress(progress: ProgressView | undefined): string {
+  if (progress === undefined) return '';
+  const { matchIndex, nextIndex } = progress;
+  return `; the leader has matchIndex ${matchIndex}${nextIndex === undefined ? '' : ` and nextIndex ${nextIndex}`}`;
 }
 
 const CHAR_WIDTH_PX = 7;

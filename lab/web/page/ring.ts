@@ -358,7 +358,7 @@ function roleOf({ id, process, view }: SceneNode): string {
   if (process !== 'running') return process;
   if (view === undefined) return 'runs';
   if (view.isRemoved) return 'removed';
-  if (view.role === 'pre-candidate') return 'asks around';
+  if (view.role === 'pre-candidate') return view.role;
   const { members, voters = [], old = [] } = view;
   if (members === undefined || voters.includes(id) || old.includes(id)) return view.role;
   return members.includes(id) ? 'learner' : 'waits for a cluster';

@@ -40,8 +40,23 @@ long.describe('the page of a lab with small servers', () => {
     await eventually('both nodes show their vote for the leader', () =>
       viewsOf(scene).every(view => view?.leader && view.votedFor === view.leader),
     );
+    await eventually("the leader shows its follower's indexes", () =>
+      viewsOf(scene).some(view =>
+        view?.progress?.some(
+          ({ matchIndex, nextIndex }) => matchIndex === view.log?.last && nextIndex === matchIndex + 1,
+        ),
+      ),
+    );
     await lab.type('speed 1/2');
     await eventually('a heartbeat is shown', () => scene.inFlight.some(({ type }) => type === 'heartbeat'));
+  });
+
+  it('it shows when the commands ran that were typed before it was opened', async () => {
+    const lab = await startLab(['0']);
+    await lab.type('restart n1');
+    const { events } = openScene(lab, 0);
+    await eventually('the command is shown', () => events.length > 0);
+    expect(events[0]).to.include({ text: 'restart n1' }).and.not.include({ at: 0 });
   });
 
   it('it shows the gRPC messages of stage 3', async () => {

@@ -461,6 +461,12 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         expect(await other.locator('#guide').textContent()).to.match(/^These nodes run in your browser/);
       });
 
+    it("the followers' logs show the leader's matchIndex and nextIndex", async () => {
+      await showCluster();
+      const marks = page.locator('#logs .committed[data-match] + .none[data-next]');
+      await until('each of the four followers has both marks', async () => (await marks.count()) === 4);
+    });
+
     it('the key table shows the key count, and clicking a key shows its full 100 kB value', async () => {
       await showCluster();
       await type(page, 'speed 1');

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { configurationOf } from '../../../src/raft/configuration.ts';
+import { Progress } from '../../../src/raft/progress.ts';
 import { State } from '../../../src/raft/state.ts';
 import { durableLogView, keysView, messageViewOf, viewOf } from '../../../src/replica/view.ts';
 import { Store } from '../../../src/state/store.ts';
@@ -43,6 +44,14 @@ describe('the view of a node in the lab', () => {
     expect(view(state, chapters)).to.deep.include({ votedFor: 'n2', timer, old: ['n3'], isRemoved: true });
     state.role = 'leader';
     expect(view(state, chapters)).to.not.have.property('timer');
+  });
+
+  it('only a leader shows the nextIndex and matchIndex of its followers', () => {
+    const state = stateWith([]);
+    state.progress.set('n2', new Progress(6));
+    expect(view(state)).to.not.have.property('progress');
+    state.role = 'leader';
+    expect(view(state).progress).to.deep.equal([{ id: 'n2', matchIndex: 0, nextIndex: 6 }]);
   });
 
   it('each entry has a short description', () => {
