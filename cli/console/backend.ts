@@ -3,7 +3,7 @@ import { plannerOf } from '../../client/config/promote-and-rollback.ts';
 import { describeKey } from '../../client/config/reader.ts';
 import { findPlainSecretsIn } from '../../client/config/secret-keys.ts';
 import { describeFindings } from '../../src/config/findings.ts';
-import { isStructure } from '../../src/config/read.ts';
+import { isOutline } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { hasOutlineName } from '../../src/document/outline-changes.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
@@ -99,7 +99,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const { entries = [], next } = await sendRequest({ client: currentClient() }, 'list', fields);
       const isMasked = await sensitivity();
       const children = entries
-        .filter(({ key, value }) => !isStructure(key, value))
+        .filter(({ key, value }) => !isOutline(key, value))
         .map(({ key, value, lease }) => ({
           path: key,
           isPrefix: value === null,

@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import { isStructure } from '../../src/config/read.ts';
+import { isOutline } from '../../src/config/read.ts';
 import { isDataUrl } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { pagesOf } from '../program/command-context.ts';
@@ -29,7 +29,7 @@ export async function searchValues(client: Client, prefix: string, text: string)
     const isMasked = await readMasking(client);
     for (const entry of entries) {
       const { key } = entry;
-      if (isStructure(key, entry.value)) continue;
+      if (isOutline(key, entry.value)) continue;
       const value = entry.value ?? '';
       if (isMasked(key, value)) skipped.maskedValues += 1;
       else if (isDataUrl(value)) skipped.binaryValues += 1;

@@ -6,8 +6,9 @@ import ndjson from 'ndjson';
 import { Decrypter } from '../../client/config/reader.ts';
 import { hasCode } from '../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../client/recipes/history.ts';
-import { findUndecrypted } from '../../src/config/reading/warnings.ts';
-import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/secrets.ts';
+import type { Finding } from '../../src/config/findings.ts';
+import { findingsOfKey } from '../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
@@ -291,14 +292,14 @@ async function writeFiles(
   const prefix = directoryPrefix(prefixArg ?? '/');
   const { bytes, prune, quiet } = invocation.flags;
   const values = new Map<string, string | Buffer>();
-  const secrets: Secret[] = [];
+  const findings: Finding[] = [];
   let leasedCount = 0;
   // Without a prefix all keys are exported, including those that do not begin with a slash.
   for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
     const value = entry.value ?? '';
     if (entry.lease !== undefined) leasedCount += 1;
     else values.set(pathOf(entry, prefix), bytes ? Buffer.from(decodeBinaryValue(value)) : value);
-    if (entry.lease === undefined) secrets.push(...secretsInValue(entry.key, value).slice(0, 1));
+    if (entry.lease === undefined) findings.push(...findingsOfKey(entry.key, value));
     progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
@@ -306,7 +307,7 @@ async function writeFiles(
   const newKeys = decryptedKeys.filter(key => !existsSync(fileOf(key)));
   const counts = writeKeyDirectory(directory, values, prefix, prune === true);
   findingPrinter('export')([
-    ...findUndecrypted(secrets),
+    ...findings,
     ...newKeys.flatMap(key => findReadableFile(fileOf(key), [key], directory)),
   ]);
   const parts = [`${formatCount(counts.written, 'file')} written`];

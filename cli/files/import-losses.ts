@@ -1,7 +1,6 @@
 /* What a document loses when it is stored as keys without outlines. */
 
-import { layerOf, READERS, read } from '../../src/config/read.ts';
-import { treeOfMembers } from '../../src/config/read-member.ts';
+import { layerOf, READERS, read, treeOfMembers } from '../../src/config/read.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import {
   type ConfigMap,

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import type { Client } from '../../client/client.ts';
 import { Decrypter, loadPrefix } from '../../client/config/reader.ts';
-import { isStructure, layerOf, READERS, read } from '../../src/config/read.ts';
+import { isOutline, layerOf, READERS, read } from '../../src/config/read.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
@@ -76,21 +76,25 @@ export async function documentOf(
     if (lease !== undefined) leased.push(key);
     else if (!hasName(path)) unnamed.push(key);
     else {
-      const isMasked = !isStructure(key, value) && view.isMasked(key, value);
+      const isMasked = !isOutline(key, value) && view.isMasked(key, value);
       if (isMasked) masked.push(key);
       shown.push({ key: `/${path}`, value: isMasked ? KEPT_VALUE : value });
     }
   }
   const { fileTreeOf, parseStoredJson, printTree } = await import('./formats/printer.ts');
-  // A reading caches the outlines, so each one is dropped before the next step.
-  const readShown = () => read([layerOf('/', shown, view.shape)], READERS.export, parseStoredJson);
-  const readTree = () => fileTreeOf(readShown().document(), view.format);
+  // A reading takes far more memory than its tree, so it is dropped before printing.
+  const readShown = () => {
+    const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseStoredJson);
+    const hidden = [...reading.hiddenKeys().keys()].map(key => prefix + key.slice(1));
+    return { tree: fileTreeOf(reading.document(), view.format), hidden };
+  };
+  const { tree, hidden } = readShown();
   return {
-    text: printTree(readTree(), view.format, view.escapeLine ?? escapeControls),
+    text: printTree(tree, view.format, view.escapeLine ?? escapeControls),
     masked,
     leased,
     unnamed,
-    hidden: [...readShown().hiddenKeys().keys()].map(key => prefix + key.slice(1)),
+    hidden,
   };
 }
 

@@ -1,9 +1,9 @@
 /* Finds new files in which other users can read decrypted values. Their mode follows the umask, like that of any file. */
 import { constants, fstatSync, type Stats, statSync } from 'node:fs';
-import type { ReadFinding } from '../../src/config/reading/warnings.ts';
+import type { Finding } from '../../src/config/findings.ts';
 
 /** Call it once the file has been created. `name` is what the warning calls it. */
-export function findReadableFile(path: string, decryptedKeys: readonly string[], name = path): ReadFinding[] {
+export function findReadableFile(path: string, decryptedKeys: readonly string[], name = path): Finding[] {
   const stats = decryptedKeys.length === 0 ? undefined : statOf(() => statSync(path));
   return stats !== undefined && isReadable(stats)
     ? [{ code: 'readable-file', keys: decryptedKeys, file: name }]
@@ -11,7 +11,7 @@ export function findReadableFile(path: string, decryptedKeys: readonly string[],
 }
 
 /** Call it before anything is printed. It returns the same check for the empty file, if any, that `>` has opened. */
-export function standardOutputCheck(): (decryptedKeys: readonly string[]) => ReadFinding[] {
+export function standardOutputCheck(): (decryptedKeys: readonly string[]) => Finding[] {
   const stats = statOf(() => fstatSync(process.stdout.fd));
   const isExposed = stats !== undefined && isReadable(stats) && stats.size === 0;
   return keys => (isExposed && keys.length > 0 ? [{ code: 'readable-file', keys, file: undefined }] : []);

@@ -3,8 +3,7 @@ import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
 import { decryptEntry, findPlainSecretsIn, isEncryptedFormOf } from '../../client/config/secret-keys.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
-import { findUndecrypted } from '../../src/config/reading/warnings.ts';
-import { secretsInValue } from '../../src/config/secrets.ts';
+import { findingsOfKey } from '../../src/config/read.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
@@ -102,7 +101,7 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     }
     if (json) return 0;
     if (identity === undefined && !invocation.flags.quiet)
-      findingPrinter('get')(findUndecrypted(secretsInValue(key, entry.value)));
+      findingPrinter('get')(findingsOfKey(key, entry.value));
     if (bytes) await write(decodeBinaryValue(String(value)));
     else await (raw ? write(String(value)) : print(String(value)));
     return 0;

@@ -4,7 +4,6 @@ import type { Client, Entry } from '../../client/client.ts';
 import type { ReaderNotes } from '../../client/recipes/cache-file.ts';
 import type { View } from '../../client/recipes/view.ts';
 import { layerOf } from '../../src/config/read.ts';
-import { findUndecrypted } from '../../src/config/reading/warnings.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
 import { DocumentError } from '../../src/document/tree.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
@@ -81,14 +80,9 @@ export class DocumentRenderer implements Renderer {
       printed = print(
         await Promise.all(layers.map(({ entries }) => this.#view.decrypt(entries, printed.secrets))),
       );
-    const { content, secrets, guessedNumbers, findings } = printed;
+    const { content, guessedNumbers, findings } = printed;
     for (const key of guessedNumbers) this.#noteGuessedNumber(key);
-    return {
-      content,
-      findings: [...findUndecrypted(secrets), ...findings],
-      decryptedKeys,
-      saveCache: () => saveCache({ schemas }),
-    };
+    return { content, findings, decryptedKeys, saveCache: () => saveCache({ schemas }) };
   }
 
   reportError(error: unknown): number {

@@ -1,8 +1,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { currentPlatform } from '../../client/platform.ts';
 import type { View } from '../../client/recipes/view.ts';
-import { isStructure } from '../../src/config/read.ts';
-import type { Layer } from '../../src/config/reading/typed-layer.ts';
+import { isOutline, type Layer } from '../../src/config/read.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';
 import { keyPrefix } from '../keys/prefix.ts';
@@ -141,7 +140,7 @@ function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
 
 function isEmpty(layers: readonly Layer[]): boolean {
   return layers.every(({ entries }) =>
-    [...entries.values()].every(({ key, value }) => isStructure(key, value)),
+    [...entries.values()].every(({ key, value }) => isOutline(key, value)),
   );
 }
 

@@ -7,9 +7,9 @@ import { sortByKey } from '../../client/recipes/cached.ts';
 import { instanceOf, servicePrefix } from '../../client/recipes/services.ts';
 import type { EntryLookup, View } from '../../client/recipes/view.ts';
 import type { WatchTarget } from '../../client/recipes/watch.ts';
-import { layerOf, READERS, read } from '../../src/config/read.ts';
-import { findUndecrypted } from '../../src/config/reading/warnings.ts';
-import { mayHoldCiphertext, secretsInValue } from '../../src/config/secrets.ts';
+import type { Finding } from '../../src/config/findings.ts';
+import { findingsOfKey, layerOf, READERS, read } from '../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
@@ -71,11 +71,11 @@ export class TemplateRenderer implements Renderer {
   readonly #options: TemplateOptions;
   /** The keys and prefixes that stay watched while rendering fails, so that their next change triggers a retry. */
   #keptTargets: readonly WatchTarget[] = [];
-  /** How the current pass reads keys, and the names, data URLs and ciphertexts that it has read. */
+  /** How the current pass reads keys, and the names, data URLs and findings of what it has read. */
   #entriesOf: EntryLookup = () => undefined;
   #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
-  #secrets: { readonly key: string }[] = [];
+  #findings: Finding[] = [];
   #hasWarnedOfDataUrls = false;
 
   constructor(path: string, view: View, options: TemplateOptions) {
@@ -119,7 +119,7 @@ export class TemplateRenderer implements Renderer {
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     if ('error' in result) throw result.error;
     const { text } = result;
-    const findings = mayHoldCiphertext(text) ? findUndecrypted(this.#secrets) : [];
+    const findings = mayHoldCiphertext(text) ? this.#findings : [];
     const rendering = { findings, decryptedKeys: this.#view.decryptedKeys, saveCache };
     if (this.#options.decodesBinary)
       return { ...rendering, content: replaceWithBytes(text, this.#binaryValues) };
@@ -136,7 +136,7 @@ export class TemplateRenderer implements Renderer {
     this.#entriesOf = entriesOf;
     this.#targets = [];
     this.#binaryValues = new Set();
-    this.#secrets = [];
+    this.#findings = [];
     try {
       return { text: this.#engine.renderSync(template) };
     } catch (error) {
@@ -170,7 +170,7 @@ export class TemplateRenderer implements Renderer {
     const entries = this.#entriesOf(target);
     for (const { key, value } of entries?.values() ?? []) {
       if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
-      if (secretsInValue(key, value).length > 0) this.#secrets.push({ key });
+      this.#findings.push(...findingsOfKey(key, value));
     }
     return entries && sortByKey(entries.values());
   }

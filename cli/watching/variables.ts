@@ -1,9 +1,8 @@
 /* The environment variables of some layers. */
 
-import { type LayerValue, READERS, type Reading, read } from '../../src/config/read.ts';
-import type { Layer } from '../../src/config/reading/typed-layer.ts';
-import { findUndecrypted, type ReadFinding } from '../../src/config/reading/warnings.ts';
-import { type Secret, secretsInValue } from '../../src/config/secrets.ts';
+import type { Finding } from '../../src/config/findings.ts';
+import { type Layer, type LayerValue, READERS, type Reading, read } from '../../src/config/read.ts';
+import type { Secret } from '../../src/config/secrets.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 
@@ -40,24 +39,11 @@ export class Environment {
 
   /** The ciphertexts in the variables. */
   get secrets(): Secret[] {
-    return [...this.sources.values()].flatMap(({ key, text }) => secretsInValue(key, text));
+    return this.#reading.secrets([...this.sources.values()]);
   }
 
-  get findings(): ReadFinding[] {
-    const hidden = Array.from({ length: this.#reading.layerCount }, (_, index) =>
-      this.#reading.hiddenKeys(index),
-    );
-    const [keys, hiddenBy] = [[] as string[], new Set<string>()];
-    for (const { key, layerIndex } of this.sources.values()) {
-      const hider = hidden[layerIndex]?.get(key);
-      if (hider === undefined) continue;
-      keys.push(key);
-      hiddenBy.add(hider);
-    }
-    const findings = findUndecrypted(this.secrets);
-    return keys.length === 0
-      ? findings
-      : [...findings, { code: 'hidden-variable', keys, hiddenBy: [...hiddenBy] }];
+  get findings(): Finding[] {
+    return this.#reading.findings([...this.sources.values()]);
   }
 
   /** Throws if a key cannot become a variable, or two of one layer have one name. */

@@ -4,7 +4,7 @@
  * cannot be decrypted is an error only once the reader uses it.
  */
 
-import type { Layer } from '../../src/config/reading/typed-layer.ts';
+import type { Layer } from '../../src/config/read.ts';
 import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/secrets.ts';
 import type { Identity } from '../encryption/identity.ts';
 import type { Entry } from '../results.ts';

@@ -1,6 +1,5 @@
 import { ReportedFindings } from '../../src/config/findings.ts';
-import { findUndecrypted } from '../../src/config/reading/warnings.ts';
-import { mayHoldCiphertext, secretsInValue } from '../../src/config/secrets.ts';
+import { findingsOfKey } from '../../src/config/read.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';
@@ -69,8 +68,7 @@ export class Cached {
     const value = entry?.value ?? undefined;
     if (entry === undefined || this.#checkedEntries.has(entry)) return value;
     this.#checkedEntries.add(entry);
-    if (mayHoldCiphertext(value))
-      warnOfFindings(this.#reported.add(findUndecrypted(secretsInValue(key, value))));
+    warnOfFindings(this.#reported.add(findingsOfKey(key, value)));
     return value;
   }
 

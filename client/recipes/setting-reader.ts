@@ -1,6 +1,5 @@
 import type { Finding } from '../../src/config/findings.ts';
-import type { Reading } from '../../src/config/read.ts';
-import { findUndecrypted } from '../../src/config/reading/warnings.ts';
+import { findUndecrypted, type Reading } from '../../src/config/read.ts';
 import type { Secret } from '../../src/config/secrets.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { type Fault, isWithin, Pass, type Result } from './setting-pass.ts';
@@ -31,7 +30,7 @@ export class SettingReader {
 
   /** The path of each stored part of the value, with the prefix of its layer. */
   get sources(): [path: string, prefix: string][] {
-    return [...(this.#accepted?.sources ?? [])].map(([path, { prefix }]) => [path, prefix]);
+    return (this.#accepted?.sources ?? []).map(([path, { prefix }]) => [path, prefix]);
   }
 
   /**
@@ -77,7 +76,7 @@ export class SettingReader {
 
   /** Says what is used instead of an invalid key. */
   #problemOf({ layer, key, path, problem }: Fault): SettingProblem {
-    const [source] = [...(this.#accepted?.sources ?? [])]
+    const [source] = (this.#accepted?.sources ?? [])
       .filter(([other]) => isWithin(path, other) || isWithin(other, path))
       .flatMap(([, stored]) => (stored.layer <= layer ? stored : []))
       .sort((a, b) => b.layer - a.layer);

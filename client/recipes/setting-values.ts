@@ -1,5 +1,5 @@
 /* Parses and validates the value of one setting. */
-import type { StoredValue } from '../../src/config/reading/precedence.ts';
+import type { StoredValue } from '../../src/config/read.ts';
 
 /** A key whose value is invalid for its setting. */
 export interface SettingProblem {

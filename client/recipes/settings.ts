@@ -1,8 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
-import { mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
-import type { LayerEntries } from '../../src/config/reading/typed-layer.ts';
+import { type Layer, mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';
@@ -77,7 +76,7 @@ export function settings<Values extends object>(
   for (const [name, value] of Object.entries(defaults))
     readers.set(name, new SettingReader(name, value, getOwn(validators, name)));
 
-  const readLayers = (entriesOf: (prefix: string, index: number) => LayerEntries | undefined) =>
+  const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined) =>
     read(
       directories.map((prefix, index) => ({ prefix, entries: entriesOf(prefix, index) ?? new Map() })),
       READERS.settings,

@@ -1,27 +1,50 @@
 /* Chooses the properties of a rendered file, so that Spring binds it as it would bind the layers. */
 
-import type { Member } from './read-member.ts';
+import { allMembers, findUndecrypted, type Reading } from './read.ts';
+import { secretsIn } from './reading/merge.ts';
 import {
   findOverridden,
   listProperties,
   listsOf,
   type Property,
   relaxedIdOf,
+  restoreDots,
 } from './reading/property-names.ts';
 import type { ReadFinding } from './reading/warnings.ts';
+import type { Secret } from './secrets.ts';
 
 /** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
 const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
 
+export interface PropertiesFile {
+  /** Spring applies each document over the previous one. */
+  readonly documents: readonly (readonly Property[])[];
+  /** Properties override each other by name too, so they may need fewer secrets than the document of their layers. */
+  readonly secrets: readonly Secret[];
+  readonly findings: readonly ReadFinding[];
+}
+
 /** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
-export function propertiesOf(document: Member): Property[] {
-  const all = listProperties(document);
-  const overridden = findOverridden(all, exactIdOf);
-  return all.filter(property => !overridden.has(property));
+export function readProperties(reading: Reading): PropertiesFile {
+  const all = listProperties(reading.document());
+  const overridden = findOverridden(all, name => name);
+  const properties = all.filter(property => !overridden.has(property));
+  const secrets = [
+    ...properties.flatMap(({ value, source }) => secretsIn(value, source) ?? []),
+    ...allMembers(reading.document()).flatMap(member => (member.base && member.secrets) ?? []),
+  ];
+  const findings = [...findUndecrypted(secrets), ...findReplacedItems(overridden, properties)];
+  return { documents: splitIntoDocuments(properties), secrets, findings };
+}
+
+/** Whether the brackets in the name of a property are rendered as they were written, although its key has no dots. */
+export function keepsBrackets(name: string): boolean {
+  const bracketsIn = (text: string) => text.match(/\[[^\]]*\]/g)?.join('');
+  return bracketsIn(restoreDots(name.replaceAll('.', '/'))) === bracketsIn(name);
 }
 
 /** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */
-export function findReplacedItems(document: Member, properties: readonly Property[]): ReadFinding[] {
+function findReplacedItems(overridden: Iterable<Property>, properties: readonly Property[]): ReadFinding[] {
   const [items, members] = [new Set<string>(), new Set<string>()];
   for (const { name, source } of properties) {
     const [member, item] = ITEM_MEMBER.exec(name) ?? [];
@@ -30,8 +53,7 @@ export function findReplacedItems(document: Member, properties: readonly Propert
     items.add(item as string);
     members.add(member);
   }
-  if (items.size === 0) return [];
-  const keys = [...findOverridden(listProperties(document), exactIdOf)].flatMap(({ name }) => {
+  const keys = [...overridden].flatMap(({ name }) => {
     const [member = '', item = ''] = ITEM_MEMBER.exec(name) ?? [];
     return items.has(item) && !members.has(member) ? member : [];
   });
@@ -42,7 +64,7 @@ export function findReplacedItems(document: Member, properties: readonly Propert
  * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their values,
  * and the later one goes into a second document of the file, which Spring applies over the first.
  */
-export function splitIntoDocuments(properties: readonly Property[]): Property[][] {
+function splitIntoDocuments(properties: readonly Property[]): Property[][] {
   const overridden = findOverridden(properties, relaxedIdOf);
   const outermostIdOf = ({ name }: Property) => relaxedIdOf(listsOf(name)[0]?.name ?? name);
   const ids = new Set([...overridden].map(outermostIdOf));
@@ -52,8 +74,4 @@ export function splitIntoDocuments(properties: readonly Property[]): Property[][
   if (ids.size === 0 || isConditional) return [[...properties]];
   const documents = [properties.filter(property => !overrides(property)), properties.filter(overrides)];
   return documents.filter(({ length }) => length > 0);
-}
-
-function exactIdOf(name: string): string {
-  return name;
 }

@@ -1,7 +1,6 @@
 /* Prints a document such that `parse` of its format, and other programs, read the same tree from it. */
 import { Scalar, type ScalarTag, visit, Document as YamlDocument } from 'yaml';
-import { type Member, treeOfMembers } from '../../../src/config/read-member.ts';
-import type { StoredValue } from '../../../src/config/reading/precedence.ts';
+import { type Member, type StoredValue, treeOfMembers } from '../../../src/config/read.ts';
 import { isTimeOfDay, withFloatTag } from '../../../src/document/plain-scalar.ts';
 import {
   type ConfigMap,

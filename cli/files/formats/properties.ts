@@ -1,5 +1,5 @@
 import { Properties } from 'properties-file/parser';
-import { restoreDots } from '../../../src/config/reading/property-names.ts';
+import { keepsBrackets } from '../../../src/config/properties.ts';
 import type { ConfigMap } from '../../../src/document/tree.ts';
 import { lineAt } from '../../../src/text/json-fault.ts';
 import {
@@ -34,7 +34,7 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
     // Dots express nesting, as in `db.host`.
     const name = key.replaceAll('.', '/');
     if (root.has(name)) rejectDuplicate(line, key);
-    if (bracketsIn(restoreDots(name)) !== bracketsIn(key))
+    if (!keepsBrackets(key))
       options.warn(
         `line ${line} has a name in brackets that render will spell differently, because a key stores dots as slashes; import it from YAML with --exact`,
       );
@@ -53,10 +53,6 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   const hasAlternatives =
     merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
   return hasAlternatives ? documents : [{ line: 1, root: merged }];
-}
-
-function bracketsIn(name: string): string | undefined {
-  return name.match(/\[[^\]]*\]/g)?.join('');
 }
 
 function parseNodes(text: string): Properties['nodes'] {

@@ -6,12 +6,15 @@ import type { DocumentNode } from '../../document/document.ts';
 import { mergeOrders } from '../../document/outline.ts';
 import { rootKeyOf } from '../../document/paths.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
-import type { LayerReader } from './typed-layer.ts';
+import type { TypedLayer } from './typed-layer.ts';
+
+export interface LayerKey {
+  readonly layer: TypedLayer;
+  readonly key: string;
+}
 
 /** What one layer stores at a path. */
-export interface StoredValue {
-  readonly layer: LayerReader;
-  readonly key: string;
+export interface StoredValue extends LayerKey {
   /** Undefined for an exact null, which has no key. */
   readonly text: string | undefined;
   /** Has the type that an outline or a schema gives to the text. */
@@ -19,9 +22,7 @@ export interface StoredValue {
 }
 
 /** A path in one layer. */
-interface Site {
-  readonly layer: LayerReader;
-  readonly key: string;
+interface Site extends LayerKey {
   /** What the keys of its members begin with. */
   readonly directory: string;
   readonly value: StoredValue | undefined;
@@ -36,7 +37,7 @@ export class Place {
   readonly #sites: readonly Site[];
   readonly #valueIndex: number;
 
-  static rootOf(layers: readonly LayerReader[]): Place {
+  static rootOf(layers: readonly TypedLayer[]): Place {
     return new Place(
       layers.map(layer => ({
         layer,
@@ -86,12 +87,12 @@ export class Place {
   }
 
   /** The key of this path in a layer; undefined if the layer is not among those of this place. */
-  keyIn(index: number): string | undefined {
-    return this.#sites.find(({ layer }) => layer.index === index)?.key;
+  keyIn(index: number): LayerKey | undefined {
+    return this.#sites.find(({ layer }) => layer.index === index);
   }
 
   /** The last layer that has an object here, with its key. */
-  get lastObject(): { readonly layer: LayerReader; readonly key: string } | undefined {
+  get lastObject(): LayerKey | undefined {
     return this.#sites.findLast(site => subtreeOf(site).members !== undefined);
   }
 
@@ -142,13 +143,6 @@ function subtreeOf({ layer, key, subtree }: Site): DocumentNode {
   return subtree ?? layer.subtreeAt(key);
 }
 
-function storedValueOf(layer: LayerReader, node: DocumentNode, key: string): StoredValue | undefined {
+function storedValueOf(layer: TypedLayer, node: DocumentNode, key: string): StoredValue | undefined {
   return node.text !== undefined || node.isKeylessNull ? { layer, key, text: node.text, node } : undefined;
-}
-
-/** The keys that a layer has below one of its own values. */
-export function keysBelow({ layer, key }: StoredValue): string[] {
-  const nodes = [...(layer.subtreeAt(key).members?.values() ?? [])];
-  for (const { members } of nodes) for (const member of members?.values() ?? []) nodes.push(member);
-  return nodes.flatMap(node => (node.text === undefined ? [] : node.key));
 }

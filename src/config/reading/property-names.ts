@@ -3,7 +3,7 @@
  * the same name, such as `server.port` and `server: {port}`. So a later layer also overrides by name here.
  */
 import { type ConfigNode, DocumentError, Literal } from '../../document/tree.ts';
-import { type Member, membersOf } from '../read-member.ts';
+import { type Member, membersOf } from './merge.ts';
 import type { StoredValue } from './precedence.ts';
 
 export interface Property {

@@ -22,7 +22,7 @@ export interface LayerEntry {
 }
 
 /** The part of a `Map` from keys to entries that `read` needs. */
-export interface LayerEntries {
+interface LayerEntries {
   get(key: string): LayerEntry | undefined;
   values(): Iterable<LayerEntry>;
 }
@@ -36,24 +36,24 @@ export interface Layer {
 }
 
 /** Looks keys up directly where it can, so that reading one setting does not scan the layer. */
-export class LayerReader {
+export class TypedLayer {
   readonly prefix: string;
   readonly index: number;
   readonly #layer: Layer;
   /** All layers, lowest first. */
-  readonly #stack: readonly LayerReader[];
+  readonly #stack: readonly TypedLayer[];
   readonly #ownOutlines: OutlineLookup;
   readonly #outlines = new Map<string, Outline>();
   readonly #subtrees = new Map<string, DocumentNode>();
   #directories: ReadonlySet<string> | undefined;
 
-  static stackOf(layers: readonly Layer[]): LayerReader[] {
-    const stack: LayerReader[] = [];
-    for (const layer of layers) stack.push(new LayerReader(layer, stack));
+  static stackOf(layers: readonly Layer[]): TypedLayer[] {
+    const stack: TypedLayer[] = [];
+    for (const layer of layers) stack.push(new TypedLayer(layer, stack));
     return stack;
   }
 
-  private constructor(layer: Layer, stack: readonly LayerReader[]) {
+  private constructor(layer: Layer, stack: readonly TypedLayer[]) {
     this.prefix = layer.prefix;
     this.index = stack.length;
     this.#layer = layer;
@@ -61,7 +61,7 @@ export class LayerReader {
     this.#ownOutlines = outlinesIn(key => this.#textOf(key));
   }
 
-  /** The entries that are not outlines, in the order of their keys. This caches no outline. */
+  /** The entries that are not outlines, in the order of their keys. */
   values(): LayerEntry[] {
     return sorted([...this.#layer.entries.values()].filter(({ key, value }) => !isOutline(key, value)));
   }
@@ -88,9 +88,11 @@ export class LayerReader {
     return node;
   }
 
-  /** Frees what `subtreeAt` has built, which takes several times the memory of its keys. */
-  forgetSubtrees(): void {
-    this.#subtrees.clear();
+  /** The keys of the values below a key. This scans the layer. */
+  keysBelow(key: string): string[] {
+    const nodes = [...(this.subtreeAt(key).members?.values() ?? [])];
+    for (const { members } of nodes) for (const member of members?.values() ?? []) nodes.push(member);
+    return nodes.flatMap(node => (node.text === undefined ? [] : node.key));
   }
 
   /**
@@ -176,7 +178,7 @@ export class LayerReader {
     return outline.size > 0 || this.isExact(directory) ? outline : undefined;
   }
 
-  #adopts(other: LayerReader, key: string, path: string, { name, type }: ListedMember): boolean {
+  #adopts(other: TypedLayer, key: string, path: string, { name, type }: ListedMember): boolean {
     const hasSpecialName = isObjectListed(name, path);
     const isUpper = other.index > this.index;
     // An outline still lists a member that was removed, and a promotion does not copy that.
@@ -188,8 +190,7 @@ export class LayerReader {
     }
     // Promoted into one prefix with a later layer's outline, the value has only what that outline lists.
     const directory = key.slice(0, key.lastIndexOf('/') + 1);
-    const isOutlined = (layer: LayerReader) =>
-      layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined;
+    const isOutlined = (layer: TypedLayer) => layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined;
     if (!isUpper && this.#stack.slice(other.index + 1).some(isOutlined)) return false;
     // A layer in between that describes its own value has replaced the listing.
     const between = isUpper ? [this] : this.#stack.slice(other.index + 1, this.index + 1);
@@ -200,7 +201,7 @@ export class LayerReader {
   }
 
   /** The key with the same path in another layer. */
-  #keyIn({ prefix }: LayerReader, key: string): string {
+  #keyIn({ prefix }: TypedLayer, key: string): string {
     return prefix + key.slice(this.prefix.length);
   }
 

@@ -1,7 +1,6 @@
 /* What `read` and its readers can find. */
 
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
-import type { Secret } from '../secrets.ts';
 
 export type ReadFinding =
   /** A reader without an identity returns these values as ciphertext. */
@@ -31,10 +30,3 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
   'hidden-variable': ({ keys, hiddenBy }) =>
     `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };
-
-/** The finding about the secrets in the result of a reader, if there are any. */
-export function findUndecrypted(secrets: readonly Pick<Secret, 'key'>[]): ReadFinding[] {
-  return secrets.length === 0
-    ? []
-    : [{ code: 'not-decrypted', keys: [...new Set(secrets.map(({ key }) => key))] }];
-}

@@ -1,11 +1,14 @@
 import { expect } from 'chai';
 import { SettingReader } from '../../../client/recipes/setting-reader.ts';
-import { propertiesOf } from '../../../src/config/properties.ts';
-import { layerOf, READERS, type ReadOptions, read } from '../../../src/config/read.ts';
-import { treeOfMembers } from '../../../src/config/read-member.ts';
-import { allMembers, secretsOf } from '../../../src/config/read-needed-secrets.ts';
-import { overlappingKeysOf } from '../../../src/config/read-overlaps.ts';
-import type { Layer } from '../../../src/config/reading/typed-layer.ts';
+import { readProperties } from '../../../src/config/properties.ts';
+import {
+  type Layer,
+  layerOf,
+  READERS,
+  type ReadOptions,
+  read,
+  treeOfMembers,
+} from '../../../src/config/read.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { formatOutline, OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { type ConfigMap, type ConfigNode, Literal, treeOf } from '../../../src/document/tree.ts';
@@ -122,31 +125,19 @@ describe('reading layers', () => {
 
   it('properties are flat, so a very deep key below a value does not make them fail', () => {
     const texts = { a: '1', [`${'a/'.repeat(500)}b`]: '2' };
-    const properties = propertiesOf(read(layersOf(texts), READERS.properties).document());
+    const properties = readProperties(read(layersOf(texts), READERS.properties)).documents.flat();
     expect(properties.map(({ value }) => value)).to.deep.equal(['1', '2']);
   });
 
-  it('the search for hidden keys reads only those above or below a value or a null', () => {
-    const lower = { 'a/x': '1', 'b/x': '1', 'c/x': '1', d: '1', 'e/%2F/x': '1', 'e/y': '1', same: '1' };
-    const upper = { a: '2', ...exact({ b: null, d: null }), same: '2' };
-    const kept = [...overlappingKeysOf(layersOf(lower, upper))]
-      .flat()
-      .flatMap(({ entries }) => [...entries.values()]);
-    expect(kept.map(({ key }) => key)).to.have.members([
-      ...['/0/a/x', '/0/b/x', '/0/d'],
-      ...['/1/a', `/1/${OUTLINE_NAME}`],
-    ]);
-  });
-
-  it('the search for hidden keys reads a member with a slash in its name only if keys overlap in it', () => {
-    const lower = exact({ '/api': { host: 'a', tls: { on: true } }, '/web': { host: 'b' } });
-    const keptUnder = (upper: Texts) =>
-      [...overlappingKeysOf(layersOf(lower, upper))]
-        .flat()
-        .flatMap(({ entries }) => [...entries.values()])
-        .flatMap(({ key }) => (key.endsWith('host') ? key : []));
-    expect(keptUnder({})).to.deep.equal([]);
-    expect(keptUnder({ 'api/tls': 'off' })).to.deep.equal(['/0/api/host']);
+  it('a key is hidden by a value above it, a null or an object, but not by its override', () => {
+    const lower = { 'a/x': '1', 'b/x': '1', 'c/x': '1', d: '1', e: '1', same: '1' };
+    const upper = { a: '2', ...exact({ b: null, d: null }), 'e/x': '2', same: '2' };
+    expect(Object.fromEntries(read(layersOf(lower, upper), READERS.env).hiddenKeys(0))).to.deep.equal({
+      '/0/a/x': '/1/a',
+      '/0/b/x': '/1/b',
+      '/0/d': '/1/d',
+      '/0/e': '/1/e/',
+    });
   });
 
   it('a null removes a member that only one of the layers stores under an escaped name', () => {
@@ -154,14 +145,6 @@ describe('reading layers', () => {
     expect(variables(exact({ '/a': { x: 1 } }), exact({ a: { y: 1 }, '/a': null }))).to.deep.equal([
       '/1/a/y',
     ]);
-  });
-
-  it('the search for hidden keys reads very many keys below one value in parts, and finds them all', () => {
-    const paths = Array.from({ length: 4_500 }, (_, index) => `app/${index}`);
-    const layers = layersOf(Object.fromEntries(paths.map(path => [path, '1'])), { app: '' });
-    expect([...overlappingKeysOf(layers)]).to.have.length(3);
-    const hidden = read(layers, READERS.env).hiddenKeys(0);
-    expect(paths.filter(path => hidden.get(`/0/${path}`) !== '/1/app')).to.deep.equal([]);
   });
 
   it('every reader follows a recorded order, and puts an added member last', () => {
@@ -184,11 +167,9 @@ describe('reading layers', () => {
   it('the secrets of a document include one that may hold an object, but none that is overridden', () => {
     const secret = (name: string) => `-----BEGIN AGE ENCRYPTED FILE-----\n${name}`;
     const lower = { a: secret('a'), b: secret('b'), db: JSON.stringify({ x: secret('x'), y: secret('y') }) };
-    const document = read(
-      layersOf(lower, { a: 'plain', 'b/port': '1', 'db/x': 'plain' }),
-      READERS.render,
-    ).document();
-    expect(secretsOf(allMembers(document))).to.deep.equal([
+    const reading = read(layersOf(lower, { a: 'plain', 'b/port': '1', 'db/x': 'plain' }), READERS.render);
+    expect(reading.findings()).to.deep.equal([{ code: 'not-decrypted', keys: ['/0/b', '/0/db'] }]);
+    expect(reading.secrets()).to.deep.equal([
       { key: '/0/b', ciphertext: secret('b') },
       { key: '/0/db', ciphertext: secret('y') },
     ]);

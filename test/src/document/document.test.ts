@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
-import { layerOf, READERS, read } from '../../../src/config/read.ts';
-import { treeOfMembers } from '../../../src/config/read-member.ts';
+import { layerOf, READERS, read, treeOfMembers } from '../../../src/config/read.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { ANY_SHAPE, type JsonType, jsonTypeOf, type Shape, trimName } from '../../../src/document/shape.ts';
