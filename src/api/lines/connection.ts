@@ -39,7 +39,7 @@ import {
 import type { ReplyLine } from '../reply-line.ts';
 import { parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';
-import { LineRequest, PendingSet, Pipeline } from './pipeline.ts';
+import { LineRequest, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
 
 /** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_REQUEST_BYTES`. */
@@ -99,7 +99,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   identity: Identity;
   /** Requests without an id. Reading is paused while one is blocked behind earlier ones. */
   readonly pipeline: Pipeline;
-  readonly #pendingWithId = new PendingSet();
+  readonly #pendingWithId = new Set<LineRequest>();
   /**
    * The number of requests that block later lines: a login, which changes the user, or one waiting for memory.
    */

@@ -30,8 +30,6 @@ export class LineRequest implements Responder, ClientOrigin {
   readonly deadline: number;
   /** The memory that is reserved for the request. */
   readonly bytes: number;
-  /** This request's index in its `PendingSet`; -1 if it is not in a set. */
-  setIndex = -1;
   login: number | undefined = undefined;
   certificateName: string | undefined = undefined;
   /** The reply line; undefined while the request is pending. */
@@ -89,37 +87,6 @@ export class LineRequest implements Responder, ClientOrigin {
       const message = `the reply cannot be written as JSON (${(error as Error).message}); request less data at a time`;
       return encodeReply(id, failed(failure('TOO_LARGE', message, { definite: !isMutating(op) })));
     }
-  }
-}
-
-/**
- * An unordered set of pending requests, stored in an array with swap-remove; each request holds its own index. Under
- * this churn, a `Set` would constantly rebuild its table, and only a full garbage collection would free the old tables.
- */
-export class PendingSet {
-  readonly #items: LineRequest[] = [];
-
-  get size(): number {
-    return this.#items.length;
-  }
-
-  add(pending: LineRequest): void {
-    pending.setIndex = this.#items.length;
-    this.#items.push(pending);
-  }
-
-  delete(pending: LineRequest): void {
-    if (pending.setIndex === -1) return;
-    const last = this.#items.pop();
-    if (last !== undefined && last !== pending) {
-      last.setIndex = pending.setIndex;
-      this.#items[last.setIndex] = last;
-    }
-    pending.setIndex = -1;
-  }
-
-  [Symbol.iterator](): Iterator<LineRequest> {
-    return this.#items[Symbol.iterator]();
   }
 }
 
