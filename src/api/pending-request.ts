@@ -1,4 +1,4 @@
-import { ABANDONED_CALL_BYTES } from '../memory/abandoned-requests.ts';
+import { ABANDONED_CALL_BYTES } from '../memory/flow-control.ts';
 import type { WorkKind } from '../memory/heap-guard.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { Frontend } from '../net/frontend.ts';
@@ -88,7 +88,7 @@ export class PendingRequest implements Responder, ClientOrigin {
     this.server.timedRequests.delete(this.#id);
     this.server.meter?.recordReply(this.meteredOp, outcome, this.server.now() - this.#startedAt);
     if (!outcome.ok && outcome.error.code === 'TIMEOUT')
-      this.server.flowControl.abandoned.add(ABANDONED_CALL_BYTES + valueBytes(this.request));
+      this.server.flowControl.addAbandoned(ABANDONED_CALL_BYTES + valueBytes(this.request));
     onOutcome(outcome, onSent);
   }
 

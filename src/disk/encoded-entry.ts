@@ -1,4 +1,4 @@
-import { decodeUtf8 } from '../memory/decode-utf8.ts';
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import type { Entry } from '../raft/log.ts';
 import { parseJson } from '../wire/json.ts';
 import { PREFIX_LENGTH } from './checksum.ts';

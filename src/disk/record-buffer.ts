@@ -31,12 +31,6 @@ export class RecordBuffer {
     this.#size = end + 1;
   }
 
-  /** Adds a whole record, with its checksum and newline. */
-  addEncoded(record: Buffer): void {
-    this.#growTo(this.#size + record.length);
-    this.#size += record.copy(this.#buffer, this.#size);
-  }
-
   #growTo(size: number): void {
     if (size <= this.#buffer.length) return;
     const larger = Buffer.allocUnsafeSlow(Math.max(size, 2 * this.#buffer.length));

@@ -1,7 +1,6 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
-import { decodeUtf8 } from '../memory/decode-utf8.ts';
-import { bytesOfLine, encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
+import { bytesOfLine, decodeUtf8 } from '../memory/off-heap-text.ts';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../raft/log.ts';
 import {
   appendFields,
@@ -105,7 +104,7 @@ export function encodeEntryLine(entry: Entry): string {
  * estimated: escapes and multibyte characters make a record several times as long as its strings.
  */
 export function encodeProposal(index: number, term: number, command: object): Proposal {
-  if (isLongCommand(command)) {
+  if (hasLongValue(command)) {
     const bytes = encodeLongRecord([index, term, command]);
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
@@ -122,11 +121,6 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     line: withChecksum(json),
     bytes: undefined,
   };
-}
-
-/** A `set` without conditions is the most frequent command, and only its value can be long. */
-function isLongCommand(command: { readonly op?: string; readonly if?: unknown }): boolean {
-  return hasLongValue(command as object) || ((command.op !== 'set' || 'if' in command) && isBulky(command));
 }
 
 export interface EncodedRecords {
@@ -167,9 +161,9 @@ export function encodeEntryBytes(entry: Entry): Uint8Array {
 
 const CHECKSUM_PLACEHOLDER = ' '.repeat(PREFIX_LENGTH);
 
-/** A record with its newline. Its text is never on the heap as a whole. */
-export function encodeLongRecord(content: unknown): Buffer {
-  const bytes = encodeJsonLine(content, CHECKSUM_PLACEHOLDER);
+/** A record with its newline. */
+function encodeLongRecord(content: unknown): Buffer {
+  const bytes = bytesOfLine(CHECKSUM_PLACEHOLDER + stringifyLong(content));
   writeChecksum(bytes, 0, bytes.length - 1);
   return bytes;
 }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { decodeUtf8 } from '../memory/decode-utf8.ts';
 import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
@@ -9,10 +9,10 @@ import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts
 import { featureLevelOfImage, ImageReader, ImageSizer } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
 import { runToCompletion, type Work } from '../state/work.ts';
-import { hasBulkyString, LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
+import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
 import { DataDirectoryError } from './disk-errors.ts';
 import { type FileSystem, withFile } from './file-system.ts';
-import { CorruptLineError, decodeRecords, encodeLongRecord, RecordReader } from './record.ts';
+import { CorruptLineError, decodeRecords, RecordReader } from './record.ts';
 import { RecordBuffer } from './record-buffer.ts';
 
 /** Bytes of a file that are read, and parsed, at a time. */
@@ -64,8 +64,7 @@ export class SnapshotSource implements SnapshotStream {
     block.clear();
     if (this.#finalHash !== undefined) return block.bytes;
     for (let content = this.#nextRecord(); content !== undefined; content = this.#nextRecord()) {
-      if (hasBulkyString(content)) block.addEncoded(encodeLongRecord(content));
-      else block.add(stringifyRecord(content));
+      block.add(stringifyRecord(content));
       this.#lineCount += 1;
       if (!isEnough(block.size)) continue;
       this.#hash.update(block.bytes);

@@ -1,5 +1,4 @@
-import { isObject } from '../wire/json.ts';
-import { parseValue } from './parse-value.ts';
+import { isObject, parseJson } from '../wire/json.ts';
 import { trimName } from './shape.ts';
 
 /** A value inside a JSON object or list that is not searched further. */
@@ -12,11 +11,11 @@ export interface JsonMember {
 }
 
 export function isJsonObject(text: string): boolean {
-  return /^\s*\{/.test(text) && isObject(parseValue(text));
+  return /^\s*\{/.test(text) && isObject(parseJson(text));
 }
 
 export function isJsonList(text: string): boolean {
-  return /^\s*\[/.test(text) && Array.isArray(parseValue(text));
+  return /^\s*\[/.test(text) && Array.isArray(parseJson(text));
 }
 
 /**

@@ -13,10 +13,8 @@
  * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
  */
 
-import { isObject } from '../wire/json.ts';
+import { isObject, parseJson } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
-import { LoadGuard } from './load-guard.ts';
-import { entriesOf, parseValue } from './parse-value.ts';
 
 export const OUTLINE_NAME = '.raftline-outline';
 
@@ -62,13 +60,11 @@ export function isOutline(key: string, text: string | null | undefined): boolean
 
 /** Undefined unless the text is a valid outline. */
 export function parseOutline(text: string | null | undefined): Outline | undefined {
-  const entries = typeof text === 'string' ? parseValue(text) : undefined;
+  const entries = typeof text === 'string' ? parseJson(text) : undefined;
   if (!isObject(entries)) return undefined;
   const outline = new Map<string, Member>();
   const names = new Set<string>();
-  const guard = new LoadGuard('value');
-  for (const [path, entry] of entriesOf(entries)) {
-    guard.addPart();
+  for (const [path, entry] of Object.entries(entries)) {
     const fields = isObject(entry) ? entry : { name: path, type: entry };
     const { name, type, position, strict } = fields as Record<string, unknown>;
     const knownType = MEMBER_TYPES.find(known => known === type);

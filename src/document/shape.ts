@@ -1,4 +1,4 @@
-import { parseValue } from './parse-value.ts';
+import { parseJson } from '../wire/json.ts';
 
 /** The types of JSON Schema. Every `integer` is also a `number`. */
 export type JsonType = 'string' | 'integer' | 'number' | 'boolean' | 'null' | 'array' | 'object';
@@ -55,6 +55,6 @@ const START_OF_JSON = /^\s*(?:[-\d[{]|true|false|null)/;
 /** A stored text is read as JSON if that gives it one of the expected types. Otherwise it is a string. */
 export function readValue(text: string, types: Shape['types']): unknown {
   if ((types?.size === 1 && types.has('string')) || !START_OF_JSON.test(text)) return text;
-  const value = parseValue(text);
+  const value = parseJson(text);
   return value !== undefined && allowsType(types, jsonTypeOf(value)) ? value : text;
 }

@@ -1,7 +1,7 @@
-import { ABANDONED_CALL_BYTES } from './abandoned-requests.ts';
 import { Backlog } from './backlog.ts';
 import type { ConnectionFlow, Share } from './connection-flow.ts';
 import { isLight, PART_BYTES } from './decoded-parts.ts';
+import { ABANDONED_CALL_BYTES } from './flow-control.ts';
 import type { Release } from './reply-reservations.ts';
 
 /** Decoded, such a message takes about as much memory as its connection. */
@@ -9,8 +9,6 @@ const MAX_SMALL_MESSAGE_BYTES = 512;
 
 /** The part of a connection's memory that one gRPC call or HTTP request holds. Closing it releases everything. */
 export class CallFlow extends Backlog {
-  /** See `AbandonedRequests.admit`. */
-  isUrgent = false;
   readonly #connection: ConnectionFlow;
   #stateBytes = 0;
   #requestBytes = 0;
@@ -45,10 +43,7 @@ export class CallFlow extends Backlog {
 
   /** Returns false if the node has no memory for these bytes of a request. */
   reserveRequest(bytes: number): boolean {
-    // A small message adds little to a call that is already admitted, and its rejection would end a whole stream.
-    const isSmall = this.#requestBytes + bytes <= MAX_SMALL_MESSAGE_BYTES;
-    if (this.#isClosed || !this.#connection.admitRequest(this.isUrgent || isSmall)) return false;
-    if (!this.#connection.requests.reserve(bytes)) return false;
+    if (this.#isClosed || !this.#connection.requests.reserve(bytes)) return false;
     this.#requestBytes += bytes;
     return true;
   }
@@ -115,7 +110,7 @@ export class CallFlow extends Backlog {
   abandon(): void {
     if (this.#isClosed) return;
     // Decoded text may take two bytes for each one received.
-    this.#connection.control.abandoned.add(ABANDONED_CALL_BYTES + 2 * this.#requestBytes + this.#partBytes);
+    this.#connection.control.addAbandoned(ABANDONED_CALL_BYTES + 2 * this.#requestBytes + this.#partBytes);
   }
 
   close(): void {

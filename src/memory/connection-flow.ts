@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
-import { ABANDONED_CALL_BYTES } from './abandoned-requests.ts';
 import { Backlog } from './backlog.ts';
 import type { DisconnectCause, FlowControl } from './flow-control.ts';
+import { ABANDONED_CALL_BYTES } from './flow-control.ts';
 import { Account } from './ledger.ts';
 import { type Release, ReplyQueue } from './reply-reservations.ts';
 
@@ -115,26 +115,11 @@ export class ConnectionFlow extends Backlog {
     return this.parts.bytes + this.stalledParts.bytes;
   }
 
-  /** See `AbandonedRequests.admit`. The flow of a peer is closed, and has no limit. */
-  admitRequest(isUrgent = false): boolean {
-    return this.#chargedTo === 'closed' || this.control.abandoned.admit(isUrgent);
-  }
-
-  /**
-   * The last resort before an abort, since parsing and rejecting requests takes memory too. Closes this connection, and
-   * returns false, if a crowd of connections has exhausted the heap.
-   */
-  admitInput(): boolean {
-    if (this.#chargedTo === 'closed' || this.control.inputGuard.admit('input')) return true;
-    this.disconnect('crowded');
-    return false;
-  }
-
   /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
   mayDecodeRenewal(): boolean {
     const { renewalParts } = this.control;
     return (
-      renewalParts.isAvailable() || (this.renewalParts.bytes === 0 && renewalParts.makeRoomToExceedLimit())
+      renewalParts.isAvailable() || (this.renewalParts.bytes === 0 && renewalParts.hasRoomToExceedLimit())
     );
   }
 
@@ -196,9 +181,9 @@ export class ConnectionFlow extends Backlog {
    * for their growth, so that other clients are not rejected.
    */
   mayPipeline(): boolean {
-    const { growthBytes, heapGuard, inputGuard } = this.control;
+    const { growthBytes, heapGuard } = this.control;
     const extraBytes = this.calls.bytes > SHORT_PIPELINE_BYTES ? 2 * growthBytes : 0;
-    return !this.#lacksCallMemoryWith(extraBytes) && heapGuard.admit('brief') && inputGuard.admit('brief');
+    return !this.#lacksCallMemoryWith(extraBytes) && heapGuard.admit('lasting');
   }
 
   /** Adds unread output, or subtracts what the client has read if `bytes` is negative. */
@@ -247,7 +232,7 @@ export class ConnectionFlow extends Backlog {
   close(): void {
     const { requests, calls, partBytes, renewalParts } = this;
     if (requests.bytes > 0 && this.#chargedTo !== 'closed')
-      this.control.abandoned.add(
+      this.control.addAbandoned(
         ABANDONED_CALL_BYTES + requests.bytes + calls.bytes + partBytes + renewalParts.bytes,
       );
     this.setPendingLines(0);

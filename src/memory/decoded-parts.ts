@@ -3,11 +3,12 @@
  * their bytes, and a follower holds them again once they come back as an entry. So while the pending requests have many
  * parts, further ones stay encoded.
  */
-import { makeRoom } from '../document/heap-room.ts';
+
 import type { Clock } from '../ports/clock.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import type { Request } from '../wire/ops.ts';
 import { Account, type Ledger } from './ledger.ts';
+import { hasRoom } from './room.ts';
 
 /** What a pending operation or condition takes, on this node and once it is forwarded. */
 export const PART_BYTES = 128;
@@ -89,9 +90,9 @@ export class DecodedParts {
     return !this.#isScheduled && !this.#isAtLimit && this.#mayHoldMore(holder);
   }
 
-  /** Returns whether the heap has room to exceed the limit, also for what the other nodes forward meanwhile. */
-  makeRoomToExceedLimit(): boolean {
-    return makeRoom(2 * this.#maxBytes);
+  /** Whether the heap has room to exceed the limit, also for what the other nodes forward meanwhile. */
+  hasRoomToExceedLimit(): boolean {
+    return hasRoom(4 * this.#maxBytes);
   }
 
   /**
@@ -107,7 +108,7 @@ export class DecodedParts {
 
   /** Stalled requests count only if the heap has no room for this fraction of the limit. */
   #areTooManyStalled(roomRatio: number): boolean {
-    return this.stalled.bytes >= this.#maxBytes && !makeRoom(roomRatio * this.#maxBytes);
+    return this.stalled.bytes >= this.#maxBytes && !hasRoom(roomRatio * this.#maxBytes);
   }
 
   #mayHoldMore(holder: Holder | undefined): boolean {

@@ -3,14 +3,11 @@
  *
  * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
  * - `DecodedParts` makes further transactions wait before they are decoded.
- * - `AbandonedRequests` rejects new requests while those that have left their accounts may fill the heap.
- * - `HeapGuard` rejects new work if the open calls fill the heap, whatever the accounts say.
+ * - `HeapGuard` rejects new work if open or abandoned calls fill the heap, whatever the accounts say.
  * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
-import type { AbandonedRequests } from './abandoned-requests.ts';
-import { crowdMarginOf } from './crowd.ts';
 import { DecodedParts } from './decoded-parts.ts';
 import { HeapGuard } from './heap-guard.ts';
 import type { Account, Ledger } from './ledger.ts';
@@ -18,8 +15,10 @@ import { ReplyReservations } from './reply-reservations.ts';
 
 /** Calls that are charged at most this much fit into the margins of any heap. */
 const ALWAYS_FITTING_CALL_BYTES = 524_288;
-/** Likewise for what is parsed and buffered on connections that are charged at most this much. */
-const ALWAYS_FITTING_CONNECTION_BYTES = 1_048_576;
+/** What an abandoned call or connection keeps alive besides its requests. */
+export const ABANDONED_CALL_BYTES = 8_192;
+/** Nothing tells when abandoned requests are freed, so their total decays. */
+const ABANDONED_HALF_LIFE_MS = 10_000;
 /** What a pending line may yet take, as it is logged or forwarded, applied and answered. */
 const GROWTH_BYTES_PER_LINE = 768;
 /** Eviction continues down to this fraction of the account, so that the connections are rarely sorted. */
@@ -48,10 +47,7 @@ export class FlowControl {
   readonly parts: DecodedParts;
   /** Renewals have a limit of their own, since they must not wait for transactions. */
   readonly renewalParts: DecodedParts;
-  readonly abandoned: AbandonedRequests;
   readonly heapGuard: HeapGuard;
-  /** See `ConnectionFlow.admitInput`. */
-  readonly inputGuard: HeapGuard;
   /** The pending requests of the line protocol. Other calls are charged more than they can grow to. */
   pendingLines = 0;
   /** The node's running time. Only `sweep` advances it, so a pause of this process is not blamed on clients. */
@@ -60,25 +56,33 @@ export class FlowControl {
   readonly readers = new Set<Holder>();
   /** The connections that are charged to the `anonymous` account, oldest first. */
   readonly anonymous = new Set<Holder>();
+  #abandonedBytes = 0;
 
-  constructor(ledger: Ledger, clock: Clock) {
-    const { accounts, abandoned } = ledger;
+  constructor({ accounts, heap }: Ledger, clock: Clock) {
     this.accounts = accounts;
     this.clock = clock;
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
     this.parts = new DecodedParts(accounts, clock);
     this.renewalParts = new DecodedParts(accounts, clock);
-    this.abandoned = abandoned;
     this.heapGuard = new HeapGuard(
-      clock,
-      () => accounts.calls.bytes + accounts.anonymous.bytes > ALWAYS_FITTING_CALL_BYTES,
-      kind => this.growthBytes + (kind === 'urgent' ? 0 : crowdMarginOf(ledger)),
+      heap.capacityBytes,
+      () => this.#isCrowded,
+      () => this.growthBytes,
     );
-    this.inputGuard = new HeapGuard(
-      clock,
-      () => accounts.connections.bytes + accounts.anonymous.bytes > ALWAYS_FITTING_CONNECTION_BYTES,
-      () => 0,
-    );
+  }
+
+  get #isCrowded(): boolean {
+    const { calls, anonymous } = this.accounts;
+    return calls.bytes + anonymous.bytes + this.#abandonedBytes > ALWAYS_FITTING_CALL_BYTES;
+  }
+
+  /**
+   * A request that is cancelled, times out or loses its connection leaves its accounts at once. But it may live on, in a
+   * queue or in work that cannot be interrupted, and its client can send the next one meanwhile.
+   */
+  addAbandoned(bytes: number): void {
+    this.#abandonedBytes += bytes;
+    this.heapGuard.reset();
   }
 
   /** What the pending requests may take beyond their charges. */
@@ -88,7 +92,7 @@ export class FlowControl {
 
   sweep(intervalMs: number): void {
     this.elapsedMs += intervalMs;
-    this.abandoned.sweep(intervalMs);
+    this.#abandonedBytes *= 0.5 ** (intervalMs / ABANDONED_HALF_LIFE_MS);
     const { reservations, parts } = this;
     if (!reservations.isContended && !parts.isContended) return;
     for (const flow of this.readers) {

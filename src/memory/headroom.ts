@@ -1,20 +1,14 @@
-/**
- * How much memory a node has left, from its ledger and from measurements of its heap. docs/design/memory.md has the
- * reasons for the limits.
- */
+/** How much memory a node has left, from its ledger and from measurements of its heap (see docs/design/memory.md). */
 
-import { MAX_BYTES_PER_PARSED_CHARACTER } from '../document/parse-value.ts';
 import { FULL_MEMORY_RATIO, LARGE_LIMITS, LIMITS } from '../wire/limits.ts';
 import type { Account, AccountName, Ledger } from './ledger.ts';
 import { PausedValidations } from './paused-validations.ts';
 import { PendingGrowth } from './pending-growth.ts';
-import { MAX_IDLE_RUNTIME_BYTES } from './sizes.ts';
+import { LIMIT_RATIO } from './room.ts';
 import { StoreReaders } from './store-readers.ts';
 
 /** The fraction of the heap that the state may use at its peak: during snapshots and the removal of all keys. */
 const PEAK_RATIO = 0.88;
-/** The fraction of the heap that may be in use while a write is applied. */
-export const LIMIT_RATIO = 0.95;
 /** Above this fraction of the heap, a follower drops entries that add data. This happens if its heap is too small. */
 const EXHAUSTED_RATIO = 0.85;
 /** The ceiling is the fraction of the heap that a node may hold for good. It is lower in a small heap. */
@@ -48,6 +42,8 @@ export const MIN_RUNTIME_BYTES = 8_000_000;
 const MIN_CLIENT_BYTES = LARGE_LIMITS.line + 65_536;
 /** While memory is full, measurements are 1 ms apart per this many bytes of heap, to use a few percent of a core. */
 const HEAP_BYTES_PER_MEASUREMENT_MS = 100_000;
+/** The heap to allow for one character of a parsed value. It takes up to 12, and its validation adds more. */
+const MAX_BYTES_PER_PARSED_CHARACTER = 22;
 /** A dry run that has made no step for this long has ended, or its write was dropped. */
 const SCRATCH_TIMEOUT_MS = 1_000;
 
@@ -74,7 +70,7 @@ export class Headroom {
   longResultBytes = 0;
   readonly pending = new PendingGrowth();
   readonly validations = new PausedValidations(() => this.maxValidations);
-  readonly readers: StoreReaders;
+  readonly readers = new StoreReaders();
   readonly #ledger: Ledger;
   readonly #capacityBytes: number;
   readonly #ceilingRatio: number;
@@ -98,7 +94,6 @@ export class Headroom {
   constructor(ledger: Ledger) {
     this.#ledger = ledger;
     this.#capacityBytes = ledger.heap.capacityBytes;
-    this.readers = new StoreReaders(ledger.heap, () => this.#bytesWithoutCopies);
     const ratio = Math.max(MIN_CEILING_RATIO, 1 - MIN_SHARES_RATIO - WORKING_BYTES / this.#capacityBytes);
     this.#ceilingRatio = Math.min(MAX_CEILING_RATIO, ratio);
     this.stop = ledger.heap.observe(usedBytes => this.#onMeasured(usedBytes));
@@ -125,16 +120,12 @@ export class Headroom {
     return this.#freeBytesDuringSnapshot < MIN_SHARE_RATIO * this.#capacityBytes;
   }
 
-  /** What must stay free while entries are applied or a snapshot is loaded. */
-  get workingBytes(): number {
-    return Math.max(WORKING_BYTES, (1 - LIMIT_RATIO) * this.#capacityBytes);
-  }
-
   /** The writes that make a snapshot keep much data also fill the log and the queues to the peers. */
   get #freeBytesDuringSnapshot(): number {
     const { snapshots, log, peers } = this.#ledger.accounts;
     if (snapshots.bytes <= MIN_SHARE_RATIO * this.#capacityBytes) return Number.POSITIVE_INFINITY;
-    return this.#capacityBytes - this.workingBytes - this.#heldBytes - log.bytes - peers.bytes;
+    const workingBytes = Math.max(WORKING_BYTES, (1 - LIMIT_RATIO) * this.#capacityBytes);
+    return this.#capacityBytes - workingBytes - this.#heldBytes - log.bytes - peers.bytes;
   }
 
   /** Whether the state is larger than any leader with the same heap would have let it grow. */
@@ -220,10 +211,7 @@ export class Headroom {
 
   /** How much data can still be added; negative above the limits. The history and watches yield, so they count as free. */
   get freeBytes(): number {
-    // The debugger starts only as the heap fills, and must not displace data that would have fitted without it.
-    const maxStateBytes =
-      FULL_MEMORY_RATIO * this.#capacityBytes + (this.#ledger.heap.debuggerBytes?.() ?? 0);
-    return Math.min(maxStateBytes - this.#stateBytes, this.reservableBytes);
+    return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
   }
 
   /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */
@@ -282,12 +270,6 @@ export class Headroom {
   get usedBytes(): number {
     const { history, watchers, schemas } = this.#ledger.accounts;
     return this.#heldBytes + history.bytes + watchers.bytes + schemas.bytes;
-  }
-
-  /** For a while after a copy of the store is dropped, the measured runtime still includes it. */
-  get #bytesWithoutCopies(): number {
-    const excessRuntimeBytes = Math.max(0, this.#runtimeBytes - MAX_IDLE_RUNTIME_BYTES);
-    return this.usedBytes - this.#ledger.accounts.snapshots.bytes - excessRuntimeBytes;
   }
 
   get usage(): MemoryUsage {

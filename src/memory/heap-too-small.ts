@@ -2,10 +2,12 @@
  * A node whose stored data does not fit in its heap says how much it needs, before V8 aborts it.
  * It takes both a measurement and an estimate to stop a node, since data that only just fits must still open.
  */
+
 import { emitEvent } from '../ports/events.ts';
 import type { Heap } from '../ports/memory.ts';
 import { FULL_MEMORY_RATIO } from '../wire/limits.ts';
-import { LIMIT_RATIO, MIN_RUNTIME_BYTES } from './headroom.ts';
+import { MIN_RUNTIME_BYTES } from './headroom.ts';
+import { LIMIT_RATIO } from './room.ts';
 
 const MEBIBYTE = 1_048_576;
 const HEAP_STEP_MEBIBYTES = 64;

@@ -3,7 +3,6 @@
  * releases in the same place. The ledger is local: nothing replicated may depend on it.
  */
 import type { Heap } from '../ports/memory.ts';
-import { AbandonedRequests } from './abandoned-requests.ts';
 
 const MEBIBYTE = 1_048_576;
 
@@ -108,9 +107,6 @@ export class Account {
 export class Ledger {
   readonly heap: Heap;
   readonly accounts: { readonly [Name in AccountName]: Account };
-  readonly abandoned: AbandonedRequests = new AbandonedRequests(this);
-  /** The heap size of the largest value that the node has held. */
-  maxValueBytes = 0;
   /** Closes some connections, and returns true, if a crowd of clients leaves the heap no room for this many bytes. */
   shedClients: ((bytes: number) => boolean) | undefined;
 
@@ -122,11 +118,5 @@ export class Ledger {
       return [name, new Account(maxBytes)];
     });
     this.accounts = Object.fromEntries(accounts);
-  }
-
-  /** The total of the accounts on the heap. The reserve for removals is not in use, and replies are mostly buffers. */
-  get chargedBytes(): number {
-    const { removals: _, replies: __, ...onHeap } = this.accounts;
-    return Object.values(onHeap).reduce((sum, { bytes }) => sum + bytes, 0);
   }
 }

@@ -1,22 +1,21 @@
-/*
- * Keeps long JSON out of V8's heap. A control character takes six characters as JSON, and a single character above U+00FF
- * makes each of them take two bytes. The text of a 1.5 MB write can therefore take 18 MB, and twice that while it is built.
- */
-import { forEachJsonPiece, maxJsonBytesOf } from '../wire/json.ts';
+import { isAscii, transcode } from 'node:buffer';
 
-/** Text is converted to bytes once this many characters have been collected. */
-const CHUNK_LENGTH = 32_768;
+/** Node.js keeps a string of this many characters outside the heap, unless it is decoded from UTF-8. */
+const MIN_EXTERNAL_STRING_LENGTH = 1_048_576;
 const NEWLINE = 0x0a;
 
-/** Whether a value may be too long to be built as one JSON text. */
-export function isBulky(value: unknown): boolean {
-  return maxJsonBytesOf(value) > 6 * CHUNK_LENGTH;
-}
-
-export interface EncodedJson {
-  readonly bytes: Buffer;
-  /** The length of the JSON as a string, without its prefix and suffix. */
-  readonly characters: number;
+/**
+ * Like `bytes.toString('utf8', start, end)`, but a very long string stays outside V8's heap. The text of a record can take
+ * 20 MB, and however full a node is, it has to receive that record and read it at each restart.
+ */
+export function decodeUtf8(bytes: Buffer, start = 0, end = bytes.length): string {
+  if (end - start < MIN_EXTERNAL_STRING_LENGTH) return bytes.toString('utf8', start, end);
+  if (isAscii(bytes.subarray(start, end))) return bytes.toString('latin1', start, end);
+  try {
+    return transcode(bytes.subarray(start, end), 'utf8', 'utf16le').toString('utf16le');
+  } catch {
+    return bytes.toString('utf8', start, end); // It replaces invalid bytes, which `transcode` rejects.
+  }
 }
 
 /** Appending the newline to the text would copy it on the heap. */
@@ -26,24 +25,4 @@ export function bytesOfLine(line: string): Buffer {
   bytes.write(line);
   bytes[size] = NEWLINE;
   return bytes;
-}
-
-/** The bytes of `prefix`, the value as JSON, and a newline. */
-export function encodeJsonLine(value: unknown, prefix = ''): Buffer {
-  return encodeJson(value, prefix, '\n').bytes;
-}
-
-export function encodeJson(value: unknown, prefix = '', suffix = ''): EncodedJson {
-  const chunks: Buffer[] = [];
-  let text = prefix;
-  let characters = 0;
-  forEachJsonPiece(value, piece => {
-    characters += piece.length;
-    text += piece;
-    if (text.length < CHUNK_LENGTH) return;
-    chunks.push(Buffer.from(text));
-    text = '';
-  });
-  const lastChunk = Buffer.from(text + suffix);
-  return { bytes: chunks.length === 0 ? lastChunk : Buffer.concat([...chunks, lastChunk]), characters };
 }

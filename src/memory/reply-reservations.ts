@@ -3,7 +3,6 @@
  * releases it once the reply is sent. It waits while its connection or the node has too much reserved, so replies are
  * built only as fast as clients read them. Estimates can be wrong, so the `replies` account has the hard limit.
  */
-import { makeRoom } from '../document/heap-room.ts';
 import type { Clock } from '../ports/clock.ts';
 
 /** Replies below this size need no reservation, since the limits on pending requests bound their total. */
@@ -14,9 +13,6 @@ const MAX_RESERVED_BYTES_PER_CONNECTION = 4_194_304;
 const MAX_ORDINARY_REPLY_BYTES = 4_194_304;
 /** The fraction of the limit that ordinary replies can always reserve, even if huge ones have taken all of it. */
 const HEADROOM_RATIO = 0.25;
-/** Building a reply leaves several copies of it as garbage. From this size on, a few in a row can fill a short heap. */
-const MIN_COLLECTED_REPLY_BYTES = 262_144;
-const ROOM_FOR_REPLY_BYTES = 5_000_000;
 
 /** Frees a reservation, or stops waiting for it. Only the first call has an effect. */
 export type Release = () => void;
@@ -127,13 +123,7 @@ export class ReplyQueue {
 
   reserve(bytes: number, start: (release: Release) => void): Release {
     const release = (): void => this.#release(reservation);
-    const reservation = {
-      bytes,
-      start(): void {
-        if (bytes >= MIN_COLLECTED_REPLY_BYTES) makeRoom(ROOM_FOR_REPLY_BYTES);
-        start(release);
-      },
-    };
+    const reservation = { bytes, start: () => start(release) };
     if (this.#waiting.size === 0 && this.#isBelowCap && this.#node.isAvailable(bytes))
       this.#grant(reservation);
     else {

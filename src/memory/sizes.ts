@@ -34,15 +34,6 @@ export function valueBytes(value: unknown): number {
   return bytes;
 }
 
-/** The part of `valueBytes` that is text with two bytes for each character. */
-export function twoByteTextBytes(value: unknown): number {
-  if (typeof value === 'string') return TWO_BYTE_CHARACTER.test(value) ? 2 * value.length : 0;
-  if (typeof value !== 'object' || value === null) return 0;
-  let bytes = 0;
-  for (const name in value) bytes += twoByteTextBytes(value[name as keyof typeof value]);
-  return bytes;
-}
-
 /** The heap size of the strings of a value once it is one JSON text. An escape takes up to six characters. */
 export function jsonTextBytes(value: unknown): number {
   let [characters, bytesPerCharacter] = [0, 1];
@@ -100,43 +91,6 @@ export function entryBytes(value: string): number {
   return OBJECT_BYTES.entry + (value.length > MAX_INTERNED_LENGTH ? stringBytes(value) : 0);
 }
 
-/** The heap that a byte of JSON takes as text and again as parsed values, if its characters take two bytes. */
-export const TWO_BYTE_DECODING_RATIO = 4;
-const DECODED_OBJECT_BYTES = 64;
-const [OPENING_BRACE, OPENING_BRACKET, SPACE] = [0x7b, 0x5b, 0x20];
-/** In UTF-8, a character above U+00FF starts with this byte or a higher one. */
-const MIN_TWO_BYTE_LEAD = 0xc4;
-/** These bytes continue a character. */
-const [MIN_CONTINUATION, MAX_CONTINUATION] = [0x80, 0xbf];
-
-/** About the heap size of the string that this UTF-8 becomes. */
-export function decodedTextBytesOf(utf8: Uint8Array): number {
-  let [characters, hasTwoByteText] = [0, false];
-  for (let index = 0; index < utf8.length; index += 1) {
-    const byte = utf8[index] as number;
-    if (byte < MIN_CONTINUATION || byte > MAX_CONTINUATION) characters += 1;
-    if (byte >= MIN_TWO_BYTE_LEAD) hasTwoByteText = true;
-  }
-  return hasTwoByteText ? 2 * characters : characters;
-}
-
-/**
- * About the heap that decoding this JSON or protobuf takes. In JSON an object starts with a bracket, and in protobuf a
- * small one starts with a length that is a control character.
- */
-export function decodingBytesOf(pieces: readonly Uint8Array[]): number {
-  let [size, objects, hasTwoByteText] = [0, 0, false];
-  for (const piece of pieces) {
-    size += piece.length;
-    for (let index = 0; index < piece.length; index += 1) {
-      const byte = piece[index] as number;
-      if (byte < SPACE || byte === OPENING_BRACE || byte === OPENING_BRACKET) objects += 1;
-      else if (byte >= MIN_TWO_BYTE_LEAD) hasTwoByteText = true;
-    }
-  }
-  return (hasTwoByteText ? TWO_BYTE_DECODING_RATIO : 2) * size + DECODED_OBJECT_BYTES * objects;
-}
-
 /** An upper bound for the heap size of a decoded log entry that is not tiny, per byte of its encoded record. */
 export const DECODED_TO_ENCODED_RATIO = 3;
 
@@ -144,6 +98,3 @@ export const DECODED_TO_ENCODED_RATIO = 3;
 export function decodedLogBytes(count: number, recordBytes: number): number {
   return Math.max(DECODED_TO_ENCODED_RATIO * recordBytes, recordBytes + OBJECT_BYTES.logEntry * count);
 }
-
-/** What a heap holds beyond its accounts once all modules are loaded. */
-export const MAX_IDLE_RUNTIME_BYTES = 20_000_000;

@@ -1,7 +1,7 @@
-import type { Heap } from '../ports/memory.ts';
+import { hasRoom } from './room.ts';
 
-/** A heap that has grown by less than this since the first reader started is not short because of the readers. */
-const MIN_GROWTH_BYTES = 4_000_000;
+/** No account charges the objects of a reader, so beyond this many a further one needs room. */
+const ALWAYS_FITTING_READERS = 16;
 
 /**
  * The snapshot, backups and long reads in progress. Each has a copy of the store, which keeps alive whatever later entries
@@ -9,20 +9,14 @@ const MIN_GROWTH_BYTES = 4_000_000;
  * A node that loads a snapshot is a reader too, since its roles and watches keep parts of the old state alive.
  */
 export class StoreReaders {
-  readonly #heap: Heap;
-  readonly #usedBytes: () => number;
   readonly #listeners = new Set<() => void>();
-  #initialBytes = 0;
 
-  /** `usedBytes` estimates the heap in use, without garbage and without the copies of earlier readers. */
-  constructor(heap: Heap, usedBytes: () => number) {
-    this.#heap = heap;
-    this.#usedBytes = usedBytes;
+  get hasRoomForAnother(): boolean {
+    return this.#listeners.size < ALWAYS_FITTING_READERS || hasRoom();
   }
 
   /** `onShortHeap` is called at most once. It must drop the reader's copy, or keep it from growing. */
   add(onShortHeap: () => void): void {
-    if (this.#listeners.size === 0) this.#initialBytes = this.#usedBytes();
     this.#listeners.add(onShortHeap);
   }
 
@@ -30,11 +24,9 @@ export class StoreReaders {
     this.#listeners.delete(onShortHeap);
   }
 
-  /** Notifies all readers if a collection leaves less than this free. It cannot tell which of them holds the memory. */
-  notifyIfShort(minFreeBytes: number): void {
-    if (this.#listeners.size === 0) return;
-    const maxBytes = Math.max(this.#heap.capacityBytes - minFreeBytes, this.#initialBytes + MIN_GROWTH_BYTES);
-    if (this.#heap.exceeds?.(maxBytes)) this.#notify();
+  /** Notifies all readers unless the heap has room for `bytes` more. It cannot tell which of them holds the memory. */
+  notifyIfShort(bytes = 0): void {
+    if (this.#listeners.size > 0 && !hasRoom(bytes)) this.#notify();
   }
 
   /** Tells all readers that the heap has no room for their copies. The error of one may start the next of its pipeline. */

@@ -1,11 +1,10 @@
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../collections/transient-map.ts';
-import { MIN_FREE_BYTES } from '../document/heap-room.ts';
-import { crowdMarginOf } from '../memory/crowd.ts';
 import { FlowControl } from '../memory/flow-control.ts';
 import { PROCESS_HEAP } from '../memory/heap.ts';
 import { HEAP_FULL_OF_REQUESTS, type WorkKind } from '../memory/heap-guard.ts';
 import { Ledger } from '../memory/ledger.ts';
+import { hasRoom } from '../memory/room.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Platform } from '../ports/platform.ts';
@@ -76,10 +75,8 @@ const TIMEOUTS_PER_SWEEP = 2_048;
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
 const RESERVED_DESCRIPTORS = 64;
-/** Beyond this many connections, a further one needs `MIN_FREE_BYTES` of heap. */
+/** Beyond this many connections, a further one needs room on the heap. */
 const ALWAYS_FITTING_CONNECTIONS = 256;
-/** A connection of the line protocol is small, and an operator needs one. */
-const MIN_FREE_FOR_LINES_BYTES = 5_000_000;
 /** How many connections whose first stream has to wait are closed between two sweeps. */
 const CLOSINGS_PER_SWEEP = 128;
 /** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
@@ -289,8 +286,7 @@ export abstract class Frontend {
    */
   limitByHeap(connection: ClientConnection): void {
     const speaksLines = connection.role === 'client' && connection.protocol === 'lines';
-    const freeBytes = speaksLines ? MIN_FREE_FOR_LINES_BYTES : MIN_FREE_BYTES;
-    if (connection.overflow === undefined && !this.#makeRoomForConnection(freeBytes))
+    if (connection.overflow === undefined && !this.#hasRoomForConnection(speaksLines))
       this.#overflowConnections.add(connection, shortHeapFailure(this.#connections.size - 1));
   }
 
@@ -299,7 +295,7 @@ export abstract class Frontend {
    * it, so some of those that have to wait are closed. Closing all at once would take memory too.
    */
   admitFirstStream({ socket }: ClientConnection): boolean {
-    if (this.#makeRoomForConnection()) return true;
+    if (this.#hasRoomForConnection()) return true;
     if (this.#closingsLeft > 0 && !socket.destroyed) {
       this.#closingsLeft -= 1;
       socket.destroy();
@@ -307,9 +303,10 @@ export abstract class Frontend {
     return false;
   }
 
-  #makeRoomForConnection(freeBytes = MIN_FREE_BYTES): boolean {
+  /** A connection is lasting work. But one of the line protocol is small, and an operator needs one. */
+  #hasRoomForConnection(speaksLines = false): boolean {
     if (this.#connections.size <= ALWAYS_FITTING_CONNECTIONS) return true;
-    return this.flowControl.heapGuard.hasFree(freeBytes + crowdMarginOf(this.ledger));
+    return hasRoom(speaksLines ? 0 : this.flowControl.heapGuard.spareBytes);
   }
 
   #sweep(): void {
@@ -321,7 +318,7 @@ export abstract class Frontend {
       connection.sweep(now);
     }
     if (!this.#overflowConnections.isEmpty) {
-      const isBelowLimit = this.#connections.size <= this.#maxClients && this.#makeRoomForConnection();
+      const isBelowLimit = this.#connections.size <= this.#maxClients && this.#hasRoomForConnection();
       this.#overflowConnections.sweep(now, isBelowLimit);
     }
     this.#closingsLeft = CLOSINGS_PER_SWEEP;

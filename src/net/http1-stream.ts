@@ -109,7 +109,6 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
     // What follows the last response is read and dropped, since closing with unread input resets the connection.
     if (this.writableEnded) this.#input = NO_INPUT;
     for (let pieces = 1; this.#input.length > 0 && this.#mayParse; pieces += 1) {
-      if (!this.connection.flow.admitInput()) return;
       const piece = this.#input.subarray(0, this.#lengthOfNextPiece());
       this.#input = piece.length === this.#input.length ? NO_INPUT : this.#input.subarray(piece.length);
       this.#isIdle = false;

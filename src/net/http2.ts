@@ -158,7 +158,6 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   // ---- Reading the socket ----
 
   #onSocketData(chunk: Buffer): void {
-    if (!this.flow.admitInput()) return;
     this.#lastReceivedAt = this.#clock.now();
     try {
       const unparsed = this.#input.parse(chunk, this.#socket);

@@ -1,7 +1,7 @@
 import { isAscii, isUtf8 } from 'node:buffer';
 import { Transform, type TransformCallback } from 'node:stream';
-import { decodeUtf8 } from '../memory/decode-utf8.ts';
 import type { Account } from '../memory/ledger.ts';
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { stringBytes } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
 
@@ -224,11 +224,6 @@ export class LineInput {
     this.#handler = handler;
     this.#isTrusted = true;
     this.#buffer.trustSender(maxLineBytes);
-  }
-
-  /** The bytes that are decoded if this chunk is received next. */
-  decodedWith(chunk: Buffer): Buffer[] {
-    return chunk.includes(NEWLINE) ? [this.#buffer.partialLine, chunk] : [];
   }
 
   receive(chunk: Buffer): void {

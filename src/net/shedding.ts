@@ -2,26 +2,19 @@
  * Open connections and calls may use any memory that the state leaves free. Committed entries cannot be rejected, so when
  * they or a long removal need that memory, clients have to give it back.
  */
-import type { Readable } from 'node:stream';
-import { hasFreeHeapForObjects } from '../document/heap-room.ts';
+
 import { CONNECTION_BYTES } from '../memory/connection-flow.ts';
-import { crowdBytesOf, crowdMarginOf, FEW_CLIENTS_BYTES } from '../memory/crowd.ts';
 import type { Ledger } from '../memory/ledger.ts';
-import { decodingBytesOf } from '../memory/sizes.ts';
-import type { Clock } from '../ports/clock.ts';
+import { hasRoom } from '../memory/room.ts';
 import type { ClientConnection } from './client-connection.ts';
 
-/** Less than `HeapGuard` requires of brief work, so that a burst of it is only rejected. */
-const MIN_FREE_BESIDE_CLIENTS_BYTES = 5_000_000;
-/** Calls take a few times their charge, and closing them takes memory too. So each round frees only part of the need. */
-const SHED_RATIO = 1 / 4;
 /** A connection that is this new, and has at most one call, may be from a peer that has yet to finish its handshake. */
 const HANDSHAKE_MS = 1_000;
 const MAX_HANDSHAKE_BYTES = 16_384;
-/** The heap is measured each time that the input of a peer has taken this much. */
-const CHECK_INTERVAL_BYTES = 131_072;
-/** Unlike `soon`, a timer fires only after the sockets that were destroyed have closed. */
-const CLOSING_MS = 1;
+/** Calls and connections that are charged no more than this are not why the heap is short. */
+const FEW_CLIENTS_BYTES = 2_000_000;
+/** Each round closes connections that are charged this fraction of the heap. They take a few times as much. */
+const SHED_RATIO = 0.01;
 
 function mayBeClosed({ role, socket, flow, clock }: ClientConnection): boolean {
   if (role === 'peer' || socket.destroyed) return false;
@@ -49,15 +42,17 @@ export class Shedder {
    */
   shed(bytes = 0): boolean {
     const connections = this.#connections;
-    if (this.#closing !== undefined && connections.has(this.#closing)) return true;
-    this.#closing = undefined;
-    const isCrowd =
-      CONNECTION_BYTES * connections.size + this.#ledger.accounts.calls.bytes > FEW_CLIENTS_BYTES;
-    const freeBytes = MIN_FREE_BESIDE_CLIENTS_BYTES + crowdMarginOf(this.#ledger, bytes);
-    if (!isCrowd || hasFreeHeapForObjects(freeBytes, true)) return false;
+    const { heap, accounts } = this.#ledger;
+    if (this.#closing !== undefined) {
+      if (connections.has(this.#closing)) return true;
+      this.#closing = undefined;
+      heap.collect?.();
+    }
+    const isCrowd = CONNECTION_BYTES * connections.size + accounts.calls.bytes > FEW_CLIENTS_BYTES;
+    if (!isCrowd || hasRoom(bytes)) return false;
     const clients = [...connections].filter(mayBeClosed);
     const excessBytes = clients.reduce((sum, client) => sum + bytesOf(client), 0) - FEW_CLIENTS_BYTES;
-    let leftBytes = Math.min(excessBytes, SHED_RATIO * freeBytes);
+    let leftBytes = Math.min(excessBytes, SHED_RATIO * heap.capacityBytes);
     for (const client of clients.reverse().sort((a, b) => bytesOf(b) - bytesOf(a))) {
       if (leftBytes <= 0) break;
       leftBytes -= bytesOf(client);
@@ -66,26 +61,4 @@ export class Shedder {
     }
     return this.#closing !== undefined;
   }
-}
-
-interface PeerInput {
-  /** The bytes that `receive` decodes for this chunk, which may include earlier ones. */
-  decodedWith(chunk: Buffer): readonly Buffer[];
-  receive(chunk: Buffer): void;
-}
-
-/** Reads from a peer, whose messages cannot be rejected. They stay encoded until the clients have made room. */
-export function readWithRoom(source: Readable, ledger: Ledger, clock: Clock, input: PeerInput): void {
-  let uncheckedBytes = 0;
-  source.on('data', (chunk: Buffer) => {
-    const bytes = crowdBytesOf(ledger) === 0 ? 0 : uncheckedBytes + decodingBytesOf(input.decodedWith(chunk));
-    const isCheckDue = bytes >= CHECK_INTERVAL_BYTES;
-    if (isCheckDue && ledger.shedClients?.(bytes)) {
-      source.pause().unshift(chunk);
-      clock.after(CLOSING_MS, () => source.resume());
-      return;
-    }
-    uncheckedBytes = isCheckDue ? 0 : bytes;
-    input.receive(chunk);
-  });
 }

@@ -11,11 +11,7 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'quit',
 ]);
 
-export function isUrgent({ op }: Request): boolean {
-  return op === 'renew' || ALWAYS_SERVED_OPS.has(op);
-}
-
-export function workKindOf(request: Request): WorkKind {
-  if (isUrgent(request)) return 'urgent';
-  return request.op === 'watch' ? 'lasting' : 'brief';
+export function workKindOf({ op }: Request): WorkKind {
+  if (op === 'renew' || ALWAYS_SERVED_OPS.has(op)) return 'urgent';
+  return op === 'watch' ? 'lasting' : 'brief';
 }

@@ -1,4 +1,3 @@
-import { EncodedEntry } from '../disk/encoded-entry.ts';
 import {
   encodeEntries,
   encodeEntryBytes,
@@ -188,13 +187,8 @@ function totalBytes(entries: readonly Entry[]): number {
   return entries.reduce((sum, { size }) => sum + size, 0);
 }
 
-/** Decoded, non-Latin text can take twice its size, and a window of such entries would not fit into a full heap. */
-const MIN_ENCODED_TEXT_LENGTH = 131_072;
-
 function parseEntryAt(line: string, bytes: Buffer | undefined, index: number): Entry {
   const entry = parseEntry(line, bytes);
   if (entry?.index !== index) throw new Error('corrupt or out-of-order log entry');
-  const isBulkyText =
-    bytes === undefined && line.length >= MIN_ENCODED_TEXT_LENGTH && entry.size > line.length;
-  return isBulkyText ? new EncodedEntry(entry, entry.bytes as Buffer) : entry;
+  return entry;
 }

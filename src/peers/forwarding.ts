@@ -1,7 +1,6 @@
 import { TransientMap } from '../collections/transient-map.ts';
-import { ABANDONED_CALL_BYTES } from '../memory/abandoned-requests.ts';
+import { ABANDONED_CALL_BYTES } from '../memory/flow-control.ts';
 import { HEAP_FULL_OF_REQUESTS, HeapGuard } from '../memory/heap-guard.ts';
-import { hasRoomToForwardText } from '../memory/large-requests.ts';
 import { valueBytes } from '../memory/sizes.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import { workKindOf } from '../net/urgency.ts';
@@ -47,8 +46,6 @@ const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
  */
 const HEAP_BYTES_PER_WINDOW_REQUEST = 16_384;
 const MIN_WINDOW_REQUESTS = 4_096;
-/** What a small write takes beyond its queued request, once it is logged and until its reply is sent. */
-const GROWTH_BYTES_PER_REQUEST = 256;
 /** This many requests from other nodes fit into the margins of any heap. */
 const ALWAYS_FITTING_REQUESTS = 1_024;
 
@@ -116,19 +113,11 @@ export class RequestForwarder {
     this.#transport = transport;
     this.#service = service;
     this.#clock = clock;
-    this.#heapGuard = new HeapGuard(
-      clock,
-      () => this.#inboundRequests.size > ALWAYS_FITTING_REQUESTS,
-      () => GROWTH_BYTES_PER_REQUEST * this.#inboundRequests.size,
-    );
+    this.#heapGuard = new HeapGuard(heapBytes, () => this.#inboundRequests.size > ALWAYS_FITTING_REQUESTS);
     this.#lastRequestNumber = firstNumber;
   }
 
   forward(request: Request, responder: Responder, to: NodeAddress, terms: WriteTerms = { term: 0 }): void {
-    if (!hasRoomToForwardText(request, this.#inFlightBytes)) {
-      responder.reply(failed(HEAP_FULL_OF_REQUESTS));
-      return;
-    }
     this.#lastRequestNumber += 1;
     const forwarded = { to, request, responder, terms, deposedAt: undefined, bytes: 0 };
     this.#pending.set(this.#lastRequestNumber, forwarded);

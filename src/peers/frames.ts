@@ -1,5 +1,4 @@
 import type { Account } from '../memory/ledger.ts';
-import { encodeJsonLine, isBulky } from '../memory/off-heap-text.ts';
 import type { Frame } from '../ports/transport.ts';
 import { hasLongValue, stringifyLong } from '../wire/json.ts';
 
@@ -26,7 +25,6 @@ export type EncodedFrame = string | readonly (string | Uint8Array)[];
 
 export function encodeFrame(frame: Frame): EncodedFrame {
   const { header, bytes } = frame;
-  if (bytes === undefined && frame.lines.length === 0 && isBulky(header)) return [encodeJsonLine(header)];
   return bytes === undefined ? frameText(frame) : [`${headerText(header, bytes.length)}\n`, ...bytes];
 }
 

@@ -2,7 +2,7 @@ import type { Account } from '../memory/ledger.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { logger } from '../ports/events.ts';
 import type { Frame } from '../ports/transport.ts';
-import { jsonBytesOfLong } from '../wire/json.ts';
+import { jsonBytesOf } from '../wire/json.ts';
 import { utf8Bytes } from '../wire/text.ts';
 
 /** The size limit of one write; only a single larger message exceeds it. Over gRPC, a batch is one message. */
@@ -186,5 +186,5 @@ function commitUpdateDelayAfter({ entryCount = 1 }: Frame): number {
 function frameBytes(frame: Frame, encoded: unknown): number {
   if (frame.size !== undefined) return ESTIMATED_HEADER_BYTES + frame.size;
   if (typeof encoded === 'string') return utf8Bytes(encoded);
-  return frame.lines.reduce((sum, line) => sum + utf8Bytes(line), jsonBytesOfLong(frame.header));
+  return frame.lines.reduce((sum, line) => sum + utf8Bytes(line), jsonBytesOf(frame.header));
 }

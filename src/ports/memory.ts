@@ -10,14 +10,10 @@ export interface Heap {
    * only a node that is about to abort can afford. Missing if the heap cannot run out.
    */
   exceeds?(bytes: number): boolean;
-  /** Like `exceeds`, but it never relies on an earlier collection, so the caller has to limit how often it asks. */
-  exceedsNow?(bytes: number): boolean;
-  /** The bytes in use, garbage included. The two checks above collect only if this exceeds their limit. */
-  occupiedBytes?(): number;
+  /** Blocks for a full garbage collection, so that the next check sees what has just been freed. */
+  collect?(): void;
   /** The unused space in the heap's pages, beyond the usual. Measurements count it as free, but long strings may not fit. */
   slackBytes?(): number;
-  /** The most that the protection against an overrun of the limit takes now. Measurements include it. */
-  debuggerBytes?(): number;
 }
 
 /** A heap without a limit, as for a simulated node. It never needs to be measured. */

@@ -255,7 +255,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     const { memory } = this.#context;
     if (loader.isLoading) loader.runSlice();
     else if (memory.snapshot !== 'urgent') applier.runSlice();
-    if (isChangingStore) memory.readers.notifyIfShort(memory.workingBytes);
+    if (isChangingStore) memory.readers.notifyIfShort();
     if (time.hasExpiryBacklog) leaderEntries.propose();
 
     for (const read of ready.reads) reads.onReadIndex(read);

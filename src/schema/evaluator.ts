@@ -3,10 +3,12 @@
  * knows nothing of keys. So this file follows the keywords that lead to subschemas, in steps, and leaves the assertions
  * about each value to Ajv.
  */
+
 import type { ErrorObject } from 'ajv/dist/2020.js';
 import { BitSet } from '../collections/bit-set.ts';
 import { DocumentNode } from '../document/document.ts';
 import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, trimName } from '../document/shape.ts';
+import { ensureRoomToParse } from '../memory/load-guard.ts';
 import { isObject } from '../wire/json.ts';
 import { excerpt } from '../wire/text.ts';
 import { type Assertions, constantsOf, objectConstantsOf } from './assertions.ts';
@@ -405,7 +407,10 @@ export class Evaluation {
   /** Parsing is charged once for each node, however often the cache has dropped its value. */
   #parse(node: ValueNode, text: string, parse: () => unknown): unknown {
     if (this.#values.markUsed(node)) this.#meter.charge(text.length / CHARACTERS_PER_UNIT);
-    return this.#values.valueOf(node, parse);
+    return this.#values.valueOf(node, () => {
+      ensureRoomToParse(text);
+      return parse();
+    });
   }
 
   /** Whether a text is one of the constants of a subschema, as `"1"` is in `{"enum":["1",2]}`. */

@@ -3,9 +3,10 @@
  * 0.5.0 looked for the rules of each key on its own, in directories that must be objects, and allowed no key below a
  * single value. This file finds the rules that way, and the evaluator applies them.
  */
-import { entriesOf } from '../document/parse-value.ts';
+
 import { pathOf, rootKeyOf } from '../document/paths.ts';
 import { readValue } from '../document/shape.ts';
+import { ensureRoomToParse } from '../memory/load-guard.ts';
 import { isObject } from '../wire/json.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { excerpt } from '../wire/text.ts';
@@ -66,6 +67,7 @@ export class LegacySchema implements KeyRules {
   *checkKey(key: string, text: string): Validation<BrokenRule | undefined> {
     this.meter.charge(text.length / CHARACTERS_PER_UNIT);
     for (const target of this.#targetsOf(key, text)) {
+      ensureRoomToParse(text);
       const broken = yield* this.#check(
         target,
         key,
@@ -121,7 +123,7 @@ export class LegacySchema implements KeyRules {
       return yield* Evaluation.checkValue(this.#assertions, this.meter, yield* subschemaOf(target), value);
     // A directory can also be stored as one JSON object, whose names are paths.
     if (!isObject(value)) return target.isImplied ? undefined : NOT_AN_OBJECT;
-    for (const [name, member] of entriesOf(value)) {
+    for (const [name, member] of Object.entries(value)) {
       if (name.length > LIMITS.key) throw new TooExpensiveError();
       if (this.meter.isDue) yield this.meter.take();
       for (const child of this.#targetsAt(target, name)) {

@@ -1,18 +1,18 @@
 /*
  * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it is
- * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match prepares for both.
+ * hot. No timeout interrupts that, and V8 aborts if it runs out of stack. So every match checks the stack first.
  */
-import { allowOverrun, hasRoomForCode } from '../document/heap-room.ts';
+import { codeBytes, hasRoom } from '../memory/room.ts';
 import { IsolatedPattern } from './isolated-pattern.ts';
 import { type Compilation, MAX_CAPTURE_RESETS, planCompilation } from './pattern-compilation.ts';
 import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
-/** The most code, as measured, is for a dot or a `\p{L}` that V8 unrolls six times. Most patterns take a thousandth. */
-const MAX_CODE_BYTES_PER_CHARACTER = 36_000;
+/** V8 keeps machine code in an address range that does not grow with the heap, and aborts when that range is full. */
+const MAX_CODE_BYTES = 64 * 1_048_576;
 const STACK_BYTES_PER_ARGUMENT = 8;
 const WORK_PER_CHILD_PROCESS = 100_000;
 
-/** Only the measured heap shows how much code these hold, so all are dropped when it has no room for more. */
+/** Only the measured heap shows how much code these hold, so all are dropped when it has no room for as much again. */
 let expressions = new WeakMap<NativePattern, RegExp>();
 
 /** Matches with JavaScript's own engine, under a timeout. */
@@ -37,14 +37,12 @@ export class NativePattern {
       this.#isolated ??= new IsolatedPattern(source, this.#flags);
       return this.#isolated.test(text);
     }
-    // The worst case is too rare to reject a match for it, even on a node that cannot tolerate an overrun.
-    allowOverrun(MAX_CODE_BYTES_PER_CHARACTER * this.#source.length);
     const expression = expressions.get(this) ?? new RegExp(source, this.#flags);
     expressions.set(this, expression);
     try {
       return meter.runWithTimeout(() => expression.test(text));
     } finally {
-      if (!hasRoomForCode()) expressions = new WeakMap();
+      if (codeBytes() > MAX_CODE_BYTES || !hasRoom(codeBytes())) expressions = new WeakMap();
     }
   }
 }

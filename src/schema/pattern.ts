@@ -1,5 +1,5 @@
 import type { RE2JS } from 're2js';
-import { requireRoom } from '../document/heap-room.ts';
+import { hasRoom } from '../memory/room.ts';
 import { library } from './libraries.ts';
 import { NativePattern } from './native-pattern.ts';
 import { expandedAtomsOf } from './pattern-size.ts';
@@ -91,7 +91,7 @@ export function compileLinear(source: string, translated = source): LinearProgra
     const text = RE2JS.translateRegExp(translated);
     const atoms = expandedAtomsOf(text);
     if (atoms > MAX_EXPANDED_ATOMS) return undefined;
-    if (atoms > MAX_PROGRAM_SIZE && !requireRoom(COMPILATION_BYTES_PER_ATOM * atoms)) return undefined;
+    if (atoms > MAX_PROGRAM_SIZE && !hasRoom(COMPILATION_BYTES_PER_ATOM * atoms)) return undefined;
     const maxRanges = source.length + RANGES_PER_UNICODE_PROPERTY * countUnicodeProperties(source);
     // In a capture, the pattern no longer starts with `^`.
     const isCaptured = atoms * maxRanges > MAX_ONE_PASS_RANGES;

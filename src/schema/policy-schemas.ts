@@ -1,8 +1,8 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
 
 import { type EncryptionPolicy, encryptsKey, isCiphertext } from '../document/encrypted.ts';
-import { NoRoomError } from '../document/load-guard.ts';
-import { compiledPartsVersion } from './compiled-parts.ts';
+import { compiledPartsVersion } from '../memory/compiled-parts.ts';
+import { NoRoomError } from '../memory/load-guard.ts';
 import type { BrokenRule, CiphertextTest } from './evaluator.ts';
 import { LegacySchema } from './legacy-schema.ts';
 import { type KeyRules, StandardSchema } from './standard-schema.ts';

@@ -1,7 +1,7 @@
 /* Turns a JSON Schema of any draft into a graph of subschemas, and finds everything that is wrong with it. */
 
-import { LoadGuard } from '../document/load-guard.ts';
 import { type JsonType, jsonTypeOf, trimName } from '../document/shape.ts';
+import { LoadGuard } from '../memory/load-guard.ts';
 import { isObject } from '../wire/json.ts';
 import { MAX_NAME_SEGMENTS, MAX_PATTERN_LENGTH } from '../wire/limits.ts';
 import { excerpt } from '../wire/text.ts';

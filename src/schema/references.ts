@@ -1,4 +1,4 @@
-import type { LoadGuard } from '../document/load-guard.ts';
+import type { LoadGuard } from '../memory/load-guard.ts';
 import { NAMING_KEYWORDS, type SchemaObject } from './keywords.ts';
 import type { Validation } from './work.ts';
 

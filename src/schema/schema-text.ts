@@ -1,7 +1,7 @@
 /* Checks the text of a schema before it is stored, and says on which line each remark applies. */
 import type { Node } from 'jsonc-parser';
 import { partitionPoint } from '../collections/partition-point.ts';
-import { LoadGuard } from '../document/load-guard.ts';
+import { LoadGuard } from '../memory/load-guard.ts';
 import { describeJsonFault } from '../text/json-fault.ts';
 import { isObject, parseJson } from '../wire/json.ts';
 import { MAX_SCHEMA_BYTES } from '../wire/limits.ts';

@@ -1,7 +1,6 @@
 /* Reads the outlines of a store, of which there may be any number, in a bounded part of the heap. */
 import { partitionPoint } from '../collections/partition-point.ts';
 import { TextList } from '../collections/text-list.ts';
-import { freeHeapBytes } from '../document/heap-room.ts';
 import {
   type Member,
   type Outline,
@@ -9,6 +8,7 @@ import {
   outlineKeyOf,
   parseOutline,
 } from '../document/outline.ts';
+import { freeHeapBytes } from '../memory/room.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { KeyView } from './key-view.ts';
 import type { Meter } from './work.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { Context, Script } from 'node:vm';
+import { CompiledParts } from '../memory/compiled-parts.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
-import { CompiledParts } from './compiled-parts.ts';
 
 /** A `Work` whose steps say how much they have done, so the scheduler runs it like any other. */
 export type Validation<Result> = Generator<number, Result, void>;

@@ -1,6 +1,6 @@
-import { unlessNoRoom } from '../document/load-guard.ts';
 import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
+import { unlessNoRoom } from '../memory/load-guard.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';

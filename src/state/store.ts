@@ -1,6 +1,6 @@
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import { type Entry, Keyspace } from '../kv/keyspace.ts';
-import { entryBytes, longStringBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
+import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { isBinaryKey } from '../wire/binary-key.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
@@ -77,8 +77,6 @@ export class Store {
   attribution = UNATTRIBUTED;
   /** An upper bound for the length of any value. It depends on when this node started, so it is not replicated state. */
   maxValueLength = 0;
-  /** Likewise for the heap size of any long value. */
-  maxValueBytes = 0;
   /** Users, roles and permissions. Immutable: each change replaces the object. */
   access = new Access();
   /** Immutable, like `access`. */
@@ -380,8 +378,6 @@ export class Store {
   /** Past values count too, since a read at a past revision returns them. */
   noteValueSize(value: string): void {
     if (value.length > this.maxValueLength) this.maxValueLength = value.length;
-    if (2 * value.length > this.maxValueBytes)
-      this.maxValueBytes = Math.max(this.maxValueBytes, longStringBytes(value));
   }
 
   #hashEntry(key: string, entry: Entry, owner: number): HashedEntry {

@@ -10,7 +10,7 @@ import {
 import { isBinaryKey, isCanonicalKey } from './binary-key.ts';
 import { rejectRequest } from './errors.ts';
 import { FEATURE_LEVEL } from './feature-levels.ts';
-import { isObject, jsonBytesOfLong } from './json.ts';
+import { isObject, jsonBytesOf } from './json.ts';
 import {
   LARGE_LIMITS,
   LIMITS,
@@ -170,7 +170,7 @@ const MAX_VALUE_JSON_BYTES = LIMITS.line - 16_384;
 
 /** Whether a value would not fit on a reply line as JSON, where an escape takes up to six characters. */
 export function isTooLongAsJson(text: string, maxBytes = MAX_VALUE_JSON_BYTES): boolean {
-  return text.length * 6 > maxBytes && jsonBytesOfLong(text) > maxBytes;
+  return text.length * 6 > maxBytes && jsonBytesOf(text) > maxBytes;
 }
 
 /** Whether only a request with `"large": true` can write this value. */

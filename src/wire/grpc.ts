@@ -388,7 +388,6 @@ export interface PartCounts {
 export function validateEncoding(
   messageType: MessageType,
   bytes: Buffer,
-  onText?: (utf8: Buffer) => void,
   counts: PartCounts = { messages: 0, scalars: 0 },
 ): PartCounts {
   let offset = 0;
@@ -437,8 +436,7 @@ export function validateEncoding(
         if (field.type === 'string' && !isUtf8(content)) {
           rejectRequest('BAD_ENCODING', `"${field.jsonName}" is not UTF-8`, { field: field.jsonName });
         }
-        if (field.messageType !== undefined) validateEncoding(field.messageType, content, onText, counts);
-        else if (field.type === 'string') onText?.(content);
+        if (field.messageType !== undefined) validateEncoding(field.messageType, content, counts);
         else if (field.type !== 'bytes') counts.scalars += size; // a packed list
         break;
       }

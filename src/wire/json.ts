@@ -91,57 +91,7 @@ export function hasLongValue({ value, then }: { value?: string; then?: readonly 
 
 /** The bytes of a value as JSON in UTF-8. */
 export function jsonBytesOf(value: unknown): number {
-  return hasBulkyString(value) ? jsonBytesOfLong(value) : Buffer.byteLength(JSON.stringify(value));
-}
-
-/** Whether a value has a string that should be encoded in pieces. */
-export function hasBulkyString(value: unknown): boolean {
-  if (typeof value === 'string') return value.length > 4 * ENCODE_CHUNK_LENGTH;
-  if (typeof value !== 'object' || value === null) return false;
-  if (Array.isArray(value)) return value.some(hasBulkyString);
-  for (const name in value) if (hasBulkyString(value[name as keyof typeof value])) return true;
-  return false;
-}
-
-/** Like `jsonBytesOf`, but it never holds the whole text. A full heap may have no room for it. */
-export function jsonBytesOfLong(value: unknown): number {
-  let bytes = 0;
-  forEachJsonPiece(value, piece => {
-    bytes += Buffer.byteLength(piece);
-  });
-  return bytes;
-}
-
-/** Passes the text of `JSON.stringify(value)` to `write`, in short pieces. */
-export function forEachJsonPiece(value: unknown, write: (piece: string) => void): void {
-  if (maxJsonBytesOf(value) < 6 * LONG_STRING_LENGTH) write(JSON.stringify(value) ?? 'null');
-  else if (typeof value === 'string') {
-    write('"');
-    for (let start = 0, end = 0; end < value.length; start = end) {
-      end += ENCODE_CHUNK_LENGTH;
-      // A surrogate pair must stay whole, or each half would be escaped.
-      if ((value.codePointAt(end - 1) ?? 0) > 0xffff) end += 1;
-      const text = value.slice(start, end);
-      write(needsNoEscaping(text) ? text : JSON.stringify(text).slice(1, -1));
-    }
-    write('"');
-  } else if (typeof Reflect.get(value as object, 'toJSON') === 'function') write(JSON.stringify(value));
-  else {
-    const isList = Array.isArray(value);
-    let separator = '';
-    write(isList ? '[' : '{');
-    for (const [name, member] of isList ? value.entries() : Object.entries(value as object)) {
-      if (member === undefined && !isList) continue;
-      write(separator);
-      if (!isList) {
-        forEachJsonPiece(name, write);
-        write(':');
-      }
-      forEachJsonPiece(member, write);
-      separator = ',';
-    }
-    write(isList ? ']' : '}');
-  }
+  return Buffer.byteLength(JSON.stringify(value));
 }
 
 /** An upper bound for the bytes of a value as JSON. It is rough, but quick to compute. */

@@ -16,7 +16,7 @@ import {
   textPrefix,
   value,
 } from './fields.ts';
-import { isObject, jsonBytesOf, jsonBytesOfLong } from './json.ts';
+import { isObject, jsonBytesOf } from './json.ts';
 import { MAX_GLOB_LIST_BYTES, MAX_KEPT_VERSIONS, MAX_SCHEMA_TEXT_BYTES } from './limits.ts';
 import { recipients } from './recipients.ts';
 
@@ -75,8 +75,6 @@ export interface LoggedViolation extends Violation {
 const schemaText: Field<string> = {
   type: 'a JSON Schema, as an object or a string',
   check: (input, name, stage) => {
-    // An object is measured first, since its text could be many times as long as the request.
-    if (isObject(input) && jsonBytesOfLong(input) > MAX_SCHEMA_TEXT_BYTES) rejectLongSchema(name);
     const text = isObject(input) ? JSON.stringify(input) : input;
     if (typeof text !== 'string') rejectFieldType(name, schemaText.type, input);
     if (isTooLongAsJson(text, MAX_SCHEMA_TEXT_BYTES)) rejectLongSchema(name);

@@ -2,7 +2,7 @@ import { closestMatch } from '../text/suggestions.ts';
 import { checkCrossFields } from './cross-field-checks.ts';
 import { rejectRequest } from './errors.ts';
 import { type Field, rejectField, rejectWrongStage } from './fields.ts';
-import { jsonBytesOfLong, maxJsonBytesOf } from './json.ts';
+import { jsonBytesOf, maxJsonBytesOf } from './json.ts';
 import { LARGE_LIMITS, LIMITS } from './limits.ts';
 import type { Op } from './op-traits.ts';
 import { COMMON_FIELDS, OP_ALIASES, OPS, opsOfStage, type Request, type WriteRequest } from './ops.ts';
@@ -65,7 +65,7 @@ export function checkRequest(input: Input, stage: number): Request {
  * longer than the request: `9e15` becomes sixteen digits, and strings from gRPC need escapes.
  */
 function checkSize(request: WriteRequest, limit: number): void {
-  if (maxJsonBytesOf(request) <= limit || jsonBytesOfLong(request) <= limit) return;
+  if (maxJsonBytesOf(request) <= limit || jsonBytesOf(request) <= limit) return;
   const message = `${request.op} would exceed ${limit} bytes as a log entry; split it into several requests`;
   rejectRequest('TOO_LARGE', message, { limit });
 }

@@ -9,7 +9,6 @@ import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { strictHeapFlags } from '../../tools/shared/strict-heap.ts';
 import { startCluster, waitUntilReady } from './cluster.ts';
 
 /** With this heap, the budgets for requests and for unread replies have 32 MiB each. */
@@ -30,7 +29,7 @@ export class SmallHeapNode {
     const grpcAddressOf = (id: string) => grpcAddresses[Number(id.slice(1)) - 1] ?? '';
     const cluster = await startCluster({
       nodes: size,
-      nodeFlags: () => strictHeapFlags(HEAP_MIB),
+      nodeFlags: () => [`--max-old-space-size=${HEAP_MIB}`],
       flags: ['--etcd', '127.0.0.1:0', '--http', '127.0.0.1:0', ...flags],
       flagsOf: id => ['--grpc-listen', grpcAddressOf(id)],
     });

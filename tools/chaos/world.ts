@@ -6,7 +6,6 @@ import { type NodeProcess, requestOnce, StartFailure } from '../../lab/cluster/n
 import { poll } from '../../lab/cluster/poll.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../sim/mutants/variants.ts';
 import type { Reply } from '../shared/line-client.ts';
-import { strictHeapFlags } from '../shared/strict-heap.ts';
 import { Disks } from './disks.ts';
 import { type DirectedLink, type FaultPlan, LEADER, type Target } from './faults/plan.ts';
 import { MembershipDriver } from './members.ts';
@@ -99,7 +98,7 @@ export class World {
         appendFileSync(join(directory, `${id}.log`), `${new Date().toISOString()} ${line}\n`),
       nodeFlags: id => [
         disks.flagOf(id, options.isTraced === true),
-        ...(heap === undefined ? [] : strictHeapFlags(heap)),
+        ...(heap === undefined ? [] : [`--max-old-space-size=${heap}`]),
       ],
     });
     return new World(cluster, options, disks, allowedToExit);

@@ -60,7 +60,7 @@ const SCALAR_KINDS: Readonly<Record<string, Exclude<Field['kind'], 'enum' | 'mes
 };
 
 /** The room for each message of a request. Its keys are buffers, and it is converted to a native request. */
-export const MESSAGE_BYTES = 200;
+const MESSAGE_BYTES = 200;
 /** The room for each item of a list of scalars, which is copied as it grows. */
 const ITEM_BYTES = 10;
 /** A shorter request cannot have enough messages to need a check. */

@@ -1,15 +1,15 @@
-import { countOf } from '../../document/parse-value.ts';
-import { decodeUtf8 } from '../../memory/decode-utf8.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
+
 import { problemIn, type Readiness } from '../readiness.ts';
-import { ensureRoomToDecode, parseRequestJson } from '../request-memory.ts';
+import { parseRequestJson } from '../request-memory.ts';
+
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
-import { MESSAGE_BYTES, type MessageType } from './codec.ts';
+import type { MessageType } from './codec.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromFailure, etcdErrorOf } from './errors.ts';
 import { heldLevelProblem } from './held-level.ts';
@@ -161,9 +161,8 @@ class JsonCall extends ServerCall {
   protected decode(endpoint: Endpoint, bytes: Buffer, start: number, end: number): object {
     let input: unknown;
     try {
-      const text = decodeUtf8(bytes, start, end);
-      input = parseRequestJson(text);
-      ensureRoomToDecode(MESSAGE_BYTES * countOf('{', text));
+      const text = bytes.toString('utf8', start, end);
+      input = parseRequestJson(text, 2); // each object is then copied into a message
     } catch (error) {
       if (error instanceof RaftlineError) throw errorFromFailure(error.failure);
       throw new EtcdError('INVALID_ARGUMENT', `the request is not JSON: ${(error as Error).message}`);
@@ -173,7 +172,7 @@ class JsonCall extends ServerCall {
 
   /** Many clients send a trailing newline, and an empty body is an empty message. */
   protected decodeRest(endpoint: Endpoint, bytes: Buffer): object | undefined {
-    if (decodeUtf8(bytes).trim() !== '') return this.decode(endpoint, bytes, 0, bytes.length);
+    if (bytes.toString().trim() !== '') return this.decode(endpoint, bytes, 0, bytes.length);
     return this.isAwaitingInput ? messageFromJson(endpoint.request, {}) : undefined;
   }
 

@@ -1,13 +1,10 @@
-import { requireRoom } from '../../document/heap-room.ts';
+import { hasRoom } from '../../memory/room.ts';
 import { SerialQueue } from '../../net/serial-queue.ts';
 import { type Call, withoutRateLimit } from './call.ts';
 import { EtcdError } from './errors.ts';
 
 /** A listing with more items than this takes its turn. */
 const MAX_CONCURRENT_ITEMS = 1_000;
-/** The room that the next page needs: for itself, and for each earlier item, since a list is copied as it grows. */
-const ROOM_FOR_PAGE_BYTES = 2_500_000;
-const ROOM_PER_ITEM_BYTES = 6;
 
 export interface Listing<Item> {
   /** The revision of the last page. */
@@ -47,7 +44,7 @@ async function readPages<Item, Cursor>(
 ): Promise<Listing<Item> | undefined> {
   const items: Item[] = [];
   for (let cursor: Cursor | null = null; items.length <= maxItems; ) {
-    if (items.length > 0 && !requireRoom(ROOM_FOR_PAGE_BYTES + ROOM_PER_ITEM_BYTES * items.length))
+    if (items.length > 0 && !hasRoom())
       throw new EtcdError('UNAVAILABLE', 'this node has no memory left for such a long list');
     const page = await readPage(cursor, call);
     for (const item of page.items) items.push(item);

@@ -1,6 +1,5 @@
-import { requireRoom } from '../../document/heap-room.ts';
 import type { WorkKind } from '../../memory/heap-guard.ts';
-import { hasRoomToConvert } from '../../memory/large-requests.ts';
+import { hasRoom } from '../../memory/room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
 import type { Identity } from '../../ports/requests.ts';
@@ -35,7 +34,6 @@ const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
 /** The memory of a stream message that is being handled: its decoded form, and the promises that wait for it. */
 const PENDING_MESSAGE_BYTES = 2_048;
 
-const ROOM_FOR_STEP_BYTES = 2_500_000;
 const NO_ROOM_MESSAGE =
   'the request was executed, but this node has no memory left for its reply; read fewer keys at a time';
 
@@ -46,6 +44,7 @@ const isTxn = ({ request }: Endpoint): boolean => request.name === 'TxnRequest';
  * framing and the encoding of gRPC or of the JSON gateway.
  */
 export abstract class ServerCall implements StreamCall<object, object>, UnaryCall, ExchangeHandler {
+  isUrgent = false;
   identity: Identity;
   readonly deadline: number;
   readonly connection: ClientConnection;
@@ -105,19 +104,14 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     return this.#state === 'finished';
   }
 
-  get isUrgent(): boolean {
-    return this.#exchange.isUrgent;
-  }
-
   get requestBytes(): number {
     return (this.#unaryRequest && this.endpoint?.sizeOf(this.#unaryRequest)) ?? 0;
   }
 
-  /** Returns false if the node has no memory for this call. An urgent call, and its messages, are rejected last. */
+  /** Returns false if the node has no memory for this call. An urgent call and its requests are always admitted. */
   admit(kind: WorkKind): boolean {
-    const { flow } = this.connection;
-    this.#exchange.isUrgent = kind === 'urgent';
-    return flow.admitRequest(this.isUrgent) && flow.control.heapGuard.admit(kind);
+    this.isUrgent = kind === 'urgent';
+    return this.connection.flow.control.heapGuard.admit(kind);
   }
 
   /** Starts the method, and passes it the input that has arrived meanwhile. */
@@ -136,7 +130,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     this.#unaryRequest = request;
     if (isTxn(endpoint)) this.#exchange.addParts(countTxnParts(request as TxnRequest));
     try {
-      if (!hasRoomToConvert(this.#exchange.requestBytes)) throw etcdErrorOf('BUSY');
       const reply = await (endpoint.run as UnaryMethod<object, object>)(request, this);
       // Another reply in this tick may have caused the client to be disconnected.
       if (!this.isFinished && !this.connection.socket.destroyed) this.reply(endpoint, reply);
@@ -219,13 +212,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       if (this.#unaryRequest === undefined) void this.#runUnary(endpoint, message);
       return;
     }
-    // Renewals reach the guard only as a batch. Thousands of idle streams may send one at once, and cannot be made to wait.
-    if (
-      this.isUrgent &&
-      this.#pendingMessages === 0 &&
-      !this.connection.flow.control.heapGuard.admit('urgent')
-    )
-      throw etcdErrorOf('BUSY');
     this.#pendingMessages += 1;
     exchange.addState(PENDING_MESSAGE_BYTES);
     void Promise.resolve(this.#onMessage?.(message)).then(() => {
@@ -300,7 +286,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   /** No memory account covers the entries of a reply, and the heap may fill up between two steps. */
   *#whileHeapHasRoom<Result>(steps: Work<Result>): Work<Result | undefined> {
-    while (requireRoom(ROOM_FOR_STEP_BYTES)) {
+    while (hasRoom()) {
       const step = steps.next();
       if (step.done) return step.value;
       yield;
@@ -379,7 +365,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #cancelMethod(): void {
     this.#isCancelled = true;
     if (this.#pendingMessages > 0)
-      this.connection.flow.control.abandoned.add(PENDING_MESSAGE_BYTES * this.#pendingMessages);
+      this.connection.flow.control.addAbandoned(PENDING_MESSAGE_BYTES * this.#pendingMessages);
     for (const listener of this.#cancelListeners) listener();
   }
 

@@ -53,13 +53,6 @@ export class GrpcAdmission implements ConnectionHandler {
     connection.flow.setBufferedBytes(SESSION_BYTES);
   }
 
-  /** What to do with a new call. grpc-js cannot make it wait, so a node that is short of heap has to reject it. */
-  decideOnCall(): 'admit' | 'reject' | 'disconnect' {
-    const { heapGuard } = this.connection.flow.control;
-    if (heapGuard.admit('brief')) return 'admit';
-    return heapGuard.admit('urgent') ? 'reject' : 'disconnect';
-  }
-
   /** For a stream that never becomes a call. It still takes memory until its reply has been sent. */
   chargeUntilClosed(stream: ServerHttp2Stream): void {
     const flow = new CallFlow(this.connection.flow, CALL_BYTES);

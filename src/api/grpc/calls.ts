@@ -5,10 +5,9 @@ import {
   type ServiceError,
   type sendUnaryData,
 } from '@grpc/grpc-js';
-import { ABANDONED_CALL_BYTES } from '../../memory/abandoned-requests.ts';
 import type { CallFlow } from '../../memory/call-flow.ts';
 import { partsOfLeases } from '../../memory/decoded-parts.ts';
-import { decodedTextBytesOf } from '../../memory/sizes.ts';
+import { ABANDONED_CALL_BYTES } from '../../memory/flow-control.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -82,18 +81,8 @@ function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
   const maxBytes = request.byJsonName.has('large') ? LARGE_LIMITS.line : LIMITS.line;
   if (size > maxBytes) return tooLong(maxBytes);
   try {
-    let textBytes = 0;
-    const countText = (utf8: Buffer): void => {
-      textBytes += decodedTextBytesOf(utf8);
-    };
-    const { messages, scalars } = validateEncoding(
-      request,
-      bytes,
-      size > LIMITS.line ? countText : undefined,
-    );
-    ensureRoomToDecode(
-      Math.max(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars, textBytes),
-    );
+    const { messages, scalars } = validateEncoding(request, bytes);
+    ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
     const leaseParts = Array.isArray(fields.leases) ? partsOfLeases(fields.leases) : 0;
@@ -177,7 +166,6 @@ export function serveUnary(
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
   const decode = (): void => start(call.request.decode(method));
-  flow.isUrgent = method.op === 'renew';
   if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
   else if (method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES) flow.decodeRenewal(decode);
   else if (method.request.byJsonName.has('if') && !flow.mayDecode()) flow.waitToDecode(decode);
@@ -227,7 +215,7 @@ export class ServerStreamingCall extends Receiver {
     this.#call = call;
     call.once('cancelled', () => {
       if (!this.#hasOutcome)
-        admitted.server.flowControl.abandoned.add(ABANDONED_CALL_BYTES + call.request.size);
+        admitted.server.flowControl.addAbandoned(ABANDONED_CALL_BYTES + call.request.size);
       this.close();
     });
     serve(

@@ -1,11 +1,8 @@
 import type { Socket } from 'node:net';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
-import { decodeUtf8 } from '../../memory/decode-utf8.ts';
 import type { Ledger } from '../../memory/ledger.ts';
-import { encodeJsonLine } from '../../memory/off-heap-text.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
-import { readWithRoom } from '../../net/shedding.ts';
 import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { Outbox } from '../../peers/outbox.ts';
 import { logger } from '../../ports/events.ts';
@@ -117,7 +114,7 @@ export function encodeFrame(frame: Frame): Message {
     const { type, number } = frame.header;
     if (!(error instanceof BinaryKeyError) || (type !== 'forward' && type !== 'forwarded')) throw error;
     // A protobuf string cannot hold a key that is not UTF-8, so such a message travels as JSON.
-    return { [type]: { number, json: encodeJsonLine(frame.header) } };
+    return { [type]: { number, json: Buffer.from(JSON.stringify(frame.header)) } };
   }
 }
 
@@ -130,14 +127,14 @@ function encodeFields(frame: Frame): Message {
 
 export function decodeFrame(message: Message): Frame {
   const { json } = (message.forward ?? message.forwarded ?? {}) as Message;
-  if (Buffer.isBuffer(json)) return { header: { ...JSON.parse(decodeUtf8(json)) }, lines: [] };
+  if (Buffer.isBuffer(json)) return { header: { ...JSON.parse(json.toString()) }, lines: [] };
   const { lines = [], ...header } = fromMessage(PEER_MESSAGE, message);
   if (header.type === 'forwarded')
     return { header: decodeForwarded(message.forwarded as Message), lines: [] };
   const decodeError = (message as { readonly [DECODE_ERROR]?: string })[DECODE_ERROR];
   // The error becomes the name of a field, so that validation rejects the request for an unknown field and quotes it.
   if (decodeError !== undefined) header.request = { ...(header.request as Fields), [decodeError]: true };
-  return { header, lines: (lines as Buffer[]).map(line => decodeUtf8(line)) };
+  return { header, lines: (lines as Buffer[]).map(line => line.toString()) };
 }
 
 /** Each operation's reply has its own protobuf type. All errors share one type, with their details as JSON. */
@@ -190,11 +187,7 @@ export class IncomingCall implements PeerConnection {
     this.#acceptor = acceptor;
     this.#connection = connection;
     this.#outbox = new Outbox(encodeFrame, clock, ledger.accounts.peers);
-    readWithRoom(stream, ledger, clock, {
-      // A stranger gets no memory from the clients.
-      decodedWith: bytes => (this.#session === undefined ? [] : [...this.#parts, bytes]),
-      receive: bytes => this.#receiveAll(this.#decode(() => readMessages(bytes)) ?? {}),
-    });
+    stream.on('data', (bytes: Buffer) => this.#receiveAll(this.#decode(() => readMessages(bytes)) ?? {}));
     stream.on('error', () => {});
     stream.once('cancelled', () => this.#markClosed());
     stream.once('end', () => {

@@ -12,8 +12,7 @@ import {
   type sendUnaryData,
   type UntypedHandleCall,
 } from '@grpc/grpc-js';
-import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
-import { FREE_BYTES_FOR } from '../../memory/heap-guard.ts';
+import { hasRoom } from '../../memory/room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
@@ -41,7 +40,6 @@ const CONNECTION_LIMITED_PATHS: ReadonlySet<string> = new Set(
 /** A lease must not end because other calls have taken the memory. */
 const RENEW_PATH = METHODS.find(({ op }) => op === 'renew')?.definition.path;
 const HEALTH_CHECK_INTERVAL_MS = 500;
-const CHUNKS_PER_HEAP_CHECK = 256;
 
 /** Serves gRPC on connections that the `Frontend` hands over, and turns calls into requests of the service. */
 export class GrpcServer implements ProtocolListener {
@@ -53,7 +51,6 @@ export class GrpcServer implements ProtocolListener {
   readonly #admissions = new Map<string, GrpcAdmission>();
   readonly #decompressor: Decompressor;
   #healthCheckedAt = 0;
-  #chunkCount = 0;
   #isShuttingDown = false;
   /** Whether the last sweep of a shutdown found no calls. */
   #isIdle = false;
@@ -73,7 +70,7 @@ export class GrpcServer implements ProtocolListener {
     });
     guardStreams(this.#grpc, {
       onRejected: stream => this.#onRejectedStream(stream),
-      onChunk: stream => this.#onChunk(stream),
+      onManyChunks: stream => this.#onManyChunks(stream),
     });
     for (const method of METHODS) this.#register(method);
     if (hasPeers) {
@@ -107,9 +104,9 @@ export class GrpcServer implements ProtocolListener {
     const admission = this.#admissions.get(call.getPeer());
     if (admission === undefined || admission.connection.socket.destroyed)
       return rejectCall(call, failure('SHUTTING_DOWN', 'the connection has closed'), clock);
-    const decision = admission.decideOnCall();
-    if (decision === 'disconnect') this.#disconnectClients();
-    const rejection = findRejection(path, admission.connection, decision !== 'admit');
+    const rejection = findRejection(path, admission.connection);
+    if (rejection !== undefined || admission.connection.flow.lacksCallMemory)
+      disconnectIfOverloaded(admission.connection);
     if (rejection !== undefined) return rejectCall(call, rejection, clock);
     this.#decompressor.takeOver(call);
     return admission.admit(call);
@@ -120,22 +117,16 @@ export class GrpcServer implements ProtocolListener {
   }
 
   /** No account charges the chunks, so even a single call can fill the heap with them. */
-  #onChunk(stream: ServerHttp2Stream): void {
-    this.#chunkCount = (this.#chunkCount + 1) % CHUNKS_PER_HEAP_CHECK;
-    if (this.#chunkCount !== 0 || this.#admissionOfStream(stream)?.connection.role === 'peer') return;
-    if (!this.#server.flowControl.heapGuard.hasFree(FREE_BYTES_FOR.urgent)) this.#disconnectClients();
+  #onManyChunks(stream: ServerHttp2Stream): void {
+    const connection = this.#admissionOfStream(stream)?.connection;
+    if (connection?.role !== 'peer' && !hasRoom()) connection?.socket.destroy();
   }
 
   #onRejectedStream(stream: ServerHttp2Stream): void {
     const admission = this.#admissionOfStream(stream);
-    admission?.chargeUntilClosed(stream);
-    if (admission?.decideOnCall() === 'disconnect') this.#disconnectClients();
-  }
-
-  /** The last resort before an abort, since rejected calls take memory too until all sockets have been read. */
-  #disconnectClients(): void {
-    for (const { connection } of this.#admissions.values())
-      if (connection.role !== 'peer') connection.socket.destroy();
+    if (admission === undefined) return;
+    admission.chargeUntilClosed(stream);
+    disconnectIfOverloaded(admission.connection);
   }
 
   #acceptPeerCall(call: PeerStream): void {
@@ -205,17 +196,16 @@ function nameOf({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress}:${remotePort}`;
 }
 
-/** Why a new call is not admitted. Calls of peers and for diagnosis always are, and renewals are rejected last. */
-function findRejection(
-  path: string,
-  { overflow, flow }: ClientConnection,
-  isBusy: boolean,
-): Failure | undefined {
+/** grpc-js cannot make a call wait, and even a rejected one takes memory until all sockets have been read. */
+function disconnectIfOverloaded({ role, flow, socket }: ClientConnection): void {
+  if (role !== 'peer' && !flow.control.heapGuard.admit('brief')) socket.destroy();
+}
+
+/** Why a new call is not admitted. It counts as lasting work, so that a client gets `BUSY` before it is disconnected. */
+function findRejection(path: string, { overflow, flow }: ClientConnection): Failure | undefined {
   if (!CONNECTION_LIMITED_PATHS.has(path)) return undefined;
   if (overflow !== undefined) return overflow.rejection;
-  const isRenewal = path === RENEW_PATH;
-  if (isBusy && !isRenewal) return TOO_MANY_REQUESTS;
-  return flow.admitRequest(isRenewal) ? undefined : TOO_MANY_ABANDONED;
+  return path === RENEW_PATH || flow.control.heapGuard.admit('lasting') ? undefined : TOO_MANY_REQUESTS;
 }
 
 function admissionOf({ metadata }: { readonly metadata: Metadata }): AdmittedCall {

@@ -5,14 +5,15 @@ import type { Server } from '@grpc/grpc-js';
 
 /** A compression flag, and the size of the message in four bytes. */
 export const PREFIX_BYTES = 5;
+const MANY_CHUNKS = 256;
 
 type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
 
 interface StreamListener {
   /** Gets the streams that grpc-js answers itself, such as calls of an unknown method. */
   onRejected(stream: ServerHttp2Stream): void;
-  /** Called before a chunk of a call is buffered. However small it is, Node.js or grpc-js keeps an object for it. */
-  onChunk(stream: ServerHttp2Stream): void;
+  /** Called for every `MANY_CHUNKS` of a call. However small a chunk is, Node.js or grpc-js keeps an object for it. */
+  onManyChunks(stream: ServerHttp2Stream): void;
 }
 
 /** Wraps a private method of the pinned version of grpc-js. */
@@ -28,8 +29,10 @@ export function guardStreams(server: Server, listener: StreamListener): void {
       if (stream.listenerCount('data') === 0) listener.onRejected(stream);
       else deliverMessagesSingly(stream);
       const push = stream.push.bind(stream);
+      let chunkCount = 0;
       stream.push = chunk => {
-        listener.onChunk(stream);
+        chunkCount += 1;
+        if (chunkCount % MANY_CHUNKS === 0) listener.onManyChunks(stream);
         return push(chunk);
       };
     }

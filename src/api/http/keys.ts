@@ -1,4 +1,3 @@
-import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type ResponseHeaders, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -142,7 +141,6 @@ export class KeyRoutes {
     connection: ClientConnection,
   ): Promise<Outcome | undefined> {
     if (connection.overflow !== undefined) return failed(connection.overflow.rejection);
-    if (!connection.flow.admitRequest()) return failed(TOO_MANY_ABANDONED);
     const { fields, wait, wantsBytes } = parseKeyUrl(url);
     const caller = await connection.authenticate(exchange.get('authorization') || undefined);
     if ('code' in caller) return failed(caller);

@@ -1,4 +1,3 @@
-import { TOO_MANY_ABANDONED } from '../../memory/abandoned-requests.ts';
 import type { ConnectionFlow, Share } from '../../memory/connection-flow.ts';
 import { countParts, type DecodedParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
@@ -10,7 +9,7 @@ import type { Frontend } from '../../net/frontend.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
 import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
 import { Receiver } from '../../net/receiver.ts';
-import { ALWAYS_SERVED_OPS, isUrgent } from '../../net/urgency.ts';
+import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import {
   type ClientListener,
@@ -168,7 +167,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   }
 
   onLine(line: string): void {
-    if (!this.#readsLines || !this.#flow.admitInput()) return;
+    if (!this.#readsLines) return;
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
@@ -272,8 +271,6 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startRejecting(connection.overflow.rejection);
     if (this.#phase.is === 'rejecting') this.#replyImmediately(request.id, failed(this.#phase.reason));
-    else if (!this.#flow.admitRequest(isUrgent(request)))
-      this.#replyImmediately(request.id, failed(TOO_MANY_ABANDONED));
     else if (!this.#flow.requests.reserve(bytes))
       this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
     else {
@@ -332,7 +329,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     const partBytes = PART_BYTES * countParts(pending.request);
     if (partBytes > 0) this.#partsShareOf(pending.request).release(partBytes);
     if (!outcome.ok && outcome.error.code === 'TIMEOUT')
-      this.#flow.control.abandoned.add(PENDING_REQUEST_BYTES + pending.bytes + partBytes);
+      this.#flow.control.addAbandoned(PENDING_REQUEST_BYTES + pending.bytes + partBytes);
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);

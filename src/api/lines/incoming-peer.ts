@@ -3,7 +3,6 @@ import type { ClientConnection, ConnectionHandler } from '../../net/client-conne
 import type { Frontend } from '../../net/frontend.ts';
 import type { LineInput } from '../../net/line-input.ts';
 import type { PeerConnection, PeerSession } from '../../net/security.ts';
-import { readWithRoom } from '../../net/shedding.ts';
 import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { sendReceipts } from '../../peers/incoming-lines.ts';
 
@@ -36,8 +35,8 @@ export class IncomingPeer implements PeerConnection {
       onLine: (line, bytes) => session.receiveLine(line, bytes),
       onEnd: () => socket.end(() => this.destroy()),
     });
-    const { ledger, clock } = this.#server;
-    readWithRoom(socket, ledger, clock, input);
+    const { clock } = this.#server;
+    socket.on('data', (chunk: Buffer) => input.receive(chunk));
     socket.once('close', () => session.onClosed());
     sendReceipts(socket, clock);
     return { sweep: now => input.hasTimedOut(now, this.#server.partialLineTimeoutMs) && this.destroy() };

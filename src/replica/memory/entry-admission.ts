@@ -2,8 +2,9 @@
  * Decides whether a follower has the memory for the entries of a message. If not, it drops them and the leader resends
  * them later. Accepting them would abort the process, and again after each restart.
  */
-import { makeRoom } from '../../document/heap-room.ts';
+
 import { SMALL_METADATA_BYTES } from '../../memory/headroom.ts';
+import { hasRoom } from '../../memory/room.ts';
 import { decodedLogBytes } from '../../memory/sizes.ts';
 import type { Entry } from '../../raft/log.ts';
 import { addsData } from '../../wire/ops.ts';
@@ -36,5 +37,5 @@ function mustApplyFirst({ state, memory, ledger }: Context): boolean {
   // Many messages can arrive between two updates of the account.
   const bytes = decodedLogBytes(state.log.cachedLength, state.log.cachedBytes);
   const halfBytes = ledger.accounts.log.maxBytes / 2;
-  return bytes > Math.min(halfBytes, 2 * memory.maxLogCacheBytes) && !makeRoom(halfBytes);
+  return bytes > Math.min(halfBytes, 2 * memory.maxLogCacheBytes) && !hasRoom(ledger.accounts.log.maxBytes);
 }

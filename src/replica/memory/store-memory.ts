@@ -48,7 +48,6 @@ export class StoreMemory {
     const { history, memory: sizes } = store;
     const now = clock.now();
     this.#fitLogCache();
-    ledger.maxValueBytes = Math.max(ledger.maxValueBytes, store.maxValueBytes);
     accounts.keys.set(sizes.keys);
     accounts.versions.set(sizes.versions);
     accounts.leases.set(sizes.leases);

@@ -11,9 +11,6 @@ import type { ReplicaContext } from '../context.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduler' | 'memory'>;
 
-/** The partial result of a read grows with the stored data. It may take the heap up to this margin. */
-const MIN_FREE_FOR_STEP_BYTES = 5_000_000;
-
 const NO_MEMORY = failure(
   'BUSY',
   'this node has no memory left for its long reads; retry later, or read fewer keys at a time',
@@ -81,7 +78,7 @@ export class RangeReads {
     let now = clock.now();
     while (this.#chooseFirstRead()) {
       now = this.#stepFirstRead(now);
-      memory.readers.notifyIfShort(MIN_FREE_FOR_STEP_BYTES);
+      memory.readers.notifyIfShort();
       if (this.#queue.length > 0) yield;
     }
     this.#isServing = false;

@@ -1,4 +1,3 @@
-import { hasFreeHeap } from '../../document/heap-room.ts';
 import type { StoreReaders } from '../../memory/store-readers.ts';
 import { clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
@@ -11,9 +10,6 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 
 const BACKPRESSURE_POLL_MS = 10;
-
-/** No account charges the objects of a backup, so beyond this many a further one needs free heap. */
-const ALWAYS_FITTING_BACKUPS = 16;
 
 const TOO_MANY = failure('BUSY', 'this node has no memory for another backup; let those in progress finish');
 const FELL_BEHIND = failure('BUSY', 'this node fell behind, and is loading a snapshot; back up again');
@@ -41,7 +37,7 @@ export function streamBackup(
   responder: Responder,
 ): void {
   const { state, store, storage, memory } = context;
-  if (store.pins.size >= ALWAYS_FITTING_BACKUPS && !hasFreeHeap(memory.workingBytes)) {
+  if (!memory.readers.hasRoomForAnother) {
     responder.reply(failed(TOO_MANY));
     return;
   }

@@ -15,7 +15,6 @@ import { SNAPSHOT_TIMEOUT_MS } from '../../wire/limits.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { Compaction } from './compaction.ts';
-import { LOAD_SLICE_BYTES } from './loader.ts';
 
 const log = logger('snapshots');
 
@@ -142,12 +141,7 @@ export class IncomingSnapshot {
     const header = incoming?.header;
     if (incoming === undefined || header === undefined || incoming.isSaving || !this.#state.isVoteDurable)
       return;
-    const { abandoned, heap } = this.#ledger;
-    if (!abandoned.makeRoomForSnapshot(incoming.stateBytes)) {
-      // The heap may be full of open calls instead, which no wait frees.
-      this.#ledger.shedClients?.(LOAD_SLICE_BYTES);
-      return;
-    }
+    const { heap } = this.#ledger;
     if (needsMargin(heap, incoming.stateBytes)) warnOfTightHeap(heap, incoming.stateBytes);
     this.#snapshots.save(incoming, snapshotInfo => {
       this.#incoming = undefined;

@@ -8,9 +8,6 @@ type Context = Pick<
   'store' | 'state' | 'storage' | 'memory' | 'ledger' | 'scheduler' | 'scheduleReadyCycle'
 >;
 
-/** What one time slice of the load may allocate, if it meets a large value. */
-export const LOAD_SLICE_BYTES = 7_000_000;
-
 export interface LoadListener {
   /** The store has been cleared. */
   onLoading(index: number): void;
@@ -58,7 +55,7 @@ export class SnapshotLoader {
   runSlice(): void {
     if (this.#loading === undefined) return;
     const { store, state, memory, ledger, scheduler, scheduleReadyCycle } = this.#context;
-    if (ledger.shedClients?.(LOAD_SLICE_BYTES)) {
+    if (ledger.shedClients?.(0)) {
       scheduleReadyCycle();
       return;
     }

@@ -1,6 +1,5 @@
 import { collectIfNearLimit } from '../../memory/floating-garbage.ts';
 import { Account } from '../../memory/ledger.ts';
-import { type EncodedJson, encodeJson } from '../../memory/off-heap-text.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import { type Heap, UNLIMITED_HEAP } from '../../ports/memory.ts';
 import { type JsonParts, Notification } from '../../ports/requests.ts';
@@ -27,6 +26,11 @@ export function bytesOfEvents(events: Revision, withPrev: boolean): number {
 function isLongEvent({ entry, prev }: KeyEvent, withPrev: boolean): boolean {
   const prevLength = withPrev && prev !== undefined ? prev.value.length : 0;
   return (entry?.value.length ?? 0) + prevLength >= THRESHOLDS.notificationPartCharacters;
+}
+
+interface EncodedJson {
+  readonly bytes: Buffer;
+  readonly characters: number;
 }
 
 /** The events of a notification from `start` up to but excluding `end`. Only the last may be a long event. */
@@ -151,7 +155,8 @@ export class EventSerializer {
     const cache = withPrev ? this.#longEvents.with : this.#longEvents.without;
     let json = cache.get(event);
     if (json !== undefined) return json;
-    json = encodeJson(fieldsOfEvent(event, withPrev));
+    const text = JSON.stringify(fieldsOfEvent(event, withPrev));
+    json = { bytes: Buffer.from(text), characters: text.length };
     this.#chargeEvent(event, json.bytes.length);
     cache.set(event, json);
     return json;

@@ -16,8 +16,8 @@ import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import { applyInPlace, hasRoomForCopy, inPlaceBytesOf } from '../memory/in-place-removal.ts';
+import { LargeResults, ticketOf, withoutResults } from '../memory/large-results.ts';
 import type { Watches } from '../watches/watches.ts';
-import { LargeResults, ticketOf, withoutResults } from './large-results.ts';
 import type { Writes } from './writes.ts';
 
 const MAX_SMALL_WRITE_BYTES = 1_024;
@@ -131,7 +131,7 @@ export class Applier {
     const { store, memory } = this.#context;
     if (isInPlace) memory.readers.notifyAll();
     else if (command.op === 'remove-role')
-      memory.readers.notifyIfShort(memory.workingBytes + store.access.bytesToRemoveRole(command.role));
+      memory.readers.notifyIfShort(store.access.bytesToRemoveRole(command.role));
     return memory.snapshot !== 'urgent';
   }
 

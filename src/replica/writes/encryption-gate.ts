@@ -1,5 +1,4 @@
 import { type EncryptionPolicy, encryptsKey, findPlainPart, isCiphertext } from '../../document/encrypted.ts';
-import { unlessNoRoom } from '../../document/load-guard.ts';
 import { rangeOf, rangesOverlap } from '../../kv/key-range.ts';
 import { storesValue } from '../../schema/write-validation.ts';
 import { outcomeWithoutApplying } from '../../state/commands.ts';
@@ -71,10 +70,7 @@ export class EncryptionGate implements Gate {
 }
 
 function startSearch(policies: Policies, request: WriteRequest): Search {
-  const steps = unlessNoRoom(findPlainText(policies.encrypting, request), message =>
-    failure('NO_SPACE', message),
-  );
-  return { policies, steps, isClean: false };
+  return { policies, steps: findPlainText(policies.encrypting, request), isClean: false };
 }
 
 function* findPlainText(

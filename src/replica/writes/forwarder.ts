@@ -5,7 +5,6 @@ import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { failed } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import type { ReplicaContext } from '../context.ts';
-import { checkRoomToForward } from '../memory/forwarding-room.ts';
 import { allowsLargeResult } from './command.ts';
 import { copyToSendAhead, type Lane, type WriteInLane } from './lanes.ts';
 
@@ -94,7 +93,7 @@ export class WriteForwarder {
     const { store, state, levelOf } = this.#context;
     const { request, responder } = write;
     const { configuration, term } = state;
-    const rejection = this.#featureLevel.checkLeaderSupport(leader, request) ?? checkRoomToForward(request);
+    const rejection = this.#featureLevel.checkLeaderSupport(leader, request);
     if (rejection !== undefined) {
       responder.reply(failed(rejection));
       return;

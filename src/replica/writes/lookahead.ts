@@ -12,7 +12,7 @@ import { OPS, type ValueWrite } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
-import { withoutResults } from './large-results.ts';
+import { withoutResults } from '../memory/large-results.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'memory' | 'scheduleReadyCycle'>;
 

@@ -1,7 +1,4 @@
 import { diskFull } from '../../disk/disk-errors.ts';
-import { hasRoomToLog } from '../../memory/crowd.ts';
-import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
-import { hasRoomToQueueText } from '../../memory/large-requests.ts';
 import { valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
@@ -95,13 +92,11 @@ export class Proposer {
   }
 
   /** Why this leader cannot even queue a write; undefined if it can. */
-  #checkAdmission({ request, lane }: WriteInLane, size: number): Failure | undefined {
-    const { storage, state, ledger } = this.#context;
+  #checkAdmission({ lane }: WriteInLane, size: number): Failure | undefined {
+    const { storage, state } = this.#context;
     if (storage.isFull) return diskFull("the leader's disk");
     if (!state.hasQuorum) return noQuorum();
-    const { bytes, uncommittedBytes } = this.#queue;
-    if (!hasRoomToLog(size, ledger) || !hasRoomToQueueText(request, bytes, uncommittedBytes))
-      return HEAP_FULL_OF_REQUESTS;
+    const { bytes } = this.#queue;
     // One write always fits.
     if (bytes === 0 || bytes + size <= this.#maxUncommittedBytes * lane.maxQueueRatio) return undefined;
     return failure('BUSY', 'the leader has too many uncommitted writes; retry in a moment');

@@ -1,4 +1,4 @@
-import { unlessNoRoom } from '../../document/load-guard.ts';
+import { unlessNoRoom } from '../../memory/load-guard.ts';
 import type { Command } from '../../state/command-levels.ts';
 import type { Policies, Policy } from '../../state/policies.ts';
 import type { Work } from '../../state/work.ts';

@@ -1,5 +1,3 @@
-import { HEAP_FULL_OF_REQUESTS } from '../../memory/heap-guard.ts';
-import { hasRoomForText } from '../../memory/large-requests.ts';
 import type { RequestForwarder } from '../../peers/forwarding.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Position } from '../../raft/log.ts';
@@ -77,10 +75,6 @@ export class Writes {
     if (request.op === 'set-user' && request.password !== undefined) {
       const message = 'a forwarded request must not contain a plaintext password';
       responder.reply(failed(failure('BAD_REQUEST', message, { field: 'password' })));
-      return;
-    }
-    if (this.#awaitingLeader.length > 0 && !hasRoomForText(request)) {
-      responder.reply(failed(HEAP_FULL_OF_REQUESTS));
       return;
     }
     const { clock, leaderTimeout } = this.#context;

@@ -1,7 +1,7 @@
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
+import { mock } from 'node:test';
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
-import type { AbandonedRequests } from '../../../src/memory/abandoned-requests.ts';
+import { FlowControl } from '../../../src/memory/flow-control.ts';
 import { Ledger } from '../../../src/memory/ledger.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { toMessage } from '../../../src/wire/grpc.ts';
@@ -9,133 +9,33 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { methodOf } from '../../shared/grpc-client.ts';
 import { long } from '../../shared/long.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { framed, openCall, replySize, stringFields } from '../../shared/small-heap-node.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { openRequest, sendHttp } from '../api/http/http-client.ts';
 
-const MB = 1_000_000;
-
-/** A heap of 128 MB, whose use a test sets. */
-function createHeap() {
-  const heap = {
-    ...UNLIMITED_HEAP,
-    capacityBytes: 128 * MB,
-    usedBytes: 128 * MB,
-    garbageBytes: 128 * MB,
-    measurements: 0,
-    occupiedBytes: () => heap.usedBytes + heap.garbageBytes,
-    exceedsNow(bytes: number) {
-      heap.measurements += 1;
-      return heap.usedBytes > bytes;
-    },
-  };
-  setRoomMaker(bytes => heap.usedBytes + 2 * bytes <= heap.capacityBytes);
-  return heap;
-}
-
 const namesOf = (flags: object) => Object.entries(flags).flatMap(([name, isSet]) => (isSet ? [name] : []));
-
-describe('abandoned requests', () => {
-  let heap: ReturnType<typeof createHeap>;
-  let ledger: Ledger;
-  let abandoned: AbandonedRequests;
-
-  beforeEach(() => {
-    heap = createHeap();
-    ledger = new Ledger(heap);
-    abandoned = ledger.abandoned;
-  });
-  afterEach(() => setRoomMaker(() => true));
-
-  function admittedWith(usedBytes: number): string[] {
-    heap.usedBytes = usedBytes;
-    return namesOf({ ordinary: abandoned.admit(false), urgent: abandoned.admit(true) });
-  }
-
-  function admittedAfterMany(usedBytes: number): string[] {
-    abandoned.add(100 * MB);
-    return admittedWith(usedBytes);
-  }
-
-  it('a full heap rejects nothing until abandoned requests exceed half of the memory for requests', () => {
-    abandoned.add(8 * MB);
-    expect(admittedWith(128 * MB)).to.eql(['ordinary', 'urgent']);
-    abandoned.add(1);
-    expect(admittedWith(128 * MB)).to.eql([]);
-  });
-
-  it('occasional cancellations never cause a measurement', () => {
-    for (let second = 0; second < 1_000; second += 1) {
-      abandoned.add(100_000);
-      abandoned.sweep(1_000);
-      abandoned.admit(false);
-    }
-    expect(heap.measurements).to.equal(0);
-  });
-
-  it('as the heap grows beyond its accounts, urgent requests are rejected last', () => {
-    ledger.accounts.keys.set(70 * MB);
-    expect(admittedAfterMany(98 * MB)).to.eql(['ordinary', 'urgent']);
-    expect(admittedAfterMany(99 * MB)).to.eql(['urgent']);
-    expect(admittedWith(121 * MB)).to.eql([]);
-  });
-
-  it('abandoned requests may use the memory that the data leaves unused', () => {
-    expect(admittedAfterMany(83 * MB)).to.eql(['ordinary', 'urgent']);
-    expect(admittedAfterMany(84 * MB)).to.eql(['urgent']);
-  });
-
-  it('abandoned requests may not use the reserve for removals', () => {
-    ledger.accounts.removals.set(40 * MB);
-    expect(admittedAfterMany(44 * MB)).to.eql(['urgent']);
-  });
-
-  it('once a measurement shows that abandoned requests are gone, the heap is not measured again', () => {
-    expect(admittedAfterMany(10 * MB)).to.eql(['ordinary', 'urgent']);
-    expect(admittedWith(100 * MB)).to.eql(['ordinary', 'urgent']);
-    expect(heap.measurements).to.equal(1);
-  });
-
-  it('a rejection ends as soon as any collection has freed the requests', () => {
-    expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
-    heap.garbageBytes = 0;
-    expect(admittedWith(84 * MB)).to.eql(['urgent']);
-    expect(heap.measurements).to.equal(1);
-    expect(admittedWith(83 * MB)).to.eql(['ordinary', 'urgent']);
-  });
-
-  it('a rejection stands for half a second if no collection frees the requests', () => {
-    expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
-    expect(admittedWith(0)).to.eql(['urgent']);
-    abandoned.sweep(500);
-    expect(admittedWith(0)).to.eql(['ordinary', 'urgent']);
-  });
-
-  it('a heap that stays full for another reason rejects requests for only a minute', () => {
-    expect(admittedAfterMany(100 * MB)).to.eql(['urgent']);
-    abandoned.sweep(59_000);
-    expect(admittedWith(100 * MB)).to.eql(['urgent']);
-    abandoned.sweep(1_000);
-    expect(admittedWith(100 * MB)).to.eql(['ordinary', 'urgent']);
-  });
-});
 
 long.describe('a node with a short heap and a silent follower', () => {
   const cluster = TestCluster.forEachTest();
   const sessions: ClientHttp2Session[] = [];
-  let heap: ReturnType<typeof createHeap>;
   let ledger: Ledger;
 
   beforeEach(async () => {
-    // A single abandoned request exceeds half of this account.
-    heap = createHeap();
-    ledger = new Ledger(heap, { requests: 1_000 });
+    ledger = new Ledger(UNLIMITED_HEAP);
+    // With this weight, a single abandoned request is a crowd.
+    const { addAbandoned } = FlowControl.prototype;
+    mock.method(FlowControl.prototype, 'addAbandoned', function (this: FlowControl, bytes: number) {
+      addAbandoned.call(this, 1_000_000 * bytes);
+    });
+    fakeRoom(() => false);
     await cluster.bootstrap({ nodes: 2, ledger, http: ANY_PORT, etcd: ANY_PORT, grpcListen: ANY_PORT });
     await cluster.set('n1', '/a', '');
     await cluster.stop('n2');
   });
   afterEach(() => {
-    setRoomMaker(() => true);
+    mock.restoreAll();
+    resetRoom();
     for (const session of sessions.splice(0)) session.destroy();
   });
 
@@ -209,7 +109,6 @@ long.describe('a node with a short heap and a silent follower', () => {
   it('an operator can still ask for the status, and a renewal is still accepted', async () => {
     await WAYS_TO_ABANDON['the connection of a line is reset']();
     await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
-    heap.usedBytes = 100 * MB;
     expect(await servingProtocols()).to.eql([]);
     expect(await cluster.status('n1')).to.include({ ok: true });
     const { error } = await cluster.request('n1', { op: 'renew', leases: [1], timeout: 1 });
@@ -219,7 +118,6 @@ long.describe('a node with a short heap and a silent follower', () => {
   it('a keep-alive stream with many leases stays open', async () => {
     await WAYS_TO_ABANDON['the connection of a line is reset']();
     await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
-    heap.usedBytes = 100 * MB;
     const session = connectHttp2(`http://${cluster.etcdAddress('n1')}`).on('error', () => {});
     sessions.push(session);
     const leaseOne = framed(Buffer.of(8, 1));
@@ -233,7 +131,7 @@ long.describe('a node with a short heap and a silent follower', () => {
       await abandon();
       await eventually('the node is busy', async () => (await readStale()).error?.code === 'BUSY');
       expect(await servingProtocols()).to.eql([]);
-      heap.usedBytes = 0;
+      resetRoom();
       await eventually('all protocols serve again', async () => (await servingProtocols()).length === 4);
     });
 });

@@ -5,7 +5,6 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { strictHeapFlags } from '../../../tools/shared/strict-heap.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { readBackup } from '../../shared/read-backup.ts';
@@ -31,7 +30,7 @@ long.describe('a crowd of streams on a small heap', function () {
 
   /** Starts nodes with 60 MB of data. n1 is their leader. */
   async function start(nodes: number, flags: readonly string[] = []): Promise<void> {
-    const nodeFlags = () => strictHeapFlags(128);
+    const nodeFlags = () => ['--max-old-space-size=128'];
     cluster = await startCluster({
       nodes,
       isDirect: true,

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { CallFlow } from '../../../src/memory/call-flow.ts';
 import { PART_BYTES } from '../../../src/memory/decoded-parts.ts';
 import type { ClientConnection } from '../../../src/net/client-connection.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestHost } from '../net/test-host.ts';
 
@@ -157,11 +157,11 @@ describe(
         const host = new TestHost({ requests: MIB });
         const renew = () => send(host, LIMIT_PARTS, host.connect(), 1_000, true);
         const withRoom = [renew(), renew()];
-        setRoomMaker(() => false);
+        fakeRoom(() => false);
         try {
           expect(decodedOf([...withRoom, renew()])).to.eql([true, true, false]);
         } finally {
-          setRoomMaker(() => true);
+          resetRoom();
         }
       });
 
@@ -204,18 +204,18 @@ describe(
         connectSlowReader(host);
         const holder = host.connect();
         send(host, 1, holder);
-        setRoomMaker(bytes => bytes < MIB / 4);
+        fakeRoom(bytes => bytes < MIB / 4);
         try {
           expect(decodedOf([send(host, 1, holder), send(host, 1)])).to.eql([false, true]);
         } finally {
-          setRoomMaker(() => true);
+          resetRoom();
         }
       });
 
       it('on a short heap they hold up everyone, and the reader is disconnected if it stalls', async () => {
         const host = new TestHost({ requests: MIB });
         const reader = connectSlowReader(host);
-        setRoomMaker(() => false);
+        fakeRoom(() => false);
         try {
           const call = send(host, 1);
           expect(call.isDecoded).to.equal(false);
@@ -223,7 +223,7 @@ describe(
           await advance(1);
           expect([...closedOf(reader), call.isDecoded]).to.eql([true, true]);
         } finally {
-          setRoomMaker(() => true);
+          resetRoom();
         }
       });
     });

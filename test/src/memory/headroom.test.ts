@@ -40,18 +40,6 @@ describe('the memory that a node has left', () => {
     memory = heap.memory;
   });
 
-  it('the copy of an earlier reader does not raise the limit for the next one', () => {
-    const limits: number[] = [];
-    Object.assign(heap, { exceeds: (bytes: number) => limits.push(bytes) === 0 });
-    heap.hold({ keys: 900 });
-    heap.report(990);
-    heap.hold({}, 60_000);
-    heap.report(990);
-    memory.readers.add(() => {});
-    memory.readers.notifyIfShort(50 * MB);
-    expect([memory.usage.runtime, ...limits]).to.eql([90 * MB, 950 * MB]);
-  });
-
   it('memory is full only once a measurement has confirmed it, and until 2% are free again', () => {
     heap.hold({ keys: 642 });
     expect(heap.measurements).to.have.length(0);
@@ -63,20 +51,6 @@ describe('the memory that a node has left', () => {
     expect([memory.isMeasuring, memory.isFull]).to.eql([false, true]);
     heap.hold({ keys: 621 });
     expect(memory.isFull).to.equal(false);
-  });
-
-  it('the heap that the debugger takes leaves as much room for data as before', () => {
-    heap.hold({ keys: 643 });
-    Object.assign(heap, { debuggerBytes: () => 2 * MB });
-    heap.report(651);
-    expect(memory).to.include({ isFull: false, freeBytes: 1 * MB });
-  });
-
-  it('the heap that the debugger takes still counts against the reserve for removals', () => {
-    heap.hold({ keys: 600, removals: 273 });
-    Object.assign(heap, { debuggerBytes: () => 2 * MB });
-    heap.report(608);
-    expect(memory).to.include({ isFull: true, freeBytes: -1 * MB });
   });
 
   it('a measurement discounts the strings that sessions share', () => {

@@ -1,12 +1,8 @@
-import type { ServiceError } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
-import { crowdMarginOf } from '../../../src/memory/crowd.ts';
 import { HeapGuard } from '../../../src/memory/heap-guard.ts';
-import { Ledger } from '../../../src/memory/ledger.ts';
-import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { advance, simulated, simulation } from '../../shared/simulated.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
 import { ONE_NODE } from '../api/etcd/etcd-cluster.ts';
@@ -17,56 +13,45 @@ const KINDS = ['lasting', 'brief', 'urgent'] as const;
 
 let checkCount = 0;
 
-function leaveFree(freeBytes: number): void {
+/** The room for all work, only for work that need not leave any, and for none. */
+const [AMPLE, LITTLE, NONE] = [Number.POSITIVE_INFINITY, MB, -1];
+
+function leaveRoom(roomBytes: number): void {
   checkCount = 0;
-  setRoomMaker(bytes => {
+  fakeRoom(bytes => {
     checkCount += 1;
-    return 2 * bytes <= freeBytes;
+    return bytes <= roomBytes;
   });
 }
 
 describe(
   'the guard of the heap',
   simulated(() => {
-    const createGuard = (isCrowded = true, marginBytes = 0) =>
-      new HeapGuard(
-        simulation().main.clock,
-        () => isCrowded,
-        () => marginBytes,
-      );
+    const createGuard = (isCrowded = true) => new HeapGuard(128 * MB, () => isCrowded);
 
-    afterEach(() => setRoomMaker(() => true));
+    afterEach(resetRoom);
 
-    it('lasting work is rejected first, and urgent work last', () => {
-      const admitted = [9, 7, 5, 3].map(megabytes => {
-        leaveFree(megabytes * MB);
+    it('lasting work is rejected first, and urgent work never', () => {
+      const admitted = [AMPLE, LITTLE, NONE].map(bytes => {
+        leaveRoom(bytes);
         return KINDS.filter(kind => createGuard().admit(kind));
       });
-      expect(admitted).to.eql([KINDS, ['brief', 'urgent'], ['urgent'], []]);
+      expect(admitted).to.eql([KINDS, ['brief', 'urgent'], ['urgent']]);
     });
 
     it('without a crowd, nothing is rejected and the heap is not measured', () => {
-      leaveFree(0);
+      leaveRoom(NONE);
       const guard = createGuard(false);
       expect([guard.admit('lasting'), checkCount]).to.eql([true, 0]);
     });
 
-    it('a shortage is noticed within 32 requests, and remembered for half a second', async () => {
+    it('a shortage is noticed within 32 requests', () => {
       const guard = createGuard();
-      leaveFree(9 * MB);
+      leaveRoom(AMPLE);
       guard.admit('lasting');
-      leaveFree(0);
+      leaveRoom(NONE);
       const admitted = Array.from({ length: 100 }, () => guard.admit('lasting')).filter(Boolean);
-      expect([admitted.length, checkCount]).to.eql([31, 1]);
-      leaveFree(9 * MB);
-      await advance(500);
-      expect(guard.admit('lasting')).to.equal(true);
-    });
-
-    it('work also has to leave a margin', () => {
-      leaveFree(9 * MB);
-      expect(KINDS.filter(kind => createGuard(true, 4 * MB).admit(kind))).to.eql(['urgent']);
-      expect(KINDS.filter(kind => createGuard(true, 6 * MB).admit(kind))).to.eql([]);
+      expect(admitted).to.have.length(31);
     });
 
     it('the calls of clients that have yet to log in count as a crowd', () => {
@@ -74,78 +59,31 @@ describe(
       const { flow } = host.connect();
       flow.isAnonymous = true;
       flow.calls.add(MB);
-      leaveFree(0);
+      leaveRoom(NONE);
       expect(host.flowControl.heapGuard.admit('brief')).to.equal(false);
     });
 
-    it('pending lines need room to grow, even for a renewal, until their connection closes', () => {
+    it('abandoned requests count as a crowd at once, but not for good', () => {
+      const { flowControl } = new TestHost();
+      flowControl.addAbandoned(MB);
+      expect(flowControl.heapGuard.admit('brief')).to.equal(true);
+      leaveRoom(NONE);
+      flowControl.addAbandoned(MB);
+      expect(flowControl.heapGuard.admit('brief')).to.equal(false);
+      flowControl.sweep(60_000);
+      expect(flowControl.heapGuard.admit('brief')).to.equal(true);
+    });
+
+    it('pending lines need room to grow, until their connection closes', () => {
       const host = new TestHost();
       const [{ flow }, other] = [host.connect(), host.connect()];
       other.flow.calls.add(MB);
       flow.setPendingLines(10_000);
-      leaveFree(9 * MB);
-      expect(host.flowControl.heapGuard.admit('urgent')).to.equal(false);
+      leaveRoom(LITTLE);
+      expect(host.flowControl.heapGuard.admit('brief')).to.equal(false);
       flow.close();
-      expect(host.flowControl.heapGuard.admit('urgent')).to.equal(true);
+      expect(host.flowControl.heapGuard.admit('brief')).to.equal(true);
     });
-  }),
-);
-
-describe('the margin that a crowd leaves', () => {
-  function marginOf(callMegabytes: number, valueMebibytes: number, workBytes = 0): number {
-    const ledger = new Ledger(UNLIMITED_HEAP);
-    ledger.accounts.calls.set(callMegabytes * MB);
-    ledger.maxValueBytes = valueMebibytes * 2 ** 20;
-    return crowdMarginOf(ledger, workBytes);
-  }
-
-  it('only values above 1 MiB need one', () => {
-    expect([0, 1, 4].map(size => marginOf(30, size))).to.eql([0, 0, 9 * 2 ** 20]);
-  });
-
-  it('it is no larger than what the clients can give back', () => {
-    expect([2, 3, 30].map(calls => marginOf(calls, 0, 40 * MB) / MB)).to.eql([0, 4, 40]);
-  });
-});
-
-describe(
-  'a crowded follower with a short heap',
-  simulated(() => {
-    const cluster = TestCluster.forEachTest({ nodes: 3 });
-
-    afterEach(() => setRoomMaker(() => true));
-
-    /** Connects 1,000 idle clients to a follower, and returns how many are left after the action. */
-    async function clientsLeftAfter(
-      action: (leader: string, follower: string) => Promise<void>,
-    ): Promise<number> {
-      const [leader = '', follower = ''] = await cluster.idsFromLeader();
-      const clients: LineClient[] = [];
-      while (clients.length < 1_000) clients.push(await LineClient.connect(cluster.address(follower)));
-      await advance(1_000);
-      await action(leader, follower);
-      await advance(1_000);
-      const count = clients.filter(({ socket }) => !socket.destroyed && !socket.readableEnded).length;
-      for (const { socket } of clients) socket.destroy();
-      return count;
-    }
-
-    for (const [text, firstCharacter, closesClients] of [
-      ['ASCII', 'x', false],
-      ['non-Latin', '€', true],
-    ] as const)
-      it(`with 8 MB free, 1 MB of ${text} text from the leader closes ${closesClients ? 'some' : 'no'} connections`, async () => {
-        const value = firstCharacter.padEnd(999_000, 'x');
-        const count = await clientsLeftAfter(async (leader, follower) => {
-          leaveFree(8 * MB);
-          await cluster.request(leader, { op: 'set', key: 'k', value });
-          await advance(100);
-          leaveFree(100 * MB);
-          expect((await cluster.request(follower, { op: 'get', key: 'k' })).value).to.equal(value);
-        });
-        // This heap stays short whatever is closed, so only the clients that are charged 2 MB remain.
-        expect(count).to.equal(closesClients ? 488 : 1_000);
-      });
   }),
 );
 
@@ -161,7 +99,7 @@ describe(
     };
 
     afterEach(async () => {
-      setRoomMaker(() => true);
+      resetRoom();
       await Promise.all(crowd.splice(0).map(client => client.close()));
       await advance(1_000);
     });
@@ -171,8 +109,8 @@ describe(
       const client = connectEtcd();
       for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
       await advance(100);
-      async function answersWith(freeBytes: number) {
-        leaveFree(freeBytes);
+      async function answersWith(roomBytes: number) {
+        leaveRoom(roomBytes);
         const codeOf = async (request: object) => (await cluster.request('n1', request)).error?.code ?? 'ok';
         for (let count = 0; count < 32; count += 1) await codeOf({ op: 'ping' });
         const lock = connectEtcd().call('Lock', { name: 'jobs', lease });
@@ -187,9 +125,9 @@ describe(
         };
       }
       const short = { lock: 'etcdserver: too many requests', watch: 'BUSY', get: 'ok', renew: 'ok' };
-      expect(await answersWith(9 * MB)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
-      expect(await answersWith(7 * MB)).to.eql(short);
-      expect(await answersWith(5 * MB)).to.eql({ ...short, get: 'BUSY' });
+      expect(await answersWith(AMPLE)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
+      expect(await answersWith(LITTLE)).to.eql(short);
+      expect(await answersWith(NONE)).to.eql({ ...short, get: 'BUSY' });
     });
 
     it('a stream of renewals is slowed down rather than ended', async () => {
@@ -200,25 +138,12 @@ describe(
       let replyCount = 0;
       stream.on('data', () => (replyCount += 1));
       await advance(100);
-      leaveFree(5 * MB);
+      leaveRoom(NONE);
       for (let count = 0; count < 100; count += 1) stream.write({ ID: lease });
       await advance(200);
       expect(replyCount).to.be.within(1, 99);
       await advance(5_000);
       expect(replyCount).to.equal(100);
-    });
-
-    it('with less than 4 MB free, an idle stream that sends a renewal is ended', async () => {
-      const client = connectEtcd();
-      const streams = Array.from({ length: 300 }, () => client.stream('LeaseKeepAlive').resume());
-      const errors = new Set<string>();
-      for (const stream of streams) stream.on('error', ({ details }: ServiceError) => errors.add(details));
-      await advance(100);
-      leaveFree(3.5 * MB);
-      for (const stream of streams.slice(0, 40)) stream.write({ ID: 1 });
-      await advance(10);
-      leaveFree(100 * MB);
-      expect([...errors]).to.include('etcdserver: too many requests');
     });
 
     it('a waiter can still leave its queue, and a holder release its lock', async () => {
@@ -227,14 +152,13 @@ describe(
       const { key } = await client.call('Lock', { name: 'queue' });
       const waiter = client.call('Lock', { name: 'queue' });
       await advance(100);
-      leaveFree(5 * MB);
+      leaveRoom(NONE);
       for (let count = 0; count < 32; count += 1) await cluster.request('n1', { op: 'ping' });
       waiter.cancel();
       await waiter.catch(() => {});
       await client.call('Unlock', { key: String(key) });
       await advance(15_000);
-      client.close();
-      await advance(100);
+      resetRoom();
       expect((await cluster.request('n1', { op: 'list', prefix: 'queue/' })).keys).to.eql([]);
     });
 
@@ -254,10 +178,10 @@ describe(
 
     it('as a last resort, it closes the connections with the most calls, but not all', async () => {
       const areOpen = await openStreams(100, 700, 600, 500);
-      leaveFree(5 * MB);
+      leaveRoom(LITTLE);
       await advance(200);
       expect(areOpen).to.eql([true, true, true, true]);
-      leaveFree(4 * MB);
+      leaveRoom(NONE);
       await advance(200);
       expect(areOpen).to.eql([true, false, false, true]);
     });
@@ -271,44 +195,10 @@ describe(
       const newcomer = await LineClient.connect(address);
       crowd.push(newcomer);
       await advance(10);
-      leaveFree(4 * MB);
+      leaveRoom(NONE);
       await advance(200);
       expect(await clients.at(-1)?.nextLine()).to.equal(undefined);
       expect((await newcomer.request({ op: 'status' })).connections).to.be.within(480, 490);
-    });
-
-    for (const [protocol, text] of [
-      ['an invalid line', '{\n'],
-      ['part of an HTTP request', 'POST /v3/kv/range HTTP/1.1\r\nHost: localhost\r\n'],
-    ] as const)
-      it(`with less than 3 MB free, one of many connections is closed when it sends ${protocol}`, async () => {
-        const address = text === '{\n' ? cluster.node('n1').address : cluster.etcdAddress('n1');
-        const clients: LineClient[] = [];
-        while (clients.length < 400) clients.push(await LineClient.connect(address));
-        crowd.push(...clients);
-        await advance(100);
-        leaveFree(2 * MB);
-        for (const { socket } of clients.slice(0, 100)) socket.write(text);
-        await advance(100);
-        const areClosed = clients.map(({ isClosed }) => isClosed);
-        // The heap is measured for every 32nd input.
-        expect(areClosed.filter(Boolean).length).to.be.at.least(100 - 32);
-        expect(areClosed.slice(100)).to.eql(Array(300).fill(false));
-        leaveFree(100 * MB);
-        await advance(500);
-      });
-
-    it('a large write needs room for its copies only beside a crowd', async () => {
-      async function set(bytes: number) {
-        const then = ['a', 'b'].map(key => ({ op: 'set', key, value: 'x'.repeat(bytes / 2) }));
-        return (await cluster.request('n1', { op: 'txn', large: true, then })).error?.code ?? 'ok';
-      }
-      leaveFree(7 * MB);
-      expect(await set(3 * MB)).to.equal('ok');
-      leaveFree(9 * MB);
-      await openStreams(1_000);
-      leaveFree(7 * MB);
-      expect([await set(3 * MB), await set(1_000)]).to.eql(['BUSY', 'ok']);
     });
   }),
 );

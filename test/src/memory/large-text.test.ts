@@ -2,7 +2,6 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { strictHeapFlags } from '../../../tools/shared/strict-heap.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
@@ -22,14 +21,9 @@ const comparing = (values: readonly Buffer[], key = Buffer.from('k')) => ({
   success: [{ requestDeleteRange: { key: 'none' } }],
 });
 
-for (const [transport, overrun, heapFlags] of [
-  ['lines', 'fatal', strictHeapFlags(128)],
-  ['grpc', 'fatal', strictHeapFlags(128)],
-  // Such a node admits more concurrent writes.
-  ['lines', 'tolerated', ['--max-old-space-size=128']],
-] as const)
+for (const transport of ['lines', 'grpc'])
   long.describe(
-    `large text at the memory ceiling of a small heap, with ${transport} between the nodes and ${overrun} overruns`,
+    `large text at the memory ceiling of a small heap, with ${transport} between the nodes`,
     function () {
       this.timeout(3 * TIMEOUT_MS);
       let cluster: Cluster;
@@ -55,7 +49,7 @@ for (const [transport, overrun, heapFlags] of [
       }
 
       before(async () => {
-        const nodeFlags = () => [...heapFlags];
+        const nodeFlags = () => ['--max-old-space-size=128'];
         const flags = ['--etcd', '127.0.0.1:0', '--transport', transport];
         cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags });
         await waitUntilReady(cluster);

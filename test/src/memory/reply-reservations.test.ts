@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { type Release, ReplyQueue, ReplyReservations } from '../../../src/memory/reply-reservations.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 
@@ -21,17 +20,6 @@ describe(
       budget = new ReplyReservations(32 * MIB, currentPlatform().clock);
       started = [];
       releaseHuge = connect().reserve(20 * MIB, () => {});
-    });
-
-    it('the node makes room on its heap before it builds a large reply', () => {
-      setRoomMaker(() => started.push('collection') > 0);
-      try {
-        reserve('small', 10_000);
-        reserve('large', MIB);
-      } finally {
-        setRoomMaker(() => true);
-      }
-      expect(started).to.deep.equal(['small', 'collection', 'large']);
     });
 
     it('ordinary replies start within the reserved headroom, while huge replies wait', async () => {

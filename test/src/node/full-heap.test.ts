@@ -8,7 +8,6 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { strictHeapFlags } from '../../../tools/shared/strict-heap.ts';
 import { addVoters, connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { readBackup } from '../../shared/read-backup.ts';
@@ -48,7 +47,7 @@ async function start(
 ): Promise<void> {
   const heapOf = typeof heapMebibytes === 'number' ? () => heapMebibytes : heapMebibytes;
   const nodeFlags = (id: string) => {
-    const flagsOfNode = strictHeapFlags(heapOf(id));
+    const flagsOfNode = [`--max-old-space-size=${heapOf(id)}`];
     nodeFlagsById.set(id, flagsOfNode);
     return flagsOfNode;
   };

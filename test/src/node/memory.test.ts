@@ -7,7 +7,6 @@ import { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { encodeRecord, parseEntry } from '../../../src/disk/record.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
-import { strictHeapFlags } from '../../../tools/shared/strict-heap.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
@@ -51,7 +50,7 @@ long.describe('a node with little memory', function () {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     const address = `127.0.0.1:${await freePort()}`;
     const flags = ['--data', join(data, 'n1'), '--nodes', `n1=${address}`, '--election-timeout', '600000'];
-    nodeFlags = strictHeapFlags(HEAP_MEGABYTES);
+    nodeFlags = [`--max-old-space-size=${HEAP_MEGABYTES}`];
     node = new NodeProcess({ id: 'n1', address }, { flags, nodeFlags });
     await node.start();
   });

@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import type { ForwardMessage } from '../../../src/peers/forward-messages.ts';
 import { RequestForwarder } from '../../../src/peers/forwarding.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
@@ -7,6 +6,7 @@ import { systemClock } from '../../../src/ports/system-clock.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { responderOf } from '../../shared/responders.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { withThresholds } from '../../shared/thresholds.ts';
 
 describe('requests that were forwarded to this node', () => {
@@ -55,7 +55,7 @@ describe('requests that were forwarded to this node', () => {
   });
 
   it('beyond a thousand pending requests, a short heap rejects further ones', () => {
-    setRoomMaker(bytes => 2 * bytes <= 5_000_000);
+    fakeRoom(() => false);
     try {
       for (let number = 1; number <= 1_025; number += 1) forward(number, 10_000);
       expect(responders).to.have.length(1_024);
@@ -63,7 +63,7 @@ describe('requests that were forwarded to this node', () => {
         .to.have.nested.property('outcome.error')
         .that.includes({ code: 'BUSY', definite: true });
     } finally {
-      setRoomMaker(() => true);
+      resetRoom();
     }
   });
 });

@@ -84,8 +84,8 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
       globalThis.held = Array.from({ length: 32 * 22 }, () => Array(4_096).fill(0));
       globalThis.pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_600) + '){3}');
       const outcome = outcomeOf(pattern, 'ж'.repeat(4_800));
-      for (let count = 0; count < 2; count += 1) PROCESS_HEAP.exceedsNow(0);
-      console.log(outcome, PROCESS_HEAP.exceedsNow(45_000_000));`);
+      for (let count = 0; count < 2; count += 1) PROCESS_HEAP.collect();
+      console.log(outcome, process.memoryUsage().heapUsed > 45_000_000);`);
     expect(output).to.equal('true false');
   });
 
@@ -94,8 +94,8 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
       globalThis.held = Array.from({ length: 32 * 78 }, () => Array(4_096).fill(0));
       globalThis.pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_000) + '){3}');
       const outcome = outcomeOf(pattern, 'ж'.repeat(3_000));
-      for (let count = 0; count < 2; count += 1) PROCESS_HEAP.exceedsNow(0);
-      console.log(outcome, PROCESS_HEAP.exceedsNow(101_000_000));`;
+      for (let count = 0; count < 2; count += 1) PROCESS_HEAP.collect();
+      console.log(outcome, process.memoryUsage().heapUsed > 101_000_000);`;
     expect(outputOf(script, 128)).to.equal('true false');
   });
 

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
 import { RE2JS } from 're2js';
 import { Rng } from '../../../sim/core/rng.ts';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { compileLinear, Pattern } from '../../../src/schema/pattern.ts';
 import { expandedAtomsOf } from '../../../src/schema/pattern-size.ts';
 import { Meter } from '../../../src/schema/work.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
 
 describe('the pattern of a schema', () => {
   it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
@@ -15,12 +15,12 @@ describe('the pattern of a schema', () => {
   it('a pattern that may be large gets RE2 only if the heap has room to compile it', () => {
     const source = `^(?:(?:${[...'abcdefghijklmnopqrstuvwxyz0123456789'].join('|')}|%20){1,500}-?)+$`;
     expect(compileLinear(source)).not.to.equal(undefined);
-    setRoomMaker(() => false);
+    fakeRoom(() => false);
     try {
       expect(compileLinear(source)).to.equal(undefined);
       expect(compileLinear('^.{1,1000}$')).not.to.equal(undefined);
     } finally {
-      setRoomMaker(() => true);
+      resetRoom();
     }
   });
 
@@ -79,11 +79,11 @@ describe('the pattern of a schema', () => {
   it('a long pattern matches even if the heap is short', () => {
     const pattern = new Pattern(`^(?:${'1[.]0\\.1|'.repeat(600)}ж+)$`);
     const meter = Object.assign(new Meter(), { runWithTimeout: (run: () => boolean) => run() });
-    setRoomMaker(() => false);
+    fakeRoom(() => false);
     try {
       expect(pattern.test('ж', meter)).to.equal(true);
     } finally {
-      setRoomMaker(() => true);
+      resetRoom();
     }
   });
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { evictSchemas, loadSchema, schemaCacheVersion } from '../../../src/schema/policy-schemas.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { policyWith, ruleOf } from './schemas.ts';
 
 describe('the cache of loaded schemas', () => {
@@ -46,12 +46,12 @@ describe('the parts that a schema compiles on first use', () => {
       rule: 'type',
     },
   };
-  afterEach(() => setRoomMaker(() => true));
+  afterEach(resetRoom);
 
   for (const [kind, { count, schemaOf, path, bad, rule }] of Object.entries(KINDS))
     it(`${kind} are counted, and are dropped and compiled again if the heap is short`, () => {
       const bytesAfterUse = (hasRoom: boolean) => {
-        setRoomMaker(() => hasRoom);
+        fakeRoom(() => hasRoom);
         const policy = policyWith({ properties: membersWith(count, schemaOf), $defs: { section } });
         expect(ruleOf(policy, `m0${path}`, '1')).to.equal('valid');
         const bytesBefore = evictSchemas([policy], Number.POSITIVE_INFINITY);

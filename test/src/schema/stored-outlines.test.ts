@@ -1,8 +1,8 @@
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../src/document/heap-room.ts';
 import { outlinesOf } from '../../../src/schema/stored-outlines.ts';
 import { Meter } from '../../../src/schema/work.ts';
 import { setThresholds } from '../../../src/tuning/thresholds.ts';
+import { fakeRoom, resetRoom } from '../../shared/room.ts';
 
 describe('the outlines of a store', () => {
   beforeEach(() => setThresholds({ validationCacheCharacters: 1_000, validationWorkPerStep: 500 }));
@@ -50,12 +50,12 @@ describe('the outlines of a store', () => {
 
   it('are all kept if they take a small part of the free heap', () => {
     const store = storeWith(200);
-    setRoomMaker(() => true, { freeHeapBytes: () => 1_000_000_000 });
+    fakeRoom(() => true, 1_000_000_000);
     try {
       const outlines = outlinesOf(store);
       for (let n = 0; n < 200; n += 1) outlines(`/${n % 100}/`);
     } finally {
-      setRoomMaker(() => true);
+      resetRoom();
     }
     expect(store.reads).to.have.length(100);
   });

@@ -27,7 +27,7 @@ describe('the state of a store as a whole', () => {
     image: JSON.stringify([...serializeStore(store)]),
     usage: store.quotaUsage.forUser(ANN),
     memory: store.memory,
-    values: [store.maxValueLength, store.maxValueBytes, store.mayHaveLargeValues],
+    values: [store.maxValueLength, store.mayHaveLargeValues],
   });
 
   it('a copy and a replaced store have every part of the state', () => {

@@ -1,21 +1,10 @@
 import { expect } from 'chai';
 import { closestMatch, closestNodeId } from '../../../src/text/suggestions.ts';
-import { jsonBytesOf, jsonBytesOfLong, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
+import { jsonBytesOf, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
 import { escapeInvisible, isLongerThan, truncateText } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 
 describe('string helpers', () => {
-  it('jsonBytesOfLong counts long strings exactly, wherever a character meets the end of a piece', () =>
-    withSeed(random => {
-      for (let time = 0; time < 200; time += 1) {
-        const tail = random
-          .text(['a', '"', '\n', '€', '\u{1f600}', '\ud83d', '\ude00'], 12)
-          .repeat(1 + random.below(2_000));
-        const value = { op: 'txn', list: [{ value: 'x'.repeat(8_180 + random.below(16)) + tail }, 1] };
-        expect(jsonBytesOfLong(value)).to.equal(Buffer.byteLength(JSON.stringify(value)));
-      }
-    }));
-
   it('isLongerThan measures a string in UTF-8 bytes', () =>
     withSeed(random => {
       for (let time = 0; time < 5_000; time += 1) {

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { JsonServer } from '../../../../src/api/etcd/json.ts';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { ClientConnection } from '../../../../src/net/client-connection.ts';
 import { long } from '../../../shared/long.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestHost } from '../../net/test-host.ts';
 import { type Any, gate, rejection } from './scripted-node.ts';
@@ -89,14 +89,6 @@ long.describe(
       expect(methods.call).to.include({ requestBytes: 2, needsLeader: false });
     });
 
-    it('the heap gets room before the bytes of a long request become text', async () => {
-      await open('/v3/kv/range');
-      const requestedBytes: number[] = [];
-      setRoomMaker(bytes => requestedBytes.push(bytes) > 0);
-      await write(`{"limit":1,"comment":"${'€'.repeat(1_000_000)}"}`).finally(() => setRoomMaker(() => true));
-      expect([requestedBytes[0], methods.requests.length]).to.deep.equal([4 * MIB, 1]);
-    });
-
     it('a unary reply is one body with its length, and releases its request', async () => {
       await open('/v3/kv/range', '{}');
       expect(await settled(methods.reply.open({ count: 1 }))).to.equal('200 ended {"count":"1"}');
@@ -128,9 +120,9 @@ long.describe(
 
     it('a large reply ends with an error of unknown outcome if the heap runs out', async () => {
       await open('/v3/kv/range', '{}');
-      setRoomMaker(() => false);
+      fakeRoom(() => false);
       const reply = { kvs: [{ value: 'x'.repeat(MIB) }] };
-      const summary = await settled(methods.reply.open(reply)).finally(() => setRoomMaker(() => true));
+      const summary = await settled(methods.reply.open(reply)).finally(resetRoom);
       expect(summary).to.match(/^503 ended .*no memory left for its reply/);
     });
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Listings } from '../../../../src/api/etcd/listings.ts';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { RecordingCall } from './scripted-node.ts';
 
 describe('concurrent listings of the etcd API', () => {
@@ -21,11 +21,11 @@ describe('concurrent listings of the etcd API', () => {
     return order;
   }
 
-  afterEach(() => setRoomMaker(() => true));
+  afterEach(resetRoom);
 
   it('a listing ends with an error once the heap has no room for its next page', async () => {
     let pageCount = 0;
-    setRoomMaker(() => pageCount < 5);
+    fakeRoom(() => pageCount < 5);
     const endless = new Listings().read(new RecordingCall(), async () => {
       pageCount += 1;
       return { rev: 1, items: Array(1_000).fill(0), next: pageCount < 10 ? 1 : null };

@@ -4,10 +4,10 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { deliverMessagesSingly } from '../../../../src/api/grpc/stream-guard.ts';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
 import { startNode } from '../../../shared/nodes.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { framed, openCall, replySize, stringFields } from '../../../shared/small-heap-node.ts';
 import { ANY_PORT } from '../../../shared/test-cluster.ts';
 
@@ -70,8 +70,8 @@ describe('native gRPC streams that take memory before they are admitted', () => 
       return size.finally(() => session.destroy());
     }
     expect(await sendBytewise()).to.be.at.least(0);
-    setRoomMaker(() => false);
-    expect(await sendBytewise().finally(() => setRoomMaker(() => true))).to.equal(-1);
+    fakeRoom(() => false);
+    expect(await sendBytewise().finally(resetRoom)).to.equal(-1);
   });
 
   it('a burst of calls to an unknown method disconnects its client only while the heap is exhausted', async () => {
@@ -87,7 +87,7 @@ describe('native gRPC streams that take memory before they are admitted', () => 
       return new Set(await Promise.all(calls).finally(() => session.destroy()));
     }
     expect(await statusesOfBurst()).to.eql(new Set([String(status.UNIMPLEMENTED)]));
-    setRoomMaker(() => false);
-    expect(await statusesOfBurst().finally(() => setRoomMaker(() => true))).to.include(undefined);
+    fakeRoom(() => false);
+    expect(await statusesOfBurst().finally(resetRoom)).to.include(undefined);
   });
 });

@@ -3,7 +3,6 @@ import type { OutgoingHttpHeaders } from 'node:http';
 import { request as securely } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
@@ -12,6 +11,7 @@ import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { advance, now, simulated } from '../../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 import { dial, sendHttp } from './http-client.ts';
@@ -66,8 +66,7 @@ describe(
       const idle: LineClient[] = [];
       while (idle.length <= 256) idle.push(await LineClient.connect(node.address));
       async function answersWithRoom(freeBytes: number) {
-        setRoomMaker(bytes => 2 * bytes <= freeBytes);
-        await advance(500); // for which a node remembers a shortage
+        fakeRoom(bytes => bytes <= freeBytes);
         const { error } = await LineClient.request(node.address, { op: 'get', key: '/app/db' });
         return {
           keys: (await get('/keys/app/db')).status,
@@ -78,11 +77,11 @@ describe(
       }
       try {
         const served = { keys: 200, probe: 200, lines: 'ok', openLines: true };
-        expect(await answersWithRoom(6_000_000)).to.eql({ ...served, keys: 503 });
-        expect(await answersWithRoom(4_000_000)).to.eql({ ...served, keys: 503, lines: 'BUSY' });
-        expect(await answersWithRoom(9_000_000)).to.eql(served);
+        expect(await answersWithRoom(0)).to.eql({ ...served, keys: 503 });
+        expect(await answersWithRoom(-1)).to.eql({ ...served, keys: 503, lines: 'BUSY' });
+        expect(await answersWithRoom(Number.POSITIVE_INFINITY)).to.eql(served);
       } finally {
-        setRoomMaker(() => true);
+        resetRoom();
         await Promise.all(idle.map(connection => connection.close()));
       }
     });

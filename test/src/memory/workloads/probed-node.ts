@@ -5,7 +5,6 @@ import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { LIMITS } from '../../../../src/wire/limits.ts';
 import type { Notice } from '../../../../src/wire/notice.ts';
 import { LineClient, type Reply } from '../../../../tools/shared/line-client.ts';
-import { strictHeapFlags } from '../../../../tools/shared/strict-heap.ts';
 import { eventually, startCluster } from '../../../shared/cluster.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { FIXTURE, txn } from './workload.ts';
@@ -43,7 +42,7 @@ export class ProbedNode {
       isDirect: true,
       flags: ['--etcd', '127.0.0.1:0', '--tail-entries', '1', '--catch-up-bytes', '1'],
       nodeFlags: () => [
-        ...strictHeapFlags(HEAP_MIB),
+        `--max-old-space-size=${HEAP_MIB}`,
         '--max-semi-space-size=2', // with a large one, a small heap gets only full collections
         '--expose-gc',
         '--single-threaded-gc', // which takes less CPU time in all

@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import { SimHeap } from '../../../../sim/world/sim-heap.ts';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import { Headroom } from '../../../../src/memory/headroom.ts';
 import { Ledger } from '../../../../src/memory/ledger.ts';
 import type { Entry } from '../../../../src/raft/log.ts';
@@ -8,6 +7,7 @@ import { hasMemoryForEntries } from '../../../../src/replica/memory/entry-admiss
 import { checkMemory, describeMemoryUse, isMemoryFull } from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { FakeNode } from '../fake-node.ts';
 
 const SET = { op: 'set', key: '/a', value: '' };
@@ -239,11 +239,11 @@ describe('metadata in a full memory', () => {
       Object.assign(node.context, { ledger, memory: new Headroom(ledger) });
       ledger.accounts.access.set(heldShare * ledger.heap.capacityBytes);
       Object.assign(node.state.log, { cachedBytes: (logShare * ledger.accounts.log.maxBytes) / 3 });
-      setRoomMaker(() => hasRoom);
+      fakeRoom(() => hasRoom);
       try {
         return !isTakenByFollower(node, SET);
       } finally {
-        setRoomMaker(() => true);
+        resetRoom();
       }
     };
     expect({

@@ -7,6 +7,7 @@ import { Store } from '../../../../src/state/store.ts';
 import { setThresholds } from '../../../../src/tuning/thresholds.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { FakeClient } from '../fake-client.ts';
 import { ANN, Call, FakeNode } from '../fake-node.ts';
 
@@ -52,10 +53,10 @@ describe('the queue of long range reads', () => {
   );
 
   it('long reads get BUSY when the heap runs out, and later ones are served again', () => {
-    const heap = Object.assign(node.heap, { exceeds: (): boolean => true });
+    fakeRoom(() => false);
     const calls = [read(), read()];
     node.clock.run();
-    heap.exceeds = () => false;
+    resetRoom();
     calls.push(read());
     node.clock.run();
     expect(calls.map(({ result }) => result)).to.deep.equal(['BUSY', 'BUSY', 'ok']);

@@ -1,12 +1,12 @@
 import { expect } from 'chai';
 import { SnapshotSource } from '../../../../src/disk/snapshot-format.ts';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
 import type { SnapshotHeader } from '../../../../src/ports/storage.ts';
 import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/backup.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { ImageReader, serializeStore } from '../../../../src/state/image.ts';
 import { Store } from '../../../../src/state/store.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { withThresholds } from '../../../shared/thresholds.ts';
 import { FakeClient } from '../fake-client.ts';
 import { Call, FakeNode, ManualClock } from '../fake-node.ts';
@@ -86,10 +86,12 @@ describe('streaming a backup', () => {
     expect(json).to.not.include(`"level":${node.store.level}`);
   });
 
+  afterEach(resetRoom);
+
   it('a stalled backup gets BUSY, and releases its copy, when the heap runs out', () => {
     const node = new FakeNode();
     Object.assign(node.storage, { snapshots: { openStream: () => ({ read: () => 'line' }) } });
-    Object.assign(node.heap, { exceeds: () => true });
+    fakeRoom(() => false);
     const call = new Call({ client });
     client.capacity = 1;
     streamBackup(node.context, call);
@@ -110,11 +112,11 @@ describe('streaming a backup', () => {
       streamBackup(node.context, call);
       return call.result;
     };
-    setRoomMaker(() => false);
+    fakeRoom(() => false);
     try {
       expect(Array.from({ length: 17 }, start)).to.deep.equal([...Array(16).fill('pending'), 'BUSY']);
     } finally {
-      setRoomMaker(() => true);
+      resetRoom();
     }
     expect(start()).to.equal('pending');
   });

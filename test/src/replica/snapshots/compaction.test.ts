@@ -4,6 +4,7 @@ import type { Entry, Position } from '../../../../src/raft/log.ts';
 import type { InstallSnapshot } from '../../../../src/raft/messages.ts';
 import type { LogRetention } from '../../../../src/raft/progress.ts';
 import { Compaction, type CompactionLimits } from '../../../../src/replica/snapshots/compaction.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { withThresholds } from '../../../shared/thresholds.ts';
 import { Call, FakeNode } from '../fake-node.ts';
 
@@ -161,9 +162,11 @@ describe('the snapshots that a replica takes', () => {
     expect([pauseAt(149), pauseAt(150)]).to.deep.equal([2, 0]);
   });
 
+  afterEach(resetRoom);
+
   it('a snapshot is urgent, and not throttled, from when the heap runs out until it is written', () => {
     const node = new CompactingNode({ entries: 1 });
-    Object.assign(node.heap, { exceeds: () => true });
+    fakeRoom(() => false);
     node.cycle(1);
     node.cycle(1);
     const stateOf = () => [node.memory.snapshot, node.writes[0]?.pacing.pauseAfter(1)];

@@ -147,22 +147,6 @@ describe('receiving a snapshot', () => {
     expect([node.text, node.saves.length, node.incoming.isTooLarge]).to.deep.equal(['a.', 0, true]);
   });
 
-  it('a snapshot is not saved while abandoned requests use the room that it needs', () => {
-    const { abandoned } = node.context.ledger;
-    let usedBytes = node.heap.capacityBytes / 2;
-    Object.assign(node.heap, { exceedsNow: (bytes: number) => usedBytes > bytes });
-    abandoned.add(usedBytes);
-    expect(abandoned.admit(false)).to.equal(true);
-    node.bytesPerCharacter = node.heap.capacityBytes / 2;
-    node.receive(0, ['.']);
-    node.cycle();
-    expect({ saves: node.saves.length, admits: abandoned.admit(false) }).to.eql({ saves: 0, admits: false });
-    usedBytes = 0;
-    abandoned.sweep(500);
-    node.cycle();
-    expect(node.saves).to.have.length(1);
-  });
-
   it('a snapshot that only just fits is saved, with a warning', () => {
     Object.assign(node.heap, { capacityBytes: 64 * 2 ** 20 });
     node.bytesPerCharacter = 55_000_000;

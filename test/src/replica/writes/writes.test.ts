@@ -17,6 +17,7 @@ import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { failed } from '../../../../src/wire/reply.ts';
 import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { Call, FakeNode, type Fields, ROOT } from '../fake-node.ts';
 
 const MAX_UNCOMMITTED_BYTES = 10_000;
@@ -352,11 +353,12 @@ describe('writes at the leader', () => {
     });
   }
 
+  afterEach(resetRoom);
+
   it('the removal of a role waits for a snapshot if the heap has no room for new lists of its users', () => {
     for (const role of ['unused', 'used']) apply(node.store, { op: 'set-role', role } as Command);
     apply(node.store, { op: 'set-user', user: 'ann', roles: ['used'] } as Command);
-    const usedBytes = node.heap.capacityBytes - node.memory.workingBytes;
-    Object.assign(node.heap, { exceeds: (maxBytes: number) => usedBytes > maxBytes });
+    fakeRoom(bytes => bytes === 0);
     startSnapshot();
     const isApplied = (role: string) =>
       node.applyEntry({ index: 11, term: 2, command: { op: 'remove-role', role }, size: 1 });

@@ -3,14 +3,13 @@
  * exist yet, and another node may have a smaller heap. But such a write has no session, so its results are no part of the
  * state, and each node can decide for itself whether to keep them.
  */
-import { requireRoom } from '../../document/heap-room.ts';
+import { hasRoom } from '../../memory/room.ts';
 import type { Command } from '../../state/command-levels.ts';
 import { failure } from '../../wire/errors.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 
 /** The heap is checked each time that the results have grown by this many entries, which take about 400 kB. */
 const ENTRIES_PER_CHECK = 4_096;
-const ROOM_FOR_RESULTS_BYTES = 2_500_000;
 
 const NO_ROOM = failure(
   'INTERNAL',
@@ -45,7 +44,7 @@ export class LargeResults {
     this.#kept.set(entries, entries.length);
     if (this.#uncheckedCount < ENTRIES_PER_CHECK) return true;
     this.#uncheckedCount = 0;
-    if (requireRoom(ROOM_FOR_RESULTS_BYTES)) return true;
+    if (hasRoom()) return true;
     // The rest of the write needs this memory. The caller has yet to charge the current list, and empties it itself.
     for (const earlier of this.#kept.keys()) if (earlier !== entries) earlier.length = 0;
     this.#kept = undefined;

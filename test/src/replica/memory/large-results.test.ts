@@ -1,18 +1,18 @@
 import { expect } from 'chai';
-import { setRoomMaker } from '../../../../src/document/heap-room.ts';
-import { LargeResults, withoutResults } from '../../../../src/replica/writes/large-results.ts';
+import { LargeResults, withoutResults } from '../../../../src/replica/memory/large-results.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../../../../src/wire/limits.ts';
 import { long } from '../../../shared/long.ts';
+import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { set, storeAfter } from '../../state/stores.ts';
 
 describe('the results of a transaction that reads the keys that it creates', () => {
   const sets = Array.from({ length: 100 }, (_, index) => set(`/${index}`));
   const then = [...sets, ...Array(100).fill({ op: 'range', key: '/', to: '0' })];
   const command = { op: 'txn', then, ticket: 'n2 1' } as Command;
-  afterEach(() => setRoomMaker(() => true));
+  afterEach(resetRoom);
 
   function replyAndHash() {
     const store = storeAfter();
@@ -26,7 +26,7 @@ describe('the results of a transaction that reads the keys that it creates', () 
 
   it('give way to an error if the heap runs out, and the state is the same', () => {
     const { hash } = replyAndHash();
-    setRoomMaker(() => false);
+    fakeRoom(() => false);
     expect(replyAndHash()).to.nested.include({ 'reply.error.definite': false, hash });
   });
 

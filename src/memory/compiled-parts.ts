@@ -1,9 +1,7 @@
-import { makeRoom } from '../document/heap-room.ts';
+import { hasRoom } from './room.ts';
 
 /** The heap is checked each time that the parts have grown by this much. */
 const CHECK_INTERVAL_BYTES = 2_000_000;
-/** The room that the parts must leave for other work. */
-const MIN_ROOM_BYTES = 8_000_000;
 
 let growthCount = 0;
 
@@ -29,7 +27,7 @@ export class CompiledParts {
   /** Counts a new part, which `drop` frees. This may first drop all earlier parts. */
   add(bytes: number, drop: () => void): void {
     if (this.#bytes + bytes - this.#checkedBytes >= CHECK_INTERVAL_BYTES) {
-      if (!makeRoom(MIN_ROOM_BYTES)) this.#dropAll();
+      if (!hasRoom(CHECK_INTERVAL_BYTES)) this.#dropAll();
       this.#checkedBytes = this.#bytes;
     }
     this.#bytes += bytes;
