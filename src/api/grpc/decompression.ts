@@ -1,9 +1,11 @@
 /* grpc-js decompresses the messages of all calls at once, before anything can charge them, and 11 kB may become 11 MB. */
+
 import { gunzipSync, inflateSync } from 'node:zlib';
 import { type ServerInterceptingCallInterface, status } from '@grpc/grpc-js';
 import { SerialQueue } from '../../net/serial-queue.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { MAX_MESSAGE_BYTES } from './peer-stream.ts';
+import { interceptDecompression, isCancelled } from './private-members.ts';
 import { PREFIX_BYTES } from './stream-guard.ts';
 
 const ALGORITHMS = new Map([
@@ -22,12 +24,6 @@ const TOO_LARGE_STATUS = {
 };
 const INVALID_STATUS = { code: status.INTERNAL, details: 'Failed to decompress message' };
 
-/** Private methods of a call, in the pinned version of grpc-js. */
-interface DecompressingCall {
-  decompressMessage(message: Buffer, encoding: string): Buffer | Promise<Buffer>;
-  checkCancelled(): boolean;
-}
-
 /** Decompresses one message at a time. In the thread pool, each would take several turns of a busy event loop. */
 export class Decompressor {
   readonly #clock: Clock;
@@ -39,17 +35,15 @@ export class Decompressor {
   }
 
   takeOver(call: ServerInterceptingCallInterface): void {
-    const internals = call as unknown as DecompressingCall;
-    const { decompressMessage } = internals;
-    internals.decompressMessage = (message, encoding) => {
+    interceptDecompression(call, (message, encoding) => {
       const algorithm = ALGORITHMS.get(encoding);
-      if (algorithm === undefined) return decompressMessage.call(call, message, encoding);
+      if (algorithm === undefined) return undefined;
       return this.#queue.run(async () => {
         if (this.#bytesSinceTurn >= BYTES_PER_TURN) await this.#awaitTurn();
-        if (internals.checkCancelled()) throw INVALID_STATUS;
+        if (isCancelled(call)) throw INVALID_STATUS;
         return this.#decompress(message.subarray(PREFIX_BYTES), algorithm);
       });
-    };
+    });
   }
 
   async #awaitTurn(): Promise<void> {

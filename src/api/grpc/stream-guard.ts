@@ -1,13 +1,13 @@
 /* Protects grpc-js from the HTTP/2 streams that it cannot handle. No interceptor runs early enough for that. */
+
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Readable } from 'node:stream';
 import type { Server } from '@grpc/grpc-js';
+import { interceptStreams, readerOf } from './private-members.ts';
 
 /** A compression flag, and the size of the message in four bytes. */
 export const PREFIX_BYTES = 5;
 const MANY_CHUNKS = 256;
-
-type StreamHandler = (interceptors: unknown, stream: ServerHttp2Stream, headers: unknown) => void;
 
 interface StreamListener {
   /** Gets the streams that grpc-js answers itself, such as calls of an unknown method. */
@@ -16,17 +16,14 @@ interface StreamListener {
   onManyChunks(stream: ServerHttp2Stream): void;
 }
 
-/** Wraps a private method of the pinned version of grpc-js. */
 export function guardStreams(server: Server, listener: StreamListener): void {
-  const internals = server as unknown as { _streamHandler: StreamHandler };
-  const handle = internals._streamHandler.bind(server);
-  internals._streamHandler = (interceptors, stream, headers) => {
+  interceptStreams(server, (stream, proceed) => {
     // Node.js reports the streams of a connection's first packet only after all its frames, so one may already be reset.
     // grpc-js would answer an unknown method or content type regardless, which throws.
     if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy();
     else {
-      handle(interceptors, stream, headers);
-      if (stream.listenerCount('data') === 0) listener.onRejected(stream);
+      proceed();
+      if (readerOf(stream) === undefined) listener.onRejected(stream);
       else deliverMessagesSingly(stream);
       const push = stream.push.bind(stream);
       let chunkCount = 0;
@@ -36,7 +33,7 @@ export function guardStreams(server: Server, listener: StreamListener): void {
         return push(chunk);
       };
     }
-  };
+  });
 }
 
 /**
@@ -44,7 +41,8 @@ export function guardStreams(server: Server, listener: StreamListener): void {
  * stream after a message, so the rest of the chunk can wait there.
  */
 export function deliverMessagesSingly(stream: Readable): void {
-  const [receive] = stream.listeners('data') as [(chunk: Buffer) => void];
+  const receive = readerOf(stream);
+  if (receive === undefined) return;
   const boundaries = new MessageBoundaries();
   const onData = (chunk: Buffer): void => {
     let start = 0;

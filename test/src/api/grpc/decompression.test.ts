@@ -1,7 +1,6 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { deflateSync, gzipSync } from 'node:zlib';
 import { Client, compressionAlgorithms, credentials, status } from '@grpc/grpc-js';
-import { BaseServerInterceptingCall } from '@grpc/grpc-js/build/src/server-interceptors.js';
 import { expect } from 'chai';
 import { Decompressor } from '../../../../src/api/grpc/decompression.ts';
 import { MAX_MESSAGE_BYTES } from '../../../../src/api/grpc/peer-stream.ts';
@@ -41,11 +40,6 @@ describe('compressed requests on the native gRPC port', () => {
     } while (turns.length > 0);
     return counts;
   }
-
-  it('the installed grpc-js has the private methods that the node relies on', () => {
-    expect(BaseServerInterceptingCall).to.respondTo('decompressMessage').and.respondTo('checkCancelled');
-    expect(String(BaseServerInterceptingCall)).to.include('this.decompressMessage(');
-  });
 
   it('one turn of the event loop decompresses about 8 MiB', async () => {
     expect(await countsPerTurn(7, 3_000_000)).to.eql([3, 3, 1]);
