@@ -10,6 +10,8 @@ import { MIN_RUNTIME_BYTES } from './headroom.ts';
 import { LIMIT_RATIO } from './room.ts';
 
 const MEBIBYTE = 1_048_576;
+/** Such a heap has 358 MiB left when it is full of data, which holds the most that one request takes. */
+const RECOMMENDED_MEBIBYTES = 1_024;
 const HEAP_STEP_MEBIBYTES = 64;
 /**
  * V8 limits the pages of the heap, which are about 3 MiB larger than the objects in them even in a small heap. Once no
@@ -61,6 +63,18 @@ export function admitWithoutMargin(heap: Heap, stateBytes: number): void {
 /** Whether a state of this estimated size would leave less than the margin free. */
 export function needsMargin(heap: Heap, stateBytes: number): boolean {
   return stateBytes + MIN_RUNTIME_BYTES > heap.capacityBytes - marginBytesOf(heap);
+}
+
+/** Warns, and returns true, if the data takes more than half of a heap that is smaller than recommended. */
+export function warnIfHeapIsSmall({ capacityBytes }: Heap, stateBytes: number): boolean {
+  const mebibytes = Math.round(capacityBytes / MEBIBYTE);
+  if (mebibytes >= RECOMMENDED_MEBIBYTES || stateBytes <= capacityBytes / 2) return false;
+  const message =
+    `the data of this node takes more than half of its heap of ${mebibytes} MiB, so an extreme burst of requests ` +
+    'could end the process. No acknowledged write would be lost. ' +
+    `Raise --max-old-space-size in NODE_OPTIONS to the recommended ${RECOMMENDED_MEBIBYTES} or more`;
+  emitEvent({ event: 'memory', level: 'warn', message });
+  return true;
 }
 
 /** Gives the advice before the node goes on, since V8 may abort it. */

@@ -2,6 +2,7 @@ import {
   HeapTooSmallError,
   isAboutToAbort,
   marginBytesOf,
+  warnIfHeapIsSmall,
   warnOfTightHeap,
 } from '../../memory/heap-too-small.ts';
 import { decodedLogBytes } from '../../memory/sizes.ts';
@@ -28,6 +29,7 @@ export class StoreMemory {
   readonly #recoveredIndex: number;
   readonly #initialStateBytes: number;
   #hasWarnedOfTightHeap = false;
+  #hasWarnedOfSmallHeap = false;
   #earlyCompactions = 0;
   /** Until this time, the history may reach back less than its retention time. */
   #shortUntil = Number.NEGATIVE_INFINITY;
@@ -68,6 +70,7 @@ export class StoreMemory {
     this.#fitSchemas();
     state.isFull = memory.isFull;
     this.#stopIfLogDoesNotFit();
+    this.#hasWarnedOfSmallHeap ||= warnIfHeapIsSmall(ledger.heap, stateBytesOf(store));
   }
 
   #fitLogCache(): void {

@@ -167,3 +167,32 @@ describe('the applied entries that a leader keeps for a lagging follower', () =>
     expect(cachedShareAt(0.88)).to.be.within(1 / 128, 1 / 64);
   });
 });
+
+describe('the advice to use the recommended heap', () => {
+  /** The warnings of a node whose data takes these shares of its heap in turn. */
+  function warningsAt(heapMebibytes: number, ...shares: number[]): string[] {
+    const { context, store } = new FakeNode();
+    const ledger = new Ledger(new SimHeap(heapMebibytes * 1_048_576));
+    const storeMemory = new StoreMemory({ ...context, ledger, memory: new Headroom(ledger) });
+    const warnings: string[] = [];
+    const removeListener = addEventsListener(({ message }) => warnings.push(message));
+    for (const share of shares) {
+      const value = { ...store.memory, keys: share * ledger.heap.capacityBytes };
+      Object.defineProperty(store, 'memory', { value, configurable: true });
+      storeMemory.update();
+    }
+    removeListener();
+    return warnings;
+  }
+
+  it('a smaller heap gets it once, when the data passes half of it', () => {
+    expect(warningsAt(256, 0.49)).to.eql([]);
+    const warnings = warningsAt(256, 0.49, 0.51, 0.6, 0.1, 0.6);
+    expect(warnings).to.have.length(1);
+    expect(warnings[0]).to.match(/half of its heap of 256 MiB.* recommended 1024/);
+  });
+
+  it('a heap of 1 GiB never gets it', () => {
+    expect(warningsAt(1_024, 0.64)).to.eql([]);
+  });
+});
