@@ -42,7 +42,14 @@ export const MESSAGE_FIELDS: {
   },
   'heartbeat-answer': {
     numbers: ['term', 'round'],
-    optional: { full: 'boolean', at: 'number', hash: 'string', refused: 'string', sent: 'number' },
+    optional: {
+      full: 'boolean',
+      at: 'number',
+      hash: 'string',
+      refused: 'string',
+      sent: 'number',
+      loading: 'boolean',
+    },
   },
   'read-index': { numbers: ['term', 'number'] },
   'read-index-answer': { numbers: ['term', 'number', 'index'], optional: { time: 'number' } },

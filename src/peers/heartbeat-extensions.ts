@@ -38,6 +38,8 @@ export interface ExtendedHeartbeatResponse
     Partial<Omit<StateHashCheck, 'hasMajority'>> {
   /** Failed logins at the follower (see `FailedLoginReports`). */
   readonly failedLogins?: FailedLogins;
+  /** The follower is loading a snapshot, and takes no entries until it has finished. */
+  readonly loading?: boolean;
 }
 
 export interface ExtendedReadIndexResponse extends ReadIndexResponse, Pick<ExtendedHeartbeat, 'time'> {}

@@ -77,7 +77,7 @@ export class Messenger {
     const { consistency, failedLogins, health, renewals } = this.#dependencies;
     const annotated = consistency.annotate(to, message);
     return annotated.type === 'heartbeat-answer'
-      ? failedLogins.annotate(annotated)
+      ? health.annotateResponse(failedLogins.annotate(annotated))
       : health.annotate(to, renewals.annotate(annotated));
   }
 
@@ -88,6 +88,9 @@ export class Messenger {
     if (message.type === 'heartbeat') {
       health.onHeartbeat(message);
       renewals.onHeartbeat(message);
-    } else if (message.failedLogins !== undefined) failedLogins.receive(message.failedLogins);
+    } else {
+      health.onResponse(from, message);
+      if (message.failedLogins !== undefined) failedLogins.receive(message.failedLogins);
+    }
   }
 }

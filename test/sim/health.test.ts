@@ -262,6 +262,26 @@ describe('health is derived from progress', () => {
     );
   });
 
+  long.it('a follower that takes long to load a snapshot raises no alarm', () => {
+    simulate(
+      (cluster, n1, _n2, n3) => {
+        cluster.leaveThirdBehind();
+        cluster.driver.world.start(n3);
+        const loader = n3.replica?.internals.loader;
+        if (loader === undefined) throw new Error('n3 has not started');
+        const { runSlice } = loader;
+        loader.runSlice = () => {};
+        cluster.write();
+        expect(loader.isLoading).to.equal(true);
+        loader.runSlice = runSlice;
+        cluster.write();
+        expect(statusOf(n3).applied).to.equal(statusOf(n1).applied);
+        expect(cluster.warnings).to.deep.equal([]);
+      },
+      { limits: SNAPSHOT_LIMITS },
+    );
+  });
+
   long.it('an idle cluster, slow disks and slow links raise no alarm', () => {
     const { warnings } = simulate((cluster, ...nodes) => {
       cluster.driver.elapse(15_000);

@@ -1,4 +1,4 @@
-import type { ExtendedHeartbeat } from '../../peers/heartbeat-extensions.ts';
+import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../../peers/heartbeat-extensions.ts';
 import type { Progress } from '../../raft/progress.ts';
 import { NODE_STALLED_AFTER_MS } from '../../wire/limits.ts';
 import { type Notice, notice } from '../../wire/notice.ts';
@@ -53,14 +53,19 @@ export class Health {
     const elapsedMs = Math.min(now - this.#sampledAt, MAX_SAMPLE_MS);
     this.#sampledAt = now;
     this.#diskTimer.sample(elapsedMs, durableMark, writtenMark);
-    const isLoadingSnapshot = state.lastApplied < state.snapshot.index;
     const isApplyWaiting = state.lastApplied === this.#lastApplied && state.lastApplied < state.commitIndex;
-    this.#applyWaitedMs = isApplyWaiting && !isLoadingSnapshot ? this.#applyWaitedMs + elapsedMs : 0;
+    this.#applyWaitedMs = isApplyWaiting && !this.#isLoadingSnapshot ? this.#applyWaitedMs + elapsedMs : 0;
     this.#lastApplied = state.lastApplied;
     // Disregard the leader's report if a disk stall explains it. The report outlasts the stall briefly.
-    const isReportedStuck = this.isReportedStuck && !this.#diskTimer.isStalled;
+    // A leader before 0.9.0 also reports a node that is loading a snapshot.
+    const isReportedStuck = this.isReportedStuck && !this.#diskTimer.isStalled && !this.#isLoadingSnapshot;
     this.#reportedStuckMs = isReportedStuck ? this.#reportedStuckMs + elapsedMs : 0;
     if (state.role === 'leader') this.#sampleAsLeader(elapsedMs);
+  }
+
+  get #isLoadingSnapshot(): boolean {
+    const { lastApplied, snapshot } = this.#context.state;
+    return lastApplied < snapshot.index;
   }
 
   #sampleAsLeader(elapsedMs: number): void {
@@ -122,6 +127,14 @@ export class Health {
     const stalled = this.#isCommitStalled;
     if (!stuck && !stalled) return heartbeat;
     return { ...heartbeat, ...(stalled && { stalled }), ...(stuck && { stuck }) };
+  }
+
+  annotateResponse(response: ExtendedHeartbeatResponse): ExtendedHeartbeatResponse {
+    return this.#isLoadingSnapshot ? { ...response, loading: true } : response;
+  }
+
+  onResponse(from: string, { loading }: ExtendedHeartbeatResponse): void {
+    if (loading === true) this.#timerOf(from)?.onProgress();
   }
 
   /** At the leader: whether a member responds to heartbeats, but does not catch up. */

@@ -63,6 +63,11 @@ export class MemberTimer {
     return this.#stuckMs >= this.#timeoutMs;
   }
 
+  /** The member has reported progress that its indexes do not show. */
+  onProgress(): void {
+    this.#stuckMs = 0;
+  }
+
   sample(elapsedMs: number, progress: Progress, lastIndex: number): void {
     const isActive = progress.isActive || progress.wasActive;
     this.#silentMs = isActive ? 0 : this.#silentMs + elapsedMs;
