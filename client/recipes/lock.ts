@@ -1,3 +1,4 @@
+import { sleep } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -12,6 +13,7 @@ import { watch } from './watch.ts';
 
 const LOCKS_PREFIX = '/locks/';
 const ELECTIONS_PREFIX = '/elections/';
+const OUTAGE_POLL_INTERVAL_MS = 250;
 
 /** What locks and leaderships have in common. */
 interface HeldEntry {
@@ -122,7 +124,7 @@ export async function elect(
  * Waits until this client is first in the queue. If the wait ends earlier, the error names the holder.
  *
  * `wait` limits the wait for a holder, not for the network. If no holder is known by then, the lock may be free, so the
- * attempt gets one more request timeout to find out, unless every node has already proved unreachable.
+ * attempt gets one more request timeout to find out, unless the cluster proves unavailable first.
  */
 async function waitForTurn(
   context: ClientContext,
@@ -135,18 +137,21 @@ async function waitForTurn(
     throw localError('BAD_REQUEST', `"wait" must be a non-negative number of seconds`, { op: 'lock' });
   const { awakeClock, timeout } = context;
   const waitController = new AbortController();
+  const stopWaiting = () => waitController.abort();
+  const pollController = new AbortController();
   let holder: string | undefined;
   let isWaitOver = wait === 0;
   const onWaitOver = () => {
     isWaitOver = true;
-    if (holder !== undefined || context.isUnreachable) waitController.abort();
-    else timer = awakeClock.after(timeout, () => waitController.abort());
+    if (holder !== undefined) return stopWaiting();
+    timer = awakeClock.after(timeout, stopWaiting);
+    waitForOutage(context, pollController.signal).then(stopWaiting, () => {});
   };
   let timer = wait ? awakeClock.after(wait * 1_000, onWaitOver) : undefined;
   const onWait = (first: Leader) => {
     holder = first.value;
     options.onWait?.(first);
-    if (isWaitOver) waitController.abort();
+    if (isWaitOver) stopWaiting();
   };
   const { signal } = options;
   try {
@@ -166,7 +171,17 @@ async function waitForTurn(
     throw localError('CONFLICT', message, { op: 'lock' }, details);
   } finally {
     timer?.stop();
+    pollController.abort();
   }
+}
+
+/**
+ * Resolves when no node is reachable, or the connected one has no leader. It asks for the status, since a node holds a
+ * write for seconds before it answers NO_LEADER.
+ */
+async function waitForOutage(context: ClientContext, signal: AbortSignal): Promise<void> {
+  while (!context.isUnreachable && (await context.request('status', {}, { signal })).leader !== null)
+    await sleep(context.clock, OUTAGE_POLL_INTERVAL_MS, signal);
 }
 
 export async function leader(

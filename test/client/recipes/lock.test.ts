@@ -8,7 +8,7 @@ import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
-import { date, now, simulated, simulation } from '../../shared/simulated.ts';
+import { advance, date, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe(
@@ -173,6 +173,19 @@ describe(
       const error = await failureOf<ClientError>(cluster.client().lock('refused', { wait: 1 }));
       expect(error.failure).to.include({ code: 'TIMEOUT', definite: true, holder: undefined });
       expect(now() - startedAt).to.be.within(1_000, 1_001);
+    });
+
+    it('a limited wait for a lock ends on time if the nodes have no leader', async () => {
+      const connected = cluster.client();
+      await connected.set('/a', '');
+      cluster.partition(cluster.ids.map(id => [id]));
+      await advance(3_000);
+      for (const client of [connected, cluster.client()]) {
+        const startedAt = now();
+        const error = await failureOf<ClientError>(client.lock('leaderless', { wait: 1 }));
+        expect(error.failure).to.include({ code: 'TIMEOUT', definite: true, holder: undefined });
+        expect(now() - startedAt).to.be.within(1_000, 1_050);
+      }
     });
 
     it('locks whose names share a prefix are independent', async () => {
