@@ -1,8 +1,10 @@
 import type { StatusReply } from '../../client/results.ts';
+import { OPS } from '../../src/wire/ops.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
 import { formatCount } from '../program/output.ts';
 import {
   hasLostData,
+  isSilent,
   type MemberProbe,
   mismatchOf,
   noticesIn,
@@ -11,6 +13,8 @@ import {
 } from './member-probes.ts';
 
 const LAG_WARNING_ENTRIES = 1_000;
+/** Shorter than the wait for a member, so that such a heartbeat was sent while the leader did not answer this machine. */
+const RECENT_HEARTBEAT_MS = 750;
 const NO_TOLERANCE_NOTE = ': the cluster cannot tolerate another failure';
 export const SINGLE_NODE_FINDING =
   'This is a single node with one copy of the data: no other node can take over when it fails.';
@@ -24,8 +28,8 @@ export class ClusterHealth {
   /** The members that responded and have the expected identity. */
   readonly #responding: readonly StatusReply[];
   /**
-   * The id of the leader. If the leader denies this client its status, the id is taken from the seed, which is reliable
-   * because a leader without a majority steps down.
+   * The id of the leader. If this client cannot read the leader's status, the id is taken from the seed, which is
+   * reliable because a leader without a majority steps down.
    */
   readonly #leaderId: string | undefined;
   readonly #voters: { readonly total: number; readonly reachable: number; readonly needed: number };
@@ -36,7 +40,8 @@ export class ClusterHealth {
     const expected = probes.filter(probe => mismatchOf(seed, probe) === undefined);
     this.#responding = expected.flatMap(probe => statusOf(probe) ?? []);
     this.leader = this.#responding.filter(({ role }) => role === 'leader').sort((a, b) => b.term - a.term)[0];
-    this.#leaderId = this.leader?.node ?? this.#idsThatAre('denied').find(id => id === seed.leader?.id);
+    const isDenied = this.#idsThatAre('denied').some(id => id === seed.leader?.id);
+    this.#leaderId = this.leader?.node ?? (isDenied || this.#seedHearsLeader ? seed.leader?.id : undefined);
     const total = probes.filter(isVoter).length;
     const reachable = expected.filter(probe => isVoter(probe) && probe.is !== 'unreachable').length;
     this.#voters = { total, reachable, needed: majorityOf(total) };
@@ -52,7 +57,10 @@ export class ClusterHealth {
   get findings(): string[] {
     if (this.#seed.role === 'single') return [SINGLE_NODE_FINDING];
     const problems = this.#problems;
-    const sentences = problems.length > 0 ? [...problems, ...this.#levelHold()] : [...this.#healthySummary()];
+    const sentences =
+      problems.length > 0
+        ? [...problems, ...this.#levelHold(), ...this.#denials()]
+        : [...this.#healthySummary()];
     return sentences.map(sentence => `${sentence}.`);
   }
 
@@ -67,9 +75,19 @@ export class ClusterHealth {
     if (role === 'uninitialised' || this.#conflictingNodes.length > 0) return false;
     if (isCommitStalled(leader ?? this.#seed)) return false;
     const isMajorityReachable = this.#voters.reachable >= this.#voters.needed;
-    if (leader === undefined) return this.#leaderId !== undefined && isMajorityReachable;
+    if (leader === undefined)
+      return this.#seedHearsLeader || (this.#leaderId !== undefined && isMajorityReachable);
     const hasQuorum = tolerableFailures(leader.members) >= this.#stuckVoters(leader).length;
     return hasQuorum && (isMajorityReachable || this.#reachesMajority(leader));
+  }
+
+  /** Whether the leader gives this machine no status, but still sends heartbeats, and so has a majority. */
+  get #seedHearsLeader(): boolean {
+    const { stage, leader, silence = Number.POSITIVE_INFINITY } = this.#seed;
+    // The fixed leader of earlier stages never steps down.
+    if (this.leader !== undefined || stage < OPS['transfer-leader'].stage) return false;
+    const isLeaderSilent = this.#probes.some(probe => probe.member.id === leader?.id && isSilent(probe));
+    return isLeaderSilent && silence < RECENT_HEARTBEAT_MS;
   }
 
   get #problems(): string[] {
@@ -95,12 +113,16 @@ export class ClusterHealth {
     // Scripts match this line.
     yield `All is well: ${count === 1 ? 'the only member answers' : `all ${count} members answer`}, and ${this.#leaderId} leads`;
     yield* this.#levelHold();
-    const denial = this.#probes.find(probe => probe.is === 'denied');
-    if (denial !== undefined)
-      yield `The status of ${this.#idsThatAre('denied').join(', ')} cannot be read from this machine: ${denial.reason}`;
+    yield* this.#denials();
     const { total } = this.#voters;
     if (total <= 2)
       yield `With ${total === 1 ? 'one voter' : 'two voters'}, a single failure stops writes. A cluster of three voters tolerates one failure`;
+  }
+
+  *#denials(): Generator<string> {
+    const denial = this.#probes.find(probe => probe.is === 'denied');
+    if (denial !== undefined)
+      yield `The status of ${this.#idsThatAre('denied').join(', ')} cannot be read from this machine: ${denial.reason}`;
   }
 
   /** Reports a held feature level and the operations that it blocks. Older versions do not report holds. */
@@ -208,6 +230,10 @@ export class ClusterHealth {
     const count = `${reachable} of ${formatCount(total, 'voter')} ${reachable === 1 ? 'answers' : 'answer'}`;
     const isStalled = leader !== undefined && isCommitStalled(leader);
     if (reachable >= needed) return [reachable === needed && !isStalled ? count + NO_TOLERANCE_NOTE : count];
+    if (this.#seedHearsLeader)
+      return [
+        `Only ${count} from this machine, but ${this.#seed.node} still hears from the leader ${this.#leaderId}, so a majority is running`,
+      ];
     if (leader === undefined || !this.#reachesMajority(leader))
       return [
         `Only ${count}, and ${needed} are needed: writes and linearizable reads are blocked. If the others are permanently lost, see raftline recover --help`,

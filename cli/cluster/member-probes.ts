@@ -1,5 +1,6 @@
 /** Asks each member of a cluster for its status, and decides which of the replies belong to that cluster. */
 import { ClientError, connect } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
 
 const MEMBER_TIMEOUT_MS = 1_500;
@@ -10,7 +11,7 @@ export type ReportedNotice = Pick<Notice, 'message'> & Partial<Notice>;
 /** How a member responded to `status`. */
 export type MemberProbe = { readonly member: MemberStatus } & (
   | { readonly is: 'responding'; readonly status: StatusReply }
-  /** It is up, but does not allow this client to read its status. */
+  /** It is up, but does not allow this client to read its status, or has not checked its password in time. */
   | { readonly is: 'denied'; readonly reason: string }
   /** It belongs to no cluster. Such a node has no users, so it sends remote clients only an error with these facts. */
   | { readonly is: 'uninitialised'; readonly isLost: boolean; readonly notices: readonly ReportedNotice[] }
@@ -38,13 +39,13 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
     if (!(error instanceof Error)) throw error;
     const { message } = error;
     const failure = error instanceof ClientError ? error.failure : undefined;
-    if (failure?.code === 'NODE_UNREACHABLE') {
-      const { reason = message, refused } = failure;
-      return { member, is: 'unreachable', reason: String(reason), isRefused: refused === true };
-    }
-    // A node that has lost its data has no users, so every login fails there. Retry without one.
-    const status = await fetchStatus(member, signal, { user: '' }).catch(() => undefined);
-    if (status !== undefined) return { member, is: 'responding', status };
+    const reason = failure?.code === 'NODE_UNREACHABLE' ? String(failure.reason ?? message) : message;
+    if (failure?.refused === true) return { member, is: 'unreachable', reason, isRefused: true };
+    // Retry without the login. It fails at a node that has lost its data, and is slow while many clients log in.
+    const anonymous = process.env.RAFTLINE_USER
+      ? await fetchStatus(member, signal, { user: '' }).catch((cause: Error) => cause)
+      : error;
+    if (!(anonymous instanceof Error)) return { member, is: 'responding', status: anonymous };
     if (failure?.code === 'NOT_INITIALISED') {
       const details = failure as Pick<StatusReply, 'lost' | 'notices'>;
       const notices = details.notices ?? releasedNotices(member.id, message);
@@ -53,7 +54,9 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
     }
     if (failure?.code === 'UNAUTHENTICATED' || failure?.code === 'DENIED')
       return { member, is: 'denied', reason: message };
-    return { member, is: 'unreachable', reason: message, isRefused: false };
+    if (hasCode(anonymous, 'UNAUTHENTICATED'))
+      return { member, is: 'denied', reason: `the login takes over ${MEMBER_TIMEOUT_MS / 1_000} s` };
+    return { member, is: 'unreachable', reason, isRefused: false };
   }
 }
 
@@ -68,6 +71,11 @@ async function fetchStatus(
 
 export function statusOf(probe: MemberProbe): StatusReply | undefined {
   return probe.is === 'responding' ? probe.status : undefined;
+}
+
+/** Whether the member may be running although it has not answered. */
+export function isSilent(probe: MemberProbe): boolean {
+  return probe.is === 'unreachable' && !probe.isRefused;
 }
 
 export function hasLostData(probe: MemberProbe): boolean {

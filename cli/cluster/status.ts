@@ -8,7 +8,7 @@ import { type CommandContext, clientCommand, sendRequest } from '../program/comm
 import { alignColumns } from '../program/layout.ts';
 import { colourise, formatCount, print, reportError } from '../program/output.ts';
 import { ClusterHealth, SINGLE_NODE_FINDING } from './cluster-health.ts';
-import { type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
+import { isSilent, type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
 const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
@@ -21,7 +21,8 @@ export const status = clientCommand({
   usage: 'status [--watch]',
   details: `Gets the member list from one node, then queries each member. REACHABLE shows which members respond to this machine. Exits
 with 0 if the cluster is available (its leader reaches a majority of the voters, and writes commit), with 1 if it is not,
-and with 3 if the first node does not respond.
+and with 3 if the first node does not respond. A store whose memory is full is reported, but the exit status is 0: it still
+serves reads and deletes.
 
 With --json, prints only the first node's reply, and exits with 0 if there is one.
 
@@ -44,7 +45,7 @@ async function printStatus(context: CommandContext, prefix: string): Promise<num
   if (context.isJson) return 0;
   if (seedStatus.node === undefined || !Array.isArray(seedStatus.members))
     return printBriefStatus(seedStatus, prefix);
-  const report = healthReportOf(seedStatus, await probeMembers(seedStatus, context.signal));
+  const report = await surveyCluster(context.client, seedStatus, context.signal);
   const memoryLines = process.stdout.isTTY ? formatMemory(seedStatus) : '';
   await print(prefix + formatStatus(report) + memoryLines);
   return report.state === 'unavailable' ? 1 : 0;
@@ -92,8 +93,18 @@ async function watchStatus(context: CommandContext): Promise<number> {
 
 /** What `status` prints, as data for the console. */
 export async function reportHealth(client: Client): Promise<Health> {
-  const seedStatus = await client.status();
-  return healthReportOf(seedStatus, await probeMembers(seedStatus));
+  return surveyCluster(client, await client.status());
+}
+
+async function surveyCluster(client: Client, seedStatus: StatusReply, signal?: AbortSignal): Promise<Health> {
+  const probes = await probeMembers(seedStatus, signal);
+  if (!probes.some(isSilent)) return healthReportOf(seedStatus, probes);
+  // Only a new status shows whether the seed has heard from the members that have kept this machine waiting.
+  const latest = await client.status(signal && { signal }).catch(() => undefined);
+  const seed = latest?.node === seedStatus.node ? latest : seedStatus;
+  const withLatest = (probe: MemberProbe) =>
+    statusOf(probe) === seedStatus ? { ...probe, status: seed } : probe;
+  return healthReportOf(seed, probes.map(withLatest));
 }
 
 export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {

@@ -5,9 +5,11 @@ import { formatMemory, formatStatus, healthReportOf } from '../../../cli/cluster
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import { notice as noticeOf } from '../../../src/wire/notice.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { runInProcess } from '../../shared/program.ts';
+import { long } from '../../shared/long.ts';
+import { InProcessProgram, runInProcess } from '../../shared/program.ts';
 import { reply, startScriptedServer } from '../../shared/scripted-server.ts';
-import { simulated } from '../../shared/simulated.ts';
+import { advance, simulated, simulation } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 const address = (id: string) => `10.0.0.${id.slice(1)}:7001`;
 
@@ -440,6 +442,51 @@ describe(
       const { out } = await runInProcess(['status', '--address', survivor.address]);
       expect(out).to.include('raftline recover --data DIR --survivor').and.not.include('remove-node');
       await Promise.all([survivor.close(), empty.close()]);
+    });
+  }),
+);
+
+describe(
+  'raftline status with slow members',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({});
+
+    long.it('a member that only takes long over the login counts as running', async () => {
+      const [leader = '', seed = ''] = await cluster.idsFromLeader();
+      await cluster.request(leader, { op: 'set-user', user: 'root', password: 'secret', all: true });
+      await cluster.request(leader, { op: 'access', on: true });
+      // Wrong passwords make the right one wait for their hashes.
+      const logins = cluster.ids
+        .filter(id => id !== seed)
+        .flatMap(id =>
+          Array.from({ length: 15 }, (_, n) =>
+            cluster.request(id, { op: 'auth', user: 'root', password: `${n}` }),
+          ),
+        );
+      await advance(50);
+      cluster.env = { RAFTLINE_USER: 'root', RAFTLINE_PASSWORD: 'secret' };
+      const { status, out } = await cluster.run('status', '--address', cluster.address(seed));
+      await Promise.all(logins);
+      expect(out).to.include('the login takes over 1.5 s').and.not.include('recover');
+      expect(status).to.equal(0);
+    });
+
+    long.it('the quorum is not lost while a follower hears from its leader', async () => {
+      const [leader = '', seed = '', other = ''] = await cluster.idsFromLeader();
+      const host = simulation().createHost('operator');
+      simulation().network.partition([[host.name], [leader, other]]);
+      const program = new InProcessProgram(['status', '--address', cluster.address(seed)], {}, host);
+      const { status, out } = await program.finish();
+      expect(out).to.include(`${seed} still hears from the leader ${leader}`).and.not.include('recover');
+      expect(status).to.equal(0);
+    });
+
+    long.it('the quorum is lost if the silent members have just stopped', async () => {
+      const [leader = '', seed = '', other = ''] = await cluster.idsFromLeader();
+      for (const id of [leader, other]) cluster.node(id).pause();
+      const { status, out } = await cluster.run('status', '--address', cluster.address(seed));
+      expect(out).to.include('raftline recover');
+      expect(status).to.equal(1);
     });
   }),
 );
