@@ -55,6 +55,16 @@ describe('applying commands', () => {
     expect(needsTime({ op: 'add', key: '/a', by: 1, window: 5 } as WriteRequest)).to.equal(true);
   });
 
+  it('a transaction is timestamped if any branch of a nested one has a TTL', () => {
+    const expiring = set('/a', 'x', { ttl: 5 });
+    const isTimestamped = (nested: object) => needsTime(txn(txn(nested)) as WriteRequest);
+    expect({
+      inThen: isTimestamped(txn(expiring)),
+      inElse: isTimestamped({ ...txn(), else: [expiring] }),
+      withoutTtl: isTimestamped(txn(set('/a', 'x'))),
+    }).to.deep.equal({ inThen: true, inElse: true, withoutTtl: false });
+  });
+
   it('the reply to a set-user says whether the user has a password', () => {
     const store = storeAfter();
     const replies = [{}, { hash: 'h' }, {}].map(fields =>

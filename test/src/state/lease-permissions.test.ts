@@ -55,6 +55,20 @@ describe('permissions for leases', () => {
     expect(read(store, { op: 'leases', lease: OWNED }, bob).leases).to.deep.equal([]);
   });
 
+  for (const [kind, forbidden] of [
+    ['text', '/р'],
+    ['binary', '/\udcff'],
+  ] as const)
+    it(`a forbidden ${kind} key is found after a permitted prefix whose end is not valid UTF-8`, () => {
+      const { store, ann, asAdmin } = setUp();
+      // `п` is D0 BF, so the range of the prefix ends at D0 C0.
+      asAdmin({ op: 'set-role', role: 'ann', write: ['/ann/', '/п'] });
+      asAdmin(set('/п1', 'x', { lease: OWNED }));
+      expect(hasForbiddenKeys(store, ann, OWNED, 'write')).to.equal(false);
+      asAdmin(set(forbidden, 'x', { lease: OWNED }));
+      expect(hasForbiddenKeys(store, ann, OWNED, 'write')).to.equal(true);
+    });
+
   it('a user without roles cannot keep a key alive', () => {
     const { store, ann, asAdmin, outcomesOf, renewBoth } = setUp();
     asAdmin({ op: 'set-user', user: 'ann', roles: [] });

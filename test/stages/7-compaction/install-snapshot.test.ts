@@ -106,6 +106,22 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['8 from 0']);
     });
 
+    it('a follower that already has more than the snapshot in flight continues with the log', () => {
+      const node = sendingLeader();
+      takeSnapshot(node, 3);
+      node.receive('n3', { type: 'appended', match: 7 });
+      expect(progressOfN3(node)).to.include({ mode: 'stream', matchIndex: 7 });
+      expect(chunks(node)).to.deep.equal([]);
+    });
+
+    it('a follower that has more than the snapshot in flight, but less than the log base, gets a newer snapshot', () => {
+      const node = sendingLeader();
+      compactPastN3(node);
+      node.receive('n3', { type: 'appended', match: 7 });
+      expect(progressOfN3(node)).to.include({ mode: 'snapshot', matchIndex: 7 });
+      expect(chunks(node)).to.deep.equal(['8 from 0']);
+    });
+
     it('a leader switches to its newest snapshot if the one in flight is corrupt, and ignores corruption of others', () => {
       const node = sendingLeader();
       compactPastN3(node);

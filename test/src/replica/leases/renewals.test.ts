@@ -59,6 +59,33 @@ class NodeWithOpenLease extends FakeNode {
   }
 }
 
+describe('a renewal in memory', () => {
+  it('needs a valid login, and the permission to write the keys of the lease', () => {
+    const node = new NodeWithOpenLease();
+    const loginOf = (user: string) => node.store.access.user(user)?.login;
+    node.apply(
+      { op: 'set', key: '/a', value: '', lease: LEASE },
+      { op: 'set-user', user: 'guest', hash: 'hash' },
+      { op: 'set-user', user: 'root', hash: 'old', all: true },
+    );
+    const oldLogin = loginOf('root');
+    node.apply({ op: 'set-user', user: 'root', hash: 'new' }, { op: 'access', on: true });
+    const renewsAs = (login: number | undefined) =>
+      node.renewals.renewInMemory(
+        { op: 'renew', lease: LEASE },
+        new Call({ login }),
+        node.state.lastApplied + 1,
+        1_000,
+      );
+    expect({
+      permitted: renewsAs(loginOf('root')),
+      anonymous: renewsAs(undefined),
+      oldPassword: renewsAs(oldLogin),
+      withoutRole: renewsAs(loginOf('guest')),
+    }).to.deep.equal({ permitted: true, anonymous: false, oldPassword: false, withoutRole: false });
+  });
+});
+
 describe('the closing of a lease', () => {
   const IN_FLIGHT: Record<string, readonly Command[]> = {
     'a renewal': [{ op: 'renew', lease: LEASE, at: 2_900 }],

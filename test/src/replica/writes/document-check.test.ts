@@ -19,8 +19,13 @@ function nodeWith(leaseCount: number, schema: object): FakeNode {
   return node;
 }
 
-/** Checks a leased write. During each check, the next lease is revoked, up to `revocations`. */
-function checkWrite(node: FakeNode, key: string, revocations: number) {
+/** Checks a write, by default of a leased key. During each check, the next lease is revoked, up to `revocations`. */
+function checkWrite(
+  node: FakeNode,
+  key: string,
+  revocations: number,
+  write = { op: 'set', key, value: 'y', ttl: 60, at: 0 } as Command,
+) {
   const lookahead = new Lookahead(node.context);
   const batch: Proposal[] = [];
   lookahead.startBatch(batch);
@@ -33,7 +38,6 @@ function checkWrite(node: FakeNode, key: string, revocations: number) {
     }
     return addedViolations(...args);
   };
-  const write = { op: 'set', key, value: 'y', ttl: 60, at: 0 } as Command;
   const policies = node.store.policies.schemasOf(key);
   return { rule: runToCompletion(checkDocuments(lookahead, write, policies, check))?.rule, checks };
 }
@@ -64,6 +68,23 @@ describe('checking the documents of a write while other entries are proposed', (
 
   it('a valid write is checked again if a revocation has removed a key that it needs', () => {
     expect(verdictsOf('/p/new', { dependencies: { new: ['1'] } })).to.deep.equal([undefined, 'dependencies']);
+  });
+
+  it('a write is checked again if a revocation makes it store another value in the same key', () => {
+    const setTo = (value: string) => [{ op: 'set', key: '/p/a', value }];
+    const write = {
+      op: 'txn',
+      if: [{ key: '/p/1', value: 'x' }],
+      then: setTo('off'),
+      else: setTo('on'),
+    } as Command;
+    const schema = { if: { properties: { a: { const: 'on' } } }, then: { required: ['c'] } };
+    const verdictAfter = (revocations: number) =>
+      checkWrite(nodeWith(1, schema), '/p/a', revocations, write).rule;
+    expect({ alone: verdictAfter(0), overtaken: verdictAfter(1) }).to.deep.equal({
+      alone: undefined,
+      overtaken: 'required',
+    });
   });
 
   it('a write gets its verdict although a lease ends during every check', () => {
