@@ -96,7 +96,7 @@ function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): 
 }
 
 /**
- * A mutant is written for the compiled code, which differs from the source in white space. Where code is removed, the
+ * A mutant may differ from the source in white space, as the compiled code does. Where code is removed, the
  * preceding white space is removed too, since it would give the location away.
  */
 function withBug(source: string, exercise: BugExercise): string {

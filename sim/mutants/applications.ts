@@ -7,7 +7,7 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a request does not wait for writes that the client sent before it',
     file: 'src/api/lines/pipeline.js',
-    find: '(route === void 0 || route !== this.#route)',
+    find: '(route === undefined || route !== this.#route)',
     replace: 'route !== this.#route && route !== undefined',
     caughtBy: 'a client never reads older data than it has already seen',
   },
@@ -22,8 +22,8 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'a failed transaction is applied in part',
     file: 'src/state/transaction.js',
     find: `yield* rollBack(store, lastId);
-    return outcome;`,
-    replace: 'if (store.hasChanged)\n      store.commit();\n    return outcome;',
+        return outcome;`,
+    replace: 'if (store.hasChanged)\n            store.commit();\n        return outcome;',
     caughtBy: 'a transaction is applied completely or not at all',
   },
   {

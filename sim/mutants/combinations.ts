@@ -76,7 +76,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node replies to hash while it loads a snapshot',
     file: 'src/node/client-requests.js',
-    find: 'if (needsLoad && router !== void 0)',
+    find: 'if (needsLoad && router !== undefined)',
     replace: 'if (false)',
     caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 3 },
   },

@@ -9,7 +9,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a vote is sent before it is durable',
     file: ELECTION_FILE,
-    find: 'state.sendWhenDurable(from, { type: "vote"',
+    find: "state.sendWhenDurable(from, { type: 'vote'",
     replace: "state.send(from, { type: 'vote'",
     caughtBy: 'no node votes twice in a term, even after a restart',
   },
@@ -23,8 +23,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'the longer log counts as the more up to date',
     file: ELECTION_FILE,
-    find: 'lastTerm > lastEntry.term || lastTerm === lastEntry.term && lastIndex >= lastEntry.index',
-    replace: 'lastIndex >= lastEntry.index',
+    find: 'canVote && isUpToDate',
+    replace: 'canVote && lastIndex >= lastEntry.index',
     caughtBy: 'a longer log of an older term does not lead',
   },
   {
@@ -37,7 +37,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'entries are acknowledged before they are durable',
     file: REPLICATION_FILE,
-    find: 'state.sendWhenDurable(from, { type: "appended", term, match: matchIndex });',
+    find: "state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });",
     replace: "state.send(from, { type: 'appended', term, match: matchIndex });",
     caughtBy: 'a new leader commits the entries that it has, without any request',
   },
@@ -51,15 +51,15 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'an old message truncates entries that match',
     file: REPLICATION_FILE,
-    find: 'const firstNewOffset = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term);',
+    find: 'const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);',
     replace: 'const firstNewOffset = entries.length > 0 ? 0 : -1;',
     caughtBy: 'old messages change nothing',
   },
   {
     name: 'entries that conflict are not truncated',
     file: REPLICATION_FILE,
-    find: 'const firstNewOffset = entries.findIndex((entry) => log.termAt(entry.index) !== entry.term);',
-    replace: 'const firstNewOffset = entries.findIndex((entry) => entry.index > log.last.index);',
+    find: 'const firstNewOffset = entries.findIndex(entry => log.termAt(entry.index) !== entry.term);',
+    replace: 'const firstNewOffset = entries.findIndex(entry => entry.index > log.last.index);',
     caughtBy: 'a configuration that is truncated no longer counts',
   },
   {

@@ -33,8 +33,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     name: 'a sync covers what was written while it ran',
     file: 'src/disk/file-system.js',
     find: `this.#durableBytes = size;
-      done`,
-    replace: 'this.#durableBytes = this.#size;\n      done',
+            done`,
+    replace: 'this.#durableBytes = this.#size;\n            done',
     caughtBy: 'nothing is lost when all nodes lose power, again and again',
   },
   {
@@ -47,8 +47,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: 'the directory of a new segment is not synced',
     file: 'src/disk/segmented-log.js',
-    find: 'this.#entriesEnd = 0;\n    files.fsync(directoryFd, done);',
-    replace: 'this.#entriesEnd = 0;\n    files.fsync(fd, done);',
+    find: 'this.#entriesEnd = 0;\n        files.fsync(directoryFd, done);',
+    replace: 'this.#entriesEnd = 0;\n        files.fsync(fd, done);',
     caughtBy: 'nothing is lost when all nodes lose power, again and again',
   },
   {

@@ -12,7 +12,7 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a set-role in flight goes unnoticed, so a removal skips validation',
     file: 'src/replica/writes/rule-change-gate.js',
-    find: '"set-role": "access",',
+    find: "'set-role': 'access',",
     replace: '',
     caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 1 },
   },

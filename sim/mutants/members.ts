@@ -8,7 +8,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node without data begins a cluster before the others have answered',
     file: 'src/node/bootstrap.js',
-    find: 'return this.#observations.get(id)?.is === "ready" || isEmptyMember;',
+    find: "return this.#observations.get(id)?.is === 'ready' || isEmptyMember;",
     replace: "return this.#observations.get(id)?.is !== 'member' || isEmptyMember;",
     caughtBy: 'nodes that have lost their data do not outvote the last copy',
   },
@@ -17,7 +17,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     file: CONFIGURATION_FILE,
     find: 'export function quorumOf({ voters, old }) {',
     replace:
-      'export function quorumOf({ nodes, voters: some, old }) {\n  const voters = old === undefined ? Object.keys(nodes) : some;',
+      'export function quorumOf({ nodes, voters: some, old }) {\n    const voters = old === undefined ? Object.keys(nodes) : some;',
     caughtBy: 'a learner does not count for a majority',
   },
   {
@@ -38,14 +38,14 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     name: 'a truncated configuration still counts',
     file: STATE_FILE,
     find: `if (this.configurationIndex >= from)
-      this.#setConfigurations(this.#configurations.filter((indexed) => indexed.index < from));`,
+            this.#setConfigurations(this.#configurations.filter(indexed => indexed.index < from));`,
     replace: '',
     caughtBy: 'a configuration that is truncated no longer counts',
   },
   {
     name: 'of two truncated configurations, one still counts',
     file: STATE_FILE,
-    find: 'this.#configurations.filter((indexed) => indexed.index < from)',
+    find: 'this.#configurations.filter(indexed => indexed.index < from)',
     replace: 'this.#configurations.slice(0, -1)',
     // Each change waits for the previous one, so no log in a simulation has two configurations that can be truncated.
     caughtBy: {
@@ -56,16 +56,16 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'a majority is counted by a configuration that was truncated',
     file: STATE_FILE,
-    find: 'this.#setConfigurations(this.#configurations.filter((indexed) => indexed.index < from))',
-    replace: 'this.#configurations = this.#configurations.filter((indexed) => indexed.index < from)',
+    find: 'this.#setConfigurations(this.#configurations.filter(indexed => indexed.index < from))',
+    replace: 'this.#configurations = this.#configurations.filter(indexed => indexed.index < from)',
     caughtBy: 'a configuration that is truncated no longer counts',
   },
   {
     name: 'a leader that is removed counts itself',
     file: 'stages/4-log-replication/replication.js',
-    find: 'state.quorum.majorityValue(',
+    find: 'state.quorum.majorityValue(id =>',
     replace:
-      '(state.quorum.has(state.id) ? state.quorum : new state.quorum.constructor([state.id, ...state.quorum.voters])).majorityValue(',
+      '(state.quorum.has(state.id) ? state.quorum : new state.quorum.constructor([state.id, ...state.quorum.voters])).majorityValue(id =>',
     caughtBy: 'a removed leader does not count itself, and steps down',
   },
 ];

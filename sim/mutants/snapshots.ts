@@ -14,9 +14,9 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: 'the log is compacted before the name of the snapshot is durable',
     file: 'src/disk/snapshot-files.js',
     find: `const fd = spare.open(directory, DIRECTORY_OPEN_FLAGS);
-      files.fsync(fd, (error) => {`,
+            files.fsync(fd, error => {`,
     replace:
-      'const fd = spare.open(directory, DIRECTORY_OPEN_FLAGS);\n      ((_, onSynced) => onSynced(null))(fd, (error) => {',
+      'const fd = spare.open(directory, DIRECTORY_OPEN_FLAGS);\n            ((_, onSynced) => onSynced(null))(fd, error => {',
     caughtBy: 'nothing is lost when the power fails right after a compaction',
   },
   {

@@ -21,8 +21,23 @@ export function applyPatch(text: string, { file, find, replace }: Patch): string
   return parts.join(replace);
 }
 
+/**
+ * Applies a patch that is spelt as in the source. The compiler changes white space and quotes, writes `undefined` as
+ * `void 0`, and puts a single parameter in parentheses. It also drops needless parentheses, which a patch must avoid.
+ */
+function patchCompiled(code: string, patch: Patch): string {
+  const pattern = patch.find
+    .replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
+    .replace(/(\w+) =>/g, '\\s*\\($1\\) =>')
+    .replaceAll("'", '"')
+    .replaceAll('undefined', 'void 0')
+    .replace(/\s+/g, '\\s+');
+  const [find = patch.find] = new RegExp(pattern).exec(code) ?? [];
+  return applyPatch(code, { ...patch, find });
+}
+
 export function patchedFile(patch: Patch): string {
-  return applyPatch(readFileSync(join(DIST_DIR, patch.file), 'utf8'), patch);
+  return patchCompiled(readFileSync(join(DIST_DIR, patch.file), 'utf8'), patch);
 }
 
 /** Creates a patched copy of these directories of the compiled code, and returns its dist directory. */
@@ -43,7 +58,7 @@ export function makeVariant(root: string, directories: readonly string[], patche
   cpSync(join(DIST_DIR, '../proto/etcd'), join(root, 'proto/etcd'), { recursive: true });
   for (const patch of patches) {
     const file = join(tree, patch.file);
-    const text = applyPatch(readFileSync(file, 'utf8'), patch);
+    const text = patchCompiled(readFileSync(file, 'utf8'), patch);
     unlinkSync(file); // the file is a hard link to the original
     writeFileSync(file, text);
   }
