@@ -11,7 +11,6 @@ import type { TaskResult } from './task.ts';
 
 /** The directories that the seeds are meant to cover. */
 const DIRECTORIES = ['src/replica', 'src/state', 'src/memory', 'src/schema', 'src/peers', 'src/disk'];
-const SOURCE_MAP_PREFIX = '//# sourceMappingURL=data:application/json;base64,';
 /** A compiled line without code of its own: a comment, an import or closing brackets. */
 const NOT_CODE = /^\s*(\/\/|\/?\*|import |[\])};,\s]*$)/;
 
@@ -44,7 +43,8 @@ export async function measureCoverage(
     const path = join(DIST_DIR, file);
     const { functions = [] } = scripts.find(script => script.url === pathToFileURL(path).href) ?? {};
     const ranges = functions.flatMap(({ ranges }) => ranges);
-    return { file: file.replace(/\.js$/, '.ts'), ...coverageOf(readFileSync(path, 'utf8'), ranges) };
+    const map = new SourceMap(JSON.parse(readFileSync(`${path}.map`, 'utf8')));
+    return { file: file.replace(/\.js$/, '.ts'), ...coverageOf(readFileSync(path, 'utf8'), ranges, map) };
   });
 }
 
@@ -59,16 +59,15 @@ function compiledFilesIn(directory: string): string[] {
 export function coverageOf(
   text: string,
   ranges: readonly Profiler.CoverageRange[],
+  map?: SourceMap,
 ): Omit<FileCoverage, 'file'> {
-  const [code = '', encodedMap] = text.split(SOURCE_MAP_PREFIX);
-  const map = encodedMap && new SourceMap(JSON.parse(Buffer.from(encodedMap, 'base64').toString()));
   const isReached = new Uint8Array(text.length);
   const lengthOf = ({ startOffset, endOffset }: Profiler.CoverageRange) => endOffset - startOffset;
   for (const { startOffset, endOffset, count } of ranges.toSorted((a, b) => lengthOf(b) - lengthOf(a)))
     isReached.fill(Math.sign(count), startOffset, endOffset);
   const missedLines = new Set<number>();
   let [characters, reached, lineStart] = [0, 0, 0];
-  for (const [number, line] of code.split('\n').entries()) {
+  for (const [number, line] of text.split('\n').entries()) {
     const indent = line.length - line.trimStart().length;
     const flags = isReached.subarray(lineStart + indent, lineStart + line.length);
     lineStart += line.length + 1;
