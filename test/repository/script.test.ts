@@ -6,6 +6,7 @@ import {
   mkdirSync,
   mkdtempSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   symlinkSync,
@@ -21,7 +22,7 @@ import { long } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
-const BUILD_MESSAGE = /building \(tsc\)/;
+const BUILD_MESSAGE = /building the modules/;
 
 /** A run of tools/build/raftline.mjs in a scratch project with a few sources and this clone's packages. */
 class Script {
@@ -70,6 +71,15 @@ describe('flags that npm consumes', () => {
   });
 });
 
+describe('npm run client', () => {
+  it('a request as its arguments is answered with the command that sends it', () => {
+    const args = [join(root, 'tools', 'build', 'raftline.mjs'), 'client', 'set', '/app/db', 'two words'];
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
+    expect(status).to.equal(2);
+    expect(stderr).to.include("npx raftline set /app/db 'two words'\n");
+  });
+});
+
 long.describe('tools/build/raftline.mjs', function () {
   this.timeout(120_000).slow(10_000);
   let project: string;
@@ -91,6 +101,11 @@ long.describe('tools/build/raftline.mjs', function () {
     ]) {
       write(`${entry}.ts`, 'export const built: string = process.argv[1] ?? "";\n');
     }
+    for (const file of ['index.html', 'page.css', 'page.ts', 'node-globals.ts'])
+      write(`lab/web/page/${file}`, '');
+    for (const file of ['index.html', 'console.css', 'console.tsx']) write(`cli/console/page/${file}`, '');
+    for (const directory of ['stages', 'test/stages'])
+      mkdirSync(join(project, directory), { recursive: true });
   });
 
   afterEach(() => rmSync(project, { recursive: true }));
@@ -126,8 +141,8 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(existsSync(join(project, 'dist/lab/b.js'))).to.equal(false);
   });
 
-  it('build fails with a compiler error until the source is corrected', async () => {
-    write('lab/a.ts', 'export const a: string = 1;\n');
+  it('build fails with a syntax error until the source is corrected', async () => {
+    write('lab/a.ts', 'export const a = ;\n');
     for (const attempt of ['first', 'second']) {
       const script = new Script(project, ['build']);
       expect(await script.exit, attempt).not.to.equal(0);
@@ -137,15 +152,64 @@ long.describe('tools/build/raftline.mjs', function () {
     await build();
   });
 
-  it('a type error in a test or tool stops the tests, but not the product', async () => {
-    write('test/a.test.ts', 'export const a: string = 1;\n');
-    write('tools/b.ts', 'export const b: string = 1;\n');
+  it('a syntax error in a test or tool stops the tests, but not the product', async () => {
+    write('test/a.test.ts', 'export const a = ;\n');
+    write('tools/b.ts', 'export const b = ;\n');
     const start = new Script(project, ['start']);
     expect(await start.exit, start.output).to.equal(0);
-    expect(await build('--product')).to.equal('');
+    await build('--product');
     const tests = new Script(project, ['test']);
     expect(await tests.exit).not.to.equal(0);
     expect(tests.output).to.contain('test/a.test.ts').and.contain('tools/b.ts');
+  });
+
+  it('a type error stops the check and the package, but not the tests', async () => {
+    write('client/a.ts', 'export const a: string = 1;\n');
+    write('test/a.test.ts', "import '../client/a.ts';\nit('runs', () => {});\n");
+    const tests = new Script(project, ['test']);
+    expect(await tests.exit, tests.output).to.equal(0);
+    for (const command of ['check', 'prepare']) {
+      const script = new Script(project, [command], { ...process.env, npm_command: 'run' });
+      expect(await script.exit, command).not.to.equal(0);
+      expect(script.output).to.contain('client/a.ts').and.contain('TS2322');
+    }
+  });
+
+  it('a test run compiles only the edited file, and bundles the program only for a test that runs it', async () => {
+    write('test/plain.test.ts', "it('runs', () => {});\n");
+    write('test/path.ts', "export const path = 'dist/raftline.cjs';\n");
+    write('test/program.test.ts', "import './path.ts';\nit('runs', () => {});\n");
+    await build();
+    const compiledAt = () => statSync(join(project, 'dist/bin/client.js')).mtimeMs;
+    const before = compiledAt();
+    const targetsOf = async (selector: string) => {
+      const script = new Script(project, ['test', selector]);
+      expect(await script.exit, script.output).to.equal(0);
+      return script.output.match(/(?<=building the )\w+/g);
+    };
+    write('bin/serve.ts', 'export const edited = 1;\n');
+    expect(await targetsOf('plain')).to.deep.equal(['modules']);
+    expect(compiledAt()).to.equal(before);
+    expect(await targetsOf('program')).to.deep.equal(['program']);
+    expect(readFileSync(join(project, 'dist/serve.cjs'), 'utf8')).to.contain('edited');
+  });
+
+  it('--watch runs the tests after each save, also after a syntax error', async () => {
+    write('src/title.ts', "export const title = 'first title';\n");
+    write('test/a.test.ts', "import { title } from '../src/title.ts';\nit(title, () => {});\n");
+    const script = new Script(project, ['test', 'a', '--watch']);
+    const prints = (text: string) => eventually(text, () => script.output.includes(text), 60_000);
+    try {
+      await prints('first title');
+      write('src/title.ts', 'export const title = ;\n');
+      await prints('src/title.ts:1');
+      write('src/.saved', "export const title = 'second title';\n");
+      renameSync(join(project, 'src/.saved'), join(project, 'src/title.ts'));
+      await prints('second title');
+    } finally {
+      script.child.kill('SIGINT');
+    }
+    expect(await script.exit).to.equal(130);
   });
 
   it('builds of the product and of everything can alternate without leaving stale output', async () => {
@@ -270,6 +334,25 @@ long.describe('tools/build/raftline.mjs', function () {
         expect(await empty.exit, empty.output).to.equal(1);
         expect(empty.output).to.contain('no test ran');
       }
+    });
+
+    it('a stage or a file shows its titles and runs its slow tests, and the whole suite does neither', async () => {
+      const rule = (declare: string, title: string) =>
+        `import { long } from '../../shared/long.ts';\ndescribe('votes', () => { ${declare}('${title}', () => {}); });\n`;
+      write('test/stages/6-six/a.test.ts', rule('it', 'one per term'));
+      write('test/stages/6-six/b.test.ts', rule('long.ofStage.it', 'survive a crash'));
+      const outputOf = async (...selectors: string[]) => {
+        const script = new Script(project, ['test', ...selectors], env);
+        expect(await script.exit, script.output).to.equal(0);
+        return script.output;
+      };
+      expect(await outputOf('6'))
+        .to.contain('  votes\n    ✔ one per term\n')
+        .and.contain('survive a crash');
+      expect(await outputOf('quick/a')).to.contain('is quick');
+      expect(await outputOf())
+        .to.contain('6-six/a: 1 passed')
+        .and.not.match(/one per term|6-six\/b/);
     });
 
     it('npx mocha builds, and runs a TypeScript file or all quick tests', () => {

@@ -36,17 +36,23 @@ class Tally {
 
 /**
  * Prints one line for each file, each failure as soon as it is known, and a summary. Files run in parallel, and a
- * worker reports its results only when its file has finished.
+ * worker reports its results only when its file has finished. A run of one file or of stages also prints the titles,
+ * which state the rules.
  */
 class PerFileReporter extends Base {
   #tally: Tally | undefined;
   /** The number of skipped tests for each reason. */
   readonly #skipCounts = new Map<string, number>();
+  /** The suites of the last title that was printed. */
+  #printedSuites: readonly string[] = [];
 
-  constructor(runner: Runner, options: MochaOptions) {
+  constructor(runner: Runner, options: MochaOptions & { readonly files?: readonly string[] }) {
     super(runner, options);
+    const names = options.files?.map(nameOf) ?? [];
+    const showsTitles = names.length === 1 || names.every(name => name.startsWith('stages/'));
     runner.on(EVENTS.EVENT_TEST_PASS, test => {
       this.#tallyFor(test).passed += 1;
+      if (showsTitles) this.#printTitle(test);
     });
     runner.on(EVENTS.EVENT_TEST_PENDING, test => {
       this.#tallyFor(test).skipped += 1;
@@ -78,6 +84,18 @@ class PerFileReporter extends Base {
     });
   }
 
+  /** Prints a title below those of its suites, unless the previous test had the same ones. */
+  #printTitle(test: Test): void {
+    const suites = test.titlePath().slice(0, -1);
+    let isNew = false;
+    for (const [depth, title] of suites.entries()) {
+      isNew ||= title !== this.#printedSuites[depth];
+      if (isNew) print(`${depth === 0 ? '\n' : ''}  ${'  '.repeat(depth)}${title}`);
+    }
+    print(`  ${'  '.repeat(suites.length)}${Base.color('checkmark', Base.symbols.ok)} ${test.title}`);
+    this.#printedSuites = suites;
+  }
+
   /** Prints each reason once. This replaces Mocha's count of "pending" tests, which suggests unfinished work. */
   #printSkipped(): void {
     if (this.#skipCounts.size > 0) print('\n  Skipped on this machine:');
@@ -87,8 +105,7 @@ class PerFileReporter extends Base {
   }
 
   #tallyFor({ file }: Test | Hook): Tally {
-    const path = file === undefined ? 'outside any file' : relative(ROOT, file).replaceAll(sep, '/');
-    const name = path.replace(/^(dist\/)?test\/|\.test\.[jt]s$/g, ''); // as `npm test` takes it
+    const name = file === undefined ? 'outside any file' : nameOf(file);
     if (this.#tally?.file === name) return this.#tally;
     this.#flushTally();
     this.#tally = new Tally(name);
@@ -98,7 +115,15 @@ class PerFileReporter extends Base {
   #flushTally(): void {
     if (this.#tally !== undefined) print(this.#tally.line);
     this.#tally = undefined;
+    this.#printedSuites = [];
   }
+}
+
+/** The name of a test file, as `npm test` takes it. */
+function nameOf(file: string): string {
+  return relative(ROOT, file)
+    .replaceAll(sep, '/')
+    .replace(/^(dist\/)?test\/|\.test\.[jt]s$/g, '');
 }
 
 /**

@@ -97,13 +97,21 @@ async function site(flags) {
   await endWithNpm();
 }
 
+const quoteForShell = (/** @type {string} */ word) =>
+  /^[\w/.:=,@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+
 /**
  * Packs the client library alone. With `--branch NAME`, it is also committed there, so that npm can install it from git.
  * @param {string[]} flags
  */
 async function client(flags) {
   const branch = flags.includes('--branch') ? flags[flags.indexOf('--branch') + 1] : undefined;
-  if (flags.length > 0 && !branch) fail('client takes only --branch NAME', 2);
+  if (flags.length > 0 && !branch)
+    fail(
+      `npm run client packs the client library, and takes only --branch NAME. To send a request, run:
+  npx raftline ${flags.map(quoteForShell).join(' ')}`,
+      2,
+    );
   await build(PACKAGE);
   const { commitClient, packClient } = await import('./client-package.mjs');
   log(`the client alone is in ${relative(process.cwd(), packClient(root, process.cwd(), npm))}`);
@@ -116,6 +124,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
   test PATH…                a directory below test/, or a file with its long tests: test src/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
+  test [STAGE…] --watch     runs the tests again whenever a file is saved
   check                     types, lint, format, direction of imports, and whether every operation is described
   bench [FLAGS]             measures raftline against an echo server and etcd; see bench --help
   compat [CASE…] [FLAGS]    the clients of etcd against etcd and raftline; see compat --help
@@ -137,6 +146,7 @@ const FLAGS_CONSUMED_BY_NPM = [
   'nodes',
   'data',
   'all',
+  'watch',
   'seed',
   'trace',
   'planted',
@@ -170,7 +180,7 @@ async function prepare() {
 /** @type {Record<string, () => Promise<void>>} */
 const commands = {
   start: () => runProgram('raftline.cjs', PRODUCT, ['lab', ...rest]),
-  cluster: () => runProgram('lab/servers/main.js', ['modules', 'page']),
+  cluster: () => runProgram('lab/servers/main.js', ['modules', 'program', 'page']),
   test: runTests,
   check,
   bench: () => runProgram('tools/bench/bench.js', TOOLS),

@@ -5,6 +5,7 @@ import { basename, dirname, join } from 'node:path';
 import { build } from './build.mjs';
 import { outputOf } from './compile.mjs';
 import { at, fail, filesIn, run } from './shell.mjs';
+import { testOnEachChange } from './watch.mjs';
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
 const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'src/node', 'cli', 'stages'];
@@ -100,6 +101,8 @@ export async function buildForTests(specs) {
   await build(namesProgram(specs) ? ['program', ...targets] : targets);
 }
 
+const isWatchFlag = (/** @type {string} */ word) => word === '--watch' || word === '-w';
+
 /**
  * Resolves with the exit status.
  * @param {string[]} args selectors, and then flags for Mocha. `--all` may stand anywhere.
@@ -112,10 +115,12 @@ export async function test(args) {
   const all = allSpecs();
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
+  if (flags.some(isWatchFlag)) return testOnEachChange(args.filter(word => !isWatchFlag(word)));
   await buildForTests(specs);
   // test/shared/long.ts reads this variable, and then runs the long tests.
   if (args.includes('--all') || selectors.some(selector => namesFile(all, selector)))
     process.env.RAFTLINE_TEST = 'all';
+  else if (selectors.length > 0) process.env.RAFTLINE_TEST ||= 'selection';
   leaveCertificatesToNpm();
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];

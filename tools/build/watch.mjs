@@ -1,0 +1,45 @@
+// `npm test -- --watch`. Mocha's own watcher can neither build nor reload ES modules, so each run is a new process.
+import { watch } from 'node:fs';
+import { constants } from 'node:os';
+import { dirname } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { SOURCE_DIRECTORIES } from './build.mjs';
+import { at, filesIn, log, run } from './shell.mjs';
+
+/** Editors save in several steps, and often several files at once. */
+const SETTLE_MS = 100;
+/** The swap, lock and backup files of editors. */
+const TEMPORARY_FILE = /^[.#]|~$/;
+
+/**
+ * Resolves when a source changes. It watches directories, since many editors replace a file when they save it.
+ */
+async function nextChange() {
+  const directories = new Set(SOURCE_DIRECTORIES.flatMap(filesIn).map(dirname));
+  const watchers = [...directories].map(directory => watch(at(directory)));
+  await new Promise(resolve => {
+    for (const watcher of watchers) {
+      watcher.on('change', (_, name) => TEMPORARY_FILE.test(String(name)) || resolve(name));
+      watcher.on('error', resolve); // on Windows, if the directory is removed
+    }
+  });
+  for (const watcher of watchers) watcher.close();
+}
+
+/**
+ * Runs the tests, and again after each change, until this process is interrupted.
+ * @param {string[]} args those of `npm test`
+ * @returns {Promise<never>}
+ */
+export async function testOnEachChange(args) {
+  // Deferred, so that `run` first passes the signal on to the tests.
+  for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP']))
+    process.on(signal, () => setImmediate(() => process.exit(128 + constants.signals[signal])));
+  for (;;) {
+    const change = nextChange(); // a file that is saved during the run counts too
+    await run(process.execPath, [at('tools/build/raftline.mjs'), 'test', ...args]);
+    log('save a file to run the tests again, or press Ctrl-C to stop');
+    await change;
+    await sleep(SETTLE_MS);
+  }
+}
