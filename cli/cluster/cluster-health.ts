@@ -121,7 +121,8 @@ export class ClusterHealth {
 
   *#denials(): Generator<string> {
     const denial = this.#probes.find(probe => probe.is === 'denied');
-    if (denial !== undefined)
+    // `#uninitialisedProblems` already names these members.
+    if (denial !== undefined && this.#seed.role !== 'uninitialised')
       yield `The status of ${this.#idsThatAre('denied').join(', ')} cannot be read from this machine: ${denial.reason}`;
   }
 
