@@ -25,8 +25,8 @@ import { type Layer, type LayerEntry, TypedLayer } from './reading/typed-layer.t
 import type { ReadFinding } from './reading/warnings.ts';
 import { type Secret, secretsInValue } from './secrets.ts';
 
-export { isOutline, membersOf };
 export type { Interpreter, Layer, Member, ReadOptions, StoredValue };
+export { isOutline, membersOf };
 
 /** Every difference between the readers. Each was released, so applications depend on it. */
 // biome-ignore format: a table

@@ -120,7 +120,7 @@ class Resolver {
       if (directory.startsWith(base) && !keeps(directory)) directories.add(directory);
   }
 
-  /** A member has the type of the side that its value comes from. A value without an outline keeps the type, as with `set`. */
+  /** A member has the type of the side that its value comes from. A value that no outline lists keeps the type, as with `set`. */
   #mergeMember(key: string): ListedMember | undefined {
     const { base, removes, keeps } = this.#change;
     const [current, wanted] = [this.#current.members.get(key), this.#goal.members.get(key)];
@@ -128,6 +128,8 @@ class Resolver {
     if (!key.startsWith(base) && this.#goal.directories.has(`${key}/`)) return this.#outerMember(key);
     const replacesOutline = removes(outlineKeyOf((current ?? (wanted as ListedMember)).directory));
     if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
+    const hasPlainName = current && !isObjectListed(current.name, key.slice(current.directory.length));
+    if (hasPlainName && this.#goal.values.has(key)) return wanted ?? current;
     return (this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key)) ? wanted : current;
   }
 

@@ -163,7 +163,7 @@ export class TypedLayer {
   }
 
   /**
-   * A key that this layer does not describe gets the name and the type that the nearest lower layer lists. Failing that,
+   * A key that this layer does not list gets the name and the type that the nearest lower layer lists. Failing that,
    * it gets the name of an upper layer's member with the same path, so that this member overrides it.
    */
   #mergeOutlines(directory: string): Outline | undefined {
@@ -179,16 +179,16 @@ export class TypedLayer {
   }
 
   #adopts(other: TypedLayer, key: string, path: string, { name, type }: ListedMember): boolean {
-    const hasSpecialName = isObjectListed(name, path);
     const isUpper = other.index > this.index;
+    if (!isObjectListed(name, path)) return !isUpper && this.#textOf(key) !== undefined;
+    // The rest concerns a name such as `/api`, whose path may also be that of another member, `api`.
     // An outline still lists a member that was removed, and a promotion does not copy that.
-    if (isUpper && !(hasSpecialName && (type === 'null' || other.#hasData(this.#keyIn(other, key)))))
-      return false;
+    if (isUpper && type !== 'null' && !other.#hasData(this.#keyIn(other, key))) return false;
     if (this.#textOf(key) === undefined) {
       const mayHaveMembers = isUpper || type === 'object' || type === 'null';
-      return hasSpecialName && mayHaveMembers && this.#hasKeysBelow(key) && !this.#ownOutlines(`${key}/`);
+      return mayHaveMembers && this.#hasKeysBelow(key) && !this.#ownOutlines(`${key}/`);
     }
-    // Promoted into one prefix with a later layer's outline, the value has only what that outline lists.
+    // Promoted into one prefix with a later layer's outline, the value has the name that this outline gives it.
     const directory = key.slice(0, key.lastIndexOf('/') + 1);
     const isOutlined = (layer: TypedLayer) => layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined;
     if (!isUpper && this.#stack.slice(other.index + 1).some(isOutlined)) return false;
