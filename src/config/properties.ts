@@ -4,11 +4,12 @@ import { allMembers, findUndecrypted, type Reading } from './read.ts';
 import { secretsIn } from './reading/merge.ts';
 import {
   findOverridden,
+  findOverriddenInSpring,
   listProperties,
   listsOf,
   type Property,
-  relaxedIdOf,
   restoreDots,
+  SPRING_IDS,
 } from './reading/property-names.ts';
 import type { ReadFinding } from './reading/warnings.ts';
 import type { Secret } from './secrets.ts';
@@ -34,7 +35,17 @@ export function readProperties(reading: Reading): PropertiesFile {
     ...allMembers(reading.document()).flatMap(member => (member.base && member.secrets) ?? []),
   ];
   const findings = [...findUndecrypted(secrets), ...findReplacedItems(overridden, properties)];
-  return { documents: splitIntoDocuments(properties), secrets, findings };
+  const respelled = findOverriddenInSpring(properties);
+  if (respelled.size === 0) return { documents: [properties], secrets, findings };
+  // A second document would not share the conditions under which Spring uses the first.
+  const isConditional = properties.some(({ name }) => name.startsWith('spring.config.activate.'));
+  if (isConditional)
+    findings.push({ code: 'respelled-property', keys: [...respelled].map(({ name }) => name) });
+  return {
+    documents: isConditional ? [properties] : splitIntoDocuments(properties, respelled),
+    secrets,
+    findings,
+  };
 }
 
 /** Whether the brackets in the name of a property are rendered as they were written, although its key has no dots. */
@@ -64,14 +75,16 @@ function findReplacedItems(overridden: Iterable<Property>, properties: readonly 
  * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their values,
  * and the later one goes into a second document of the file, which Spring applies over the first.
  */
-function splitIntoDocuments(properties: readonly Property[]): Property[][] {
-  const overridden = findOverridden(properties, relaxedIdOf);
-  const outermostIdOf = ({ name }: Property) => relaxedIdOf(listsOf(name)[0]?.name ?? name);
-  const ids = new Set([...overridden].map(outermostIdOf));
-  const overrides = (property: Property) => !overridden.has(property) && ids.has(outermostIdOf(property));
-  // A second document would not share the conditions under which Spring uses the first.
-  const isConditional = properties.some(({ name }) => name.startsWith('spring.config.activate.'));
-  if (ids.size === 0 || isConditional) return [[...properties]];
+function splitIntoDocuments(
+  properties: readonly Property[],
+  overridden: ReadonlySet<Property>,
+): Property[][] {
+  // A list moves as a whole, so an item also has the ids of its outermost list.
+  const idsOf = ({ name }: Property) =>
+    SPRING_IDS.flatMap(idOf => [idOf(name), idOf(listsOf(name)[0]?.name ?? name)]);
+  const ids = new Set([...overridden].flatMap(idsOf));
+  const overrides = (property: Property) =>
+    !overridden.has(property) && idsOf(property).some(id => ids.has(id));
   const documents = [properties.filter(property => !overrides(property)), properties.filter(overrides)];
   return documents.filter(({ length }) => length > 0);
 }

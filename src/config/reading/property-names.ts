@@ -29,9 +29,16 @@ const INDEXED_NAME = /^[\w.-]*(?:\[[^\]]*\][\w.-]*)+$/;
 const ELEMENT = /\[[^\]]*\]|[^.[]+/g;
 const LIST_INDEX = /^\[(?:0|[1-9]\d*)\]$/;
 
+/** Spring takes two names for one property if either of these gives them the same id. */
+export const SPRING_IDS = [relaxedIdOf, mapKeyIdOf];
+
 /** The properties that a later layer overrides for Spring, from another path. */
 export function overriddenProperties(document: Member): Property[] {
-  return [...findOverridden(listProperties(document), relaxedIdOf)];
+  return [...findOverriddenInSpring(listProperties(document))];
+}
+
+export function findOverriddenInSpring(all: readonly Property[]): Set<Property> {
+  return new Set(SPRING_IDS.flatMap(idOf => [...findOverridden(all, idOf)]));
 }
 
 export function listProperties(document: Member): Property[] {
@@ -180,10 +187,15 @@ function literalSuffixOf(step: string | number): string {
 }
 
 /** Outside brackets, Spring ignores case, dashes and underscores. */
-export function relaxedIdOf(name: string): string {
+function relaxedIdOf(name: string): string {
   const idOf = (element: string) =>
     element.startsWith('[') ? element : `[${element.toLowerCase().replace(/[-_]/g, '')}]`;
   return (name.match(ELEMENT) ?? []).map(idOf).join('');
+}
+
+/** `properties[a.b]` and `properties.a.b` are the same entry of a map, whose keys keep their case and dashes. */
+function mapKeyIdOf(name: string): string {
+  return name.replace(/\[([\w.-]+)\]/g, '.$1');
 }
 
 /** The lists that a property is in, from the outermost. */

@@ -9,6 +9,8 @@ export type ReadFinding =
   | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
   /** The output lacks the properties with these names, because a later layer has only other members of their items. */
   | { readonly code: 'replaced-item'; readonly keys: readonly string[] }
+  /** A later layer spells these properties differently, and the file cannot tell Spring which spelling wins. */
+  | { readonly code: 'respelled-property'; readonly keys: readonly string[] }
   /** `env` has variables for these keys, which the document lacks because those of `hiddenBy` take their place. */
   | {
       readonly code: 'hidden-variable';
@@ -27,6 +29,8 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
   },
   'replaced-item': ({ keys }) =>
     `the output lacks ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member, repeat all items with all their members in that layer`,
+  'respelled-property': ({ keys }) =>
+    `Spring may ignore the override of ${listKeys(keys)}, because a later layer spells the name differently and the file has spring.config.activate; use one spelling in all layers`,
   'hidden-variable': ({ keys, hiddenBy }) =>
     `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };

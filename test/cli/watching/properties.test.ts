@@ -15,8 +15,8 @@ interface Case {
   /** The source files, lowest first. One that starts with `shop:` is YAML, and is imported exactly. */
   readonly layers: readonly string[];
   readonly rendered: string;
-  /** The property that a warning names as lost. */
-  readonly lost?: string;
+  /** The warning, up to its first comma. */
+  readonly warning?: string;
 }
 
 const CASES: readonly Case[] = [
@@ -36,7 +36,7 @@ const CASES: readonly Case[] = [
       'shop.hosts[0]=x\nshop.users[0].name=eve',
     ],
     rendered: 'shop.hosts[0]=x\nshop.users[0].name=eve',
-    lost: 'shop.users[0].roles',
+    warning: 'the output lacks "shop.users[0].roles"',
   },
   {
     rule: 'indexes with a gap are the keys of a map, which keeps its other entries',
@@ -110,6 +110,20 @@ const CASES: readonly Case[] = [
     rendered: 'shop.server.context-path=/old\nshop.server.port=1\n#---\nshop.server.contextPath=/new',
   },
   {
+    rule: 'the key of a map is the same with and without brackets',
+    layers: [
+      'shop.levels[a.b_c]=old\nshop.routes.x.y=old\nshop.errors[404]=old',
+      'shop.levels.a.b_c=new\nshop.routes[x.y]=new\nshop.errors.404=new',
+    ],
+    rendered:
+      'shop.errors[404]=old\nshop.levels[a.b_c]=old\nshop.routes.x.y=old\n#---\nshop.errors.404=new\nshop.levels.a.b_c=new\nshop.routes[x.y]=new',
+  },
+  {
+    rule: 'keys of a map that differ in case are separate entries',
+    layers: ['shop.levels[a.B]=one', 'shop.levels.a.b=two'],
+    rendered: 'shop.levels[a.B]=one\nshop.levels.a.b=two',
+  },
+  {
     rule: 'a list with another spelling replaces the whole list only for Spring',
     layers: ['shop.hosts[0]=a\nshop.hosts[1]=b\nshop.hosts[2]=c', 'shop.Hosts[0]=x\nshop.Hosts[1]=y'],
     rendered: 'shop.hosts[0]=a\nshop.hosts[1]=b\nshop.hosts[2]=c\n#---\nshop.Hosts[0]=x\nshop.Hosts[1]=y',
@@ -121,7 +135,10 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    async function render({ layers, lost }: Case, name: string): Promise<{ files: string[]; out: string }> {
+    async function render(
+      { layers, warning: text }: Case,
+      name: string,
+    ): Promise<{ files: string[]; out: string }> {
       const files: string[] = [];
       const prefixes = layers.map((_, index) => `/${name}/${index}/`);
       for (const [index, text] of layers.entries()) {
@@ -132,7 +149,7 @@ describe(
         files.push(file);
       }
       const { status, out, err } = await cluster.run('render', ...prefixes, '--format', 'properties');
-      const warning = lost === undefined ? '' : `raftline: render: warning: the output lacks "${lost}"`;
+      const warning = text === undefined ? '' : `raftline: render: warning: ${text}`;
       expect({ status, warning: err.split(',')[0] }).to.deep.equal({ status: 0, warning });
       return { files, out };
     }
@@ -142,9 +159,12 @@ describe(
         expect((await render(example, 'app')).out).to.equal(`${example.rendered}\n`);
       });
 
-    it('a file with an activation condition stays one document, which can be imported', async () => {
+    it('a file with an activation condition stays one document, with a warning about a second spelling', async () => {
       const layers = ['max-size=1\nspring.config.activate.on-profile=prod', 'maxSize=2'];
-      const { out } = await render({ rule: '', layers, rendered: '' }, 'app');
+      const { out } = await render(
+        { rule: '', layers, rendered: '', warning: 'Spring may ignore the override of "max-size"' },
+        'app',
+      );
       expect(out).to.equal(`${layers.join('\n')}\n`);
     });
 
