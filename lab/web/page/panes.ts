@@ -100,6 +100,8 @@ export class LogsPane {
       'aria-label': log === undefined ? name : `${describeLog(name, log)}${describeProgress(progress)}`,
       'data-note': endsBeforeFirstColumn ? `← ends at entry ${log.last}` : undefined,
     });
+    // The name stands in for the entry before the first column, as for a new leader's `matchIndex` of 0.
+    setAttributes(row.firstElementChild ?? row, { 'data-match': progress?.matchIndex === first - 1 });
     for (const [column, cell] of cells.entries()) {
       const index = first + column;
       const term = log === undefined ? undefined : termAt(log, index);
@@ -114,8 +116,8 @@ export class LogsPane {
             : 'open';
       setAttributes(cell, {
         class: `${state} ${state === 'none' || isCompacted ? '' : termClass(term)}`.trim(),
-        'data-match': index === progress?.matchIndex ? '' : undefined,
-        'data-next': index === progress?.nextIndex ? '' : undefined,
+        'data-match': index === progress?.matchIndex,
+        'data-next': index === progress?.nextIndex,
       });
       setText(cell, isCompacted || term === undefined ? '' : String(term));
     }
