@@ -126,6 +126,13 @@ export class SmallServers {
     this.#signal(id, 'SIGCONT');
   }
 
+  /** Gives one tick to a node whose clock is stopped. */
+  tick(id: string): Promise<void> {
+    const { length } = this.output;
+    this.#signal(id, 'SIGUSR2');
+    return eventually(`${id} has ticked`, () => this.output.includes(`${id} has ticked`, length));
+  }
+
   #signal(id: string, signal: NodeJS.Signals): ChildProcess[] {
     const children = [...this.#processes.keys()].filter(child => this.#processes.get(child) === id);
     for (const child of children) child.kill(signal);

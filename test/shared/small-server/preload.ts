@@ -20,5 +20,13 @@ function onAsyncSync(fd: number, done: fs.NoParamCallback): void {
 Object.assign(fs, { fsyncSync: onSync, fdatasyncSync: onSync, fsync: onAsyncSync, fdatasync: onAsyncSync });
 syncBuiltinESMExports();
 
+/** The line is printed after the Ready cycle that the tick has scheduled. */
+function tickOnSignal(tick: () => void): void {
+  process.on('SIGUSR2', () => {
+    tick();
+    setImmediate(() => process.stdout.write('has ticked\n'));
+  });
+}
+
 // Without ticks, a node does only what a message or a request makes it do, however busy the machine is.
-if (process.env.SMALL_SERVER_CLOCK === 'stopped') Object.assign(globalThis, { setInterval: () => undefined });
+if (process.env.SMALL_SERVER_CLOCK === 'stopped') Object.assign(globalThis, { setInterval: tickOnSignal });

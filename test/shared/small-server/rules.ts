@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import type { AppendEntries, RequestVote } from '../../../src/raft/messages.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../cluster.ts';
+import { long } from '../long.ts';
 import { SmallServers } from '../small-servers.ts';
 import type { ScriptedPeer } from './scripted-peer.ts';
 
@@ -86,6 +87,14 @@ async function expectReplyAfterHalfClose(cluster: SmallServers, leader: string):
 }
 
 function naiveRules(start: Start): void {
+  long.ofStage.it('a write does not wait forever if its follower is silent', async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', '1', ['n1']);
+    cluster.pause('n2');
+    const write = { op: 'set', key: '/a', value: '2' };
+    expect((await cluster.request('n1', write)).error).to.include({ code: 'NO_QUORUM', definite: false });
+  });
+
   it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
     const cluster = await start(2);
     await cluster.set('/a', '1', ['n1']);
@@ -160,6 +169,22 @@ function readRules(start: Start): void {
 }
 
 function voteRules(start: Start): void {
+  long.ofStage.it(
+    'the election timeout is random, so that a split vote does not repeat itself (§5.2)',
+    async () => {
+      const { cluster, n1 } = await startWithScriptedPeers(start);
+      const timeouts = new Set<number>();
+      // Twelve equal draws from ten values are as good as impossible.
+      for (let round = 0; round < 12 && timeouts.size < 2; round += 1) {
+        let ticks = 0;
+        for (; n1.received.length === 0; ticks += 1) await cluster.tick('n2');
+        await n1.next('request-vote');
+        timeouts.add(ticks);
+      }
+      expect([...timeouts], 'the different timeouts, in ticks').to.have.length(2);
+    },
+  );
+
   it('a node grants a vote only once it would survive a power failure, and then denies it to others', async () => {
     const { cluster, n1, n3, restartAfterPowerFailure } = await startWithScriptedPeers(start);
     n1.send(voteRequestOf(5));

@@ -67,10 +67,16 @@ export class ScriptedPeer {
     return this.#sockets.size === 0;
   }
 
+  /** Closes the connections, but accepts new ones. */
+  disconnect(): void {
+    this.#isGreeted = false;
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
   /** Looks like a crash to the server: the connections close, and new ones are refused. */
   async close(): Promise<void> {
     const closed = new Promise(resolve => this.#listener.close(resolve));
-    for (const socket of this.#sockets) socket.destroy();
+    this.disconnect();
     await closed;
   }
 }

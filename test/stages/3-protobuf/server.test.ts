@@ -19,7 +19,7 @@ describe('the small server of stage 3', () => {
     expect(await cluster.request('n2', { op: 'list' })).to.deep.include({ keys: [] });
   });
 
-  long.it('a restarted node is connected again, but never gets what it missed', async () => {
+  long.ofStage.it('a restarted node is connected again, but never gets what it missed', async () => {
     const cluster = await start(2);
     await cluster.set('/a', 'old');
     await cluster.kill('n2');

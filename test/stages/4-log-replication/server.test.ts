@@ -1,4 +1,5 @@
 import { appendFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { LogFile, replay } from '../../../stages/4-log-replication/log-file.ts';
@@ -7,7 +8,7 @@ import { ReadyLoop } from '../../../stages/4-log-replication/ready-loop.ts';
 import { long } from '../../shared/long.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { initialState } from '../../shared/scripted-node.ts';
-import { smallServerRules } from '../../shared/small-server/rules.ts';
+import { appendOf, smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
 const entry = (index: number, term: number) => ({ index, term, command: null, size: 32 });
@@ -17,15 +18,36 @@ smallServerRules(4);
 describe('the small server of stage 4', () => {
   const start = SmallServers.forEachTest(4);
 
-  long.it('a write without a majority times out, and is committed when a follower returns', async () => {
-    const cluster = await start(2);
-    await cluster.kill('n2');
-    const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '1' });
-    expect(error).to.include({ code: 'TIMEOUT', definite: false });
-    expect(await cluster.localValue('n1', '/a')).to.equal(null);
-    await cluster.start('n2');
-    await cluster.waitForValue('n2', '/a', '1');
-  });
+  long.ofStage.it(
+    'a restarted node syncs the entries that it finds, but does not take them for committed',
+    async () => {
+      const cluster = await start(3, { running: ['n2'] });
+      await cluster.kill('n2');
+      // The node was killed between the write of this record and its fsync.
+      const record = { vote: { term: 1, votedFor: 'n1' }, entries: appendOf(1, 'x').entries };
+      appendFileSync(join(cluster.dataOf('n2'), 'log.ndjson'), `${JSON.stringify(record)}\n`);
+      await cluster.start('n2');
+      await cluster.cutPower('n2');
+      await cluster.start('n2');
+      expect(await cluster.request('n2', { op: 'status' })).to.deep.include({
+        log: { first: 1, last: 1 },
+        commit: 0,
+      });
+    },
+  );
+
+  long.ofStage.it(
+    'a write without a majority times out, and is committed when a follower returns',
+    async () => {
+      const cluster = await start(2);
+      await cluster.kill('n2');
+      const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '1' });
+      expect(error).to.include({ code: 'TIMEOUT', definite: false });
+      expect(await cluster.localValue('n1', '/a')).to.equal(null);
+      await cluster.start('n2');
+      await cluster.waitForValue('n2', '/a', '1');
+    },
+  );
 
   long.it(
     'a follower catches up with more than a production node caches, in lines of the largest size',

@@ -14,17 +14,20 @@ smallServerRules(5);
 describe('the small server of stage 5', () => {
   const start = SmallServers.forEachTest(5);
 
-  long.it('a leader without a majority rejects writes and reads, but serves stale reads', async () => {
-    const cluster = await start(2);
-    await cluster.set('/a', '1');
-    await cluster.kill('n2');
-    await eventually('the leader has noticed', async () => {
-      const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '2' });
-      return error?.code === 'NO_QUORUM' && error.definite;
-    });
-    expect((await cluster.request('n1', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
-    expect(await cluster.localValue('n1', '/a')).to.equal('1');
-  });
+  long.ofStage.it(
+    'a leader without a majority rejects writes and reads, but serves stale reads',
+    async () => {
+      const cluster = await start(2);
+      await cluster.set('/a', '1');
+      await cluster.kill('n2');
+      await eventually('the leader has noticed', async () => {
+        const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '2' });
+        return error?.code === 'NO_QUORUM' && error.definite;
+      });
+      expect((await cluster.request('n1', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
+      expect(await cluster.localValue('n1', '/a')).to.equal('1');
+    },
+  );
 
   it('a follower notices that its leader is dead, but nobody replaces the leader', async () => {
     const cluster = await start(2);

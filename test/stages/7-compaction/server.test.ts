@@ -20,19 +20,22 @@ describe('the small server of stage 7', () => {
     expect(await cluster.succeed({ op: 'status' })).to.have.nested.property('log.first', 101);
   });
 
-  long.it('an installed snapshot replaces the keys of a follower, and keeps their order', async () => {
-    const cluster = await start(3);
-    const running = ['n1', 'n2'];
-    await cluster.set('/removed', 'x');
-    await cluster.waitForValue('n3', '/removed', 'x');
-    await cluster.kill('n3');
-    await cluster.succeed({ op: 'remove', key: '/removed' }, running);
-    for (const key of ['/\u{1f6a3}', '/\uffff']) await cluster.set(key, 'x', running);
-    for (let count = 1; count <= 250; count += 1) await cluster.set('/a', String(count), running);
-    await cluster.start('n3');
-    const list = { op: 'list', values: true };
-    expect(await cluster.succeed(list, ['n3'])).to.deep.equal(await cluster.succeed(list, running));
-  });
+  long.ofStage.it(
+    'an installed snapshot replaces the keys of a follower, and keeps their order',
+    async () => {
+      const cluster = await start(3);
+      const running = ['n1', 'n2'];
+      await cluster.set('/removed', 'x');
+      await cluster.waitForValue('n3', '/removed', 'x');
+      await cluster.kill('n3');
+      await cluster.succeed({ op: 'remove', key: '/removed' }, running);
+      for (const key of ['/\u{1f6a3}', '/\uffff']) await cluster.set(key, 'x', running);
+      for (let count = 1; count <= 250; count += 1) await cluster.set('/a', String(count), running);
+      await cluster.start('n3');
+      const list = { op: 'list', values: true };
+      expect(await cluster.succeed(list, ['n3'])).to.deep.equal(await cluster.succeed(list, running));
+    },
+  );
 
   long.it('the membership cannot be changed', async () => {
     const cluster = await start(1);

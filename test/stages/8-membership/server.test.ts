@@ -51,6 +51,18 @@ describe('the small server of stage 8', () => {
     expect(await n3.next('request-vote')).to.include({ pre: true, term: 2 });
   });
 
+  long.ofStage.it('a follower does not campaign when its leader has only closed a connection', async () => {
+    const { cluster, n1 } = await startWithScriptedPeers(start);
+    n1.send(appendOf(1, 'x'));
+    await n1.next('appended');
+    n1.disconnect();
+    await n1.link(cluster.addressOf('n1'), cluster.addressOf('n2'));
+    expect(await cluster.request('n2', { op: 'status' })).to.nested.include({
+      role: 'follower',
+      'leader.id': 'n1',
+    });
+  });
+
   long.it('a node that was down while another joined forms a majority with it', async () => {
     const cluster = await start(3);
     await cluster.kill('n3');
@@ -66,7 +78,7 @@ describe('the small server of stage 8', () => {
     expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n3'])).to.include({ value: '1' });
   });
 
-  long.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {
+  long.ofStage.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {
     const cluster = await start(1);
     const address = cluster.addressOf('n2');
     await cluster.succeed({ op: 'add-learner', node: { id: 'n2', address } });
