@@ -1,8 +1,9 @@
 import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { DIFF_ID_LENGTH } from '../../client/config/diff-id.ts';
-import { hasCode } from '../../client/errors.ts';
+import { ignoring } from '../../client/errors.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
+import { formatTruncatedList } from '../files/settings.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
@@ -13,7 +14,7 @@ import {
 } from '../program/command-context.ts';
 import { type Flag, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
-import { print, printError, quoteIfNeeded } from '../program/output.ts';
+import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import { parsePatterns } from './patterns.ts';
@@ -30,7 +31,7 @@ export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   },
   'include-encrypted': {
     type: 'boolean',
-    about: 'also change the keys that a policy encrypts; needs --identity',
+    about: 'also change the keys that a policy encrypts',
   },
   ...IDENTITY_FLAG,
   ...MESSAGE_FLAG,
@@ -53,8 +54,9 @@ A key that matches --exclude is neither written nor removed, and changing it is 
 for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
 excluded member of it would change. That causes a warning, as does a pattern that matches nothing.
 
-Keys that a policy encrypts are left alone with a warning, unless you pass --include-encrypted. A promotion never changes the keys
-that the policy of its target pins.
+Keys that a policy encrypts are left alone, unless you pass --include-encrypted. That needs --identity, except for a rollback
+with unchanged recipients. A promotion never changes the keys that the policy of its target pins. A warning names the secrets and
+pinned keys that the target lacks.
 
 --dry-run also checks schemas and quotas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
 exit status is 1 unless the diff still has that id. The id does not reveal sensitive values.`;
@@ -102,6 +104,10 @@ export async function applyPlan(
     .join(' or ');
   for (const pattern of plan.unmatchedPatterns)
     printError(`${command}: warning: --exclude ${JSON.stringify(pattern)} matches no key in ${names}`);
+  const leftAlone = describeLeftAlone(plan);
+  // After a promotion, that flag would overwrite the secrets of the target with those of another environment.
+  const hint = command === 'rollback' ? '; --include-encrypted restores secrets too' : '';
+  if (leftAlone !== undefined) printNote(invocation, `${command}: ${leftAlone}${hint}`);
   findingPrinter(command)(findings);
   const id = isDryRun || approvedId !== undefined ? await plan.diffId(options) : undefined;
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff(command, invocation);
@@ -111,7 +117,8 @@ export async function applyPlan(
     printNote(invocation, `${command}: to change the other keys, leave these out with --exclude`);
     return status;
   }
-  if (isDryRun) await checkIfPermitted(command, invocation, plan, options);
+  // A reviewer may have read-only access.
+  if (isDryRun) await plan.check(options).catch(ignoring('DENIED'));
   const state = (plan.encrypted ?? plan.pinned) ? 'has no other differences' : 'is up to date';
   if (plan.differences.length === 0)
     await printConfirmation(invocation, `${quoteIfNeeded(target)} ${state}, and nothing was written`);
@@ -139,19 +146,12 @@ export function reportChangedDiff(command: string, invocation: Invocation): numb
   return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
 }
 
-/** Checks the plan with a dry run. DENIED causes only a warning, because a reviewer may have read-only access. */
-export async function checkIfPermitted(
-  command: string,
-  invocation: Invocation,
-  plan: Pick<ReviewablePlan, 'check'>,
-  options: PlanOptions,
-): Promise<void> {
-  try {
-    await plan.check(options);
-  } catch (error) {
-    if (!hasCode(error, 'DENIED')) throw error;
-    printNote(invocation, `${command}: warning: this user cannot apply the diff: ${error.message}`);
-  }
+/** The secrets and pinned keys that differ between environments are routine, and so cause no warning. */
+export function describeLeftAlone({ encrypted = [], pinned = [] }: ReviewablePlan): string | undefined {
+  const parts = Object.entries({ encrypted, pinned })
+    .filter(([, paths]) => paths.length > 0)
+    .map(([kind, paths]) => `${formatCount(paths.length, `${kind} key`)} (${formatTruncatedList(paths)})`);
+  return parts.length === 0 ? undefined : `${parts.join(' and ')} left alone`;
 }
 
 /** Scripts are not asked, unless the target is a prefix such as `/`, which may come from an unset variable. */

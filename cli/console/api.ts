@@ -268,6 +268,8 @@ export interface PlanPreview {
   readonly changes: readonly KeyChange[];
   /** The number of keys that are left alone because they have a lease. */
   readonly leasedKeys: number;
+  /** Says which encrypted and pinned keys are left alone. */
+  readonly leftAlone?: string | undefined;
   readonly warnings: readonly string[];
   /** Why the cluster would reject the change: a schema, a permission or a quota. */
   readonly rejections: readonly string[];

@@ -1,7 +1,7 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
 import { plannerOf } from '../../client/config/promote-and-rollback.ts';
 import { describeKey } from '../../client/config/reader.ts';
-import { findPlainSecretsIn } from '../../client/config/secret-keys.ts';
+import { reviewRequest } from '../../client/config/secret-keys.ts';
 import { describeFindings } from '../../src/config/findings.ts';
 import { isOutline } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
@@ -150,7 +150,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       ]);
       const rejections = await describeViolations(currentClient(), violations);
       const { isString } = await describeKey(currentClient(), key);
-      const findings = await findPlainSecretsIn(currentClient(), 'set', { key, value });
+      const findings = await reviewRequest(currentClient(), 'set', { key, value }, current.value);
       const warnings = describeFindings(findings, 'console').map(text => `${text}.`);
       return {
         diff,

@@ -5,6 +5,7 @@ import { hasCode } from '../../client/errors.ts';
 import { describeFindings } from '../../src/config/findings.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
+import { describeLeftAlone } from '../changes/apply-plan.ts';
 import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
@@ -24,6 +25,7 @@ export interface LocatedPlan extends PlanWithFindings {
 
 /** The oldest plan is dropped first. */
 const MAX_PLANS = 16;
+const RESTORE_ADVICE = 'The console does not restore secrets; use raftline rollback --include-encrypted.';
 
 /** Keeps plans until the user confirms them, so that exactly the diff that was shown is applied, or nothing. */
 export class PendingPlans {
@@ -56,6 +58,7 @@ export class PendingPlans {
       diffId: await plan.diffId(),
       changes,
       leasedKeys: plan.leased.length,
+      leftAlone: describeLeftAlone(plan),
       warnings: warningsOf(located, exposedCount),
       rejections: await this.#rejectionsOf(located, maskedWrites),
     };
@@ -123,12 +126,16 @@ function keyOf(target: string, { key, path }: Difference): string {
   return key ?? target + path;
 }
 
-function warningsOf({ plan, findings, target, warnings = [] }: LocatedPlan, exposedCount: number): string[] {
+function warningsOf(
+  { plan, findings, target, source, warnings = [] }: LocatedPlan,
+  exposedCount: number,
+): string[] {
   const exposure = `No policy of ${target} masks ${formatCount(exposedCount, 'sensitive value')} that this copies.`;
   return [
     ...warnings,
     ...(exposedCount > 0 ? [exposure] : []),
     ...plan.unmatchedPatterns.map(pattern => `The excluded pattern ${pattern} matches no key.`),
+    ...(plan.encrypted !== undefined && source === target ? [RESTORE_ADVICE] : []),
     ...describeFindings(findings, 'console').map(text => `${text}.`),
   ].map(escapeInvisible);
 }

@@ -1,6 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { type ImportedKey, Importer, type ImportPlan } from '../../client/config/import.ts';
 import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
+import { ignoring } from '../../client/errors.ts';
 import { isEmptyDocument } from '../../src/document/flatten.ts';
 import type { TextChange } from '../../src/document/outline-changes.ts';
 import { hashOfText } from '../../src/state/digest.ts';
@@ -10,7 +11,7 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
-import { checkDiffId, checkIfPermitted, reportChangedDiff } from '../changes/apply-plan.ts';
+import { checkDiffId, reportChangedDiff } from '../changes/apply-plan.ts';
 import { formatMembers } from '../changes/diff-output.ts';
 import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
@@ -67,7 +68,9 @@ into that prefix are exact as well. Without it, a note names the values that an 
 value that hides imported keys. --keep-order is --exact, and also records the order of the names, which export and render then follow.
 
 A warning names each stored secret that the import empties or removes, as a line such as 'password: ""' does. With --keep-secrets, a
-blank, null or missing value leaves such a secret alone. A secret is a value that a policy encrypts or marks as sensitive.
+blank, null or missing value leaves such a secret alone. A secret is a value that a policy encrypts or marks as sensitive. In a
+list, a secret stays with the one item that has the same other members, or else the same name. A warning names each secret that has no
+such item, that a text in the file replaces, or that is created empty.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
@@ -537,7 +540,8 @@ async function previewPlan(
     if (count === 0) await printConfirmation(invocation, `${formatCount(total, 'key')} compared: equal`);
     return count === 0 ? 0 : 1;
   }
-  await checkIfPermitted('import', invocation, plan, {});
+  // A reviewer may have read-only access.
+  await plan.check().catch(ignoring('DENIED'));
   await printConfirmation(
     invocation,
     `${formatCount(count, 'key')} would change (dry run: nothing was written)`,

@@ -1,9 +1,10 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
-import { decryptEntry, findPlainSecretsIn, isEncryptedFormOf } from '../../client/config/secret-keys.ts';
+import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../client/config/secret-keys.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
 import { findingsOfKey } from '../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { decodeBinaryValue, encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
@@ -202,12 +203,15 @@ With --ttl, the key expires after that time unless it is set again.
         ...expiry,
         ...messageOf(invocation),
       });
+    const replaced = mayHoldCiphertext(value)
+      ? await context.client.get(key).catch(() => undefined)
+      : undefined;
     const written = await (typeof ttl === 'number'
       ? writeWithTtl(context.client, ttl, write)
       : write({ lease }));
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
-    findingPrinter('set')(await findPlainSecretsIn(context.client, 'set', { key, value }));
+    findingPrinter('set')(await reviewRequest(context.client, 'set', { key, value }, replaced?.value));
     return 0;
   },
 });
@@ -471,7 +475,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
         printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
     }
     const executed = { ...fields, [reply.succeeded ? 'else' : 'then']: undefined };
-    findingPrinter('txn')(await findPlainSecretsIn(context.client, 'txn', executed));
+    findingPrinter('txn')(await reviewRequest(context.client, 'txn', executed));
     return reply.succeeded ? 0 : 1;
   },
 });

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../client/client.ts';
 import type { Policy, PolicyChange } from '../../client/recipes/policies.ts';
-import { reviewRecipients } from '../../src/config/secrets/recipients.ts';
+import { reviewRecipients } from '../../src/config/secrets.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';

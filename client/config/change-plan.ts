@@ -3,10 +3,10 @@
  * still as it was read.
  */
 
+import type { Finding } from '../../src/config/findings.ts';
 import type { CopyGoal, EditGoal, Plan, Target, Write } from '../../src/config/plan.ts';
-import { plan } from '../../src/config/plan.ts';
-import type { HiddenKey, PlanFinding, SkipReason } from '../../src/config/planning/warnings.ts';
-import { isEncryptedAgain } from '../../src/config/secrets/rules.ts';
+import { type HiddenKey, plan } from '../../src/config/plan.ts';
+import { isEncryptedAgain } from '../../src/config/secrets.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -65,7 +65,7 @@ export interface ReviewablePlan extends PromotePlan {
 /** A plan, and what the caller must report of it. */
 export interface PlanWithFindings {
   readonly plan: ReviewablePlan;
-  readonly findings: readonly PlanFinding[];
+  readonly findings: readonly Finding[];
 }
 
 export interface PlanSettings {
@@ -85,14 +85,19 @@ export async function changePlanOf(
 ): Promise<PlanWithFindings> {
   const { base, keys, rev } = state;
   const goal = { ...requested, values: await withoutReencryptions(target, requested.values, identity) };
-  const { writes: unsorted, conditions, findings, hidden = [], leased = [] } = plan(target, goal);
+  const {
+    writes: unsorted,
+    conditions,
+    findings,
+    hidden = [],
+    leased = [],
+    skipped = [],
+  } = plan(target, goal);
   rejectRefusals(findings);
   const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
   const decrypted = await decryptCopies(context, target, goal, writes, identity);
-  const skippedAs = (reason: SkipReason) =>
-    findings.flatMap(finding =>
-      finding.code === 'skipped' && finding.reason === reason ? finding.path : [],
-    );
+  const skippedAs = (wanted: string) =>
+    [...skipped].flatMap(([key, reason]) => (reason === wanted ? key.slice(base.length) : []));
   const [encrypted, pinned] = [skippedAs('encrypted'), skippedAs('pinned')];
   const pathOf = (key: string) => (isSelected(keys, key) ? key.slice(base.length) : undefined);
   return {

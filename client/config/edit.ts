@@ -1,8 +1,6 @@
-/* Loads what a user edits, decrypted if there is an identity, and plans to store the result. */
-
+import type { Finding } from '../../src/config/findings.ts';
 import type { PlanPolicy, Version } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/planning/warnings.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { readState } from '../recipes/key-state.ts';
 import type { Entry } from '../results.ts';
@@ -21,7 +19,7 @@ export interface EditedValue {
   /** What the editor shows. */
   readonly text: string;
   /** The findings about storing a new text. Throws if a rule forbids that. */
-  review(text: string): readonly PlanFinding[];
+  review(text: string): readonly Finding[];
 }
 
 export interface EditedDocument {

@@ -3,11 +3,10 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
+import type { Finding } from '../../src/config/findings.ts';
 import type { ImportGoal, Plan, Target, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { StoredSecret } from '../../src/config/planning/goals.ts';
-import type { PlanFinding } from '../../src/config/planning/warnings.ts';
-import { secretSummarizer } from '../../src/config/secret-summary.ts';
+import { isBlankText, secretsOf } from '../../src/config/secrets.ts';
 import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
 import { directoriesOf, isOutline } from '../../src/document/outline.ts';
@@ -45,6 +44,8 @@ import {
 const MAX_ATTEMPTS = 50;
 /** If a change to the prefix leads to the same writes this often, it comes from an application and not from an import. */
 const MAX_EQUAL_ATTEMPTS = 3;
+/** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
+const MAX_PRUNED_SECRET_CHARS = 4 * 1_048_576;
 /** A warning names only a few keys, and bulk data could have a finding for each. */
 const MAX_FINDINGS_PER_CODE = 10_000;
 
@@ -182,11 +183,13 @@ interface Attempt {
 
 /** The keys that --prune removes. */
 interface Pruned {
-  /** Those that `plan` may keep: outlines, and secrets if `keepSecrets` is set. */
+  /** Those that `plan` must see: outlines, and secrets, which the source may keep or rename. */
   readonly planned: Map<string, Version>;
+  /** The secrets that `keepSecrets` keeps, and whose values did not fit in `planned`. */
+  readonly kept: string[];
   readonly others: Write[];
-  /** The secrets of those others that are not compared with the source. */
-  readonly secrets: StoredSecret[];
+  /** Those of the others that hold a secret. */
+  readonly lost: string[];
   /** How many keys without a lease the prefix has. */
   readonly storedCount: number;
 }
@@ -195,7 +198,7 @@ interface Pruned {
 export class ImportPlan {
   readonly counts: ImportCounts;
   /** For bulk data, these are complete only once all writes have been read. */
-  readonly findings: PlanFinding[] = [];
+  readonly findings: Finding[] = [];
   readonly #attempt: Attempt;
   readonly #findingCounts = new Map<string, number>();
   #removals: readonly Write[] = [];
@@ -256,10 +259,11 @@ export class ImportPlan {
     const values = await readIfSmall(request.keys());
     const base = request.prefix ?? commonDirectoryOf([...(values?.keys() ?? [])]);
     const names = [...(values?.keys() ?? []), ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
-    const segments = [...names, ...request.segments];
+    const segments = [...names, ...request.segments, ...(await this.#findListItems(base, names))];
     const members = values && (await readMembers(context, base, segments, key => values.has(key)));
     const pruned = await this.#findPruned(base, members?.entries ?? []);
-    const prunedSecrets = pruned?.secrets;
+    const kept = new Set([...request.maskedKeys, ...(pruned?.kept ?? [])]);
+    const keeps = (key: string) => kept.has(key);
     const removes = (key: string) => pruned !== undefined && key.startsWith(base);
     const entries = pruned?.planned ?? new Map<string, Version>();
     this.#prunesKeys = entries.size + (pruned?.others.length ?? 0) > 0;
@@ -270,7 +274,7 @@ export class ImportPlan {
         {
           values: new Map(),
           removes,
-          prunedSecrets,
+          keeps,
           isVerbatim: true,
         },
       );
@@ -279,8 +283,6 @@ export class ImportPlan {
       const own = await readEntries(context, values.has(base) ? [base] : []);
       for (const entry of [...(await readSurroundings(context, base, {})), ...members.entries, ...own])
         entries.set(entry.key, entry);
-      const masked = new Set(request.maskedKeys);
-      const keeps = (key: string) => masked.has(key);
       const rev = Math.min(members.rev, parsedAgainst?.rev ?? members.rev);
       const isExact = [...values].some(([key, { value }]) => isOutline(key, value));
       const ranges = pruned
@@ -288,18 +290,30 @@ export class ImportPlan {
         : isExact
           ? rangesOfMembers(base, segments)
           : [];
-      planned = await this.#plan(
-        { base, entries, guarded: { rev, ranges } },
-        { values, removes, prunedSecrets, keeps },
-      );
+      planned = await this.#plan({ base, entries, guarded: { rev, ranges } }, { values, removes, keeps });
       this.#document = { plan: planned, keys: [...values.keys()] };
     }
     this.#addFindings(planned);
+    if (pruned?.lost.length) this.findings.push({ code: 'secret-lost', keys: pruned.lost, by: 'import' });
     // The stored members are all in the plan, which may keep one that the source lacks.
     const others = pruned?.others.filter(({ key }) => !entries.has(key)) ?? [];
     this.#removals = [...others, ...planned.writes.filter(({ after }) => after === undefined)].sort((a, b) =>
       byCodePoint(a.key, b.key),
     );
+  }
+
+  /** The first segments of all stored items of lists such as `db[0].name`, since a secret moves with its item. */
+  async #findListItems(base: string, names: readonly string[]): Promise<string[]> {
+    const { client, request } = this.#attempt;
+    if (request.keepSecrets === undefined) return [];
+    const segments: string[] = [];
+    try {
+      for (const start of new Set(names.flatMap(name => /^.*?\[(?=\d+\])/s.exec(name) ?? [])))
+        for await (const key of client.list(base + start)) segments.push(firstSegmentAfter(base, key));
+    } catch (error) {
+      if (!hasCode(error, 'DENIED')) throw error;
+    }
+    return segments;
   }
 
   /** Keys with a lease are left alone. */
@@ -309,26 +323,28 @@ export class ImportPlan {
     const { sourceKeys, showsValues } = request.prune;
     const planned = new Map<string, Version>();
     const others: Write[] = [];
-    const secrets: StoredSecret[] = [];
-    const comparedKeys = new Set(compared.flatMap(({ key }) => (sourceKeys.has(key) ? [] : key)));
-    const summarize = secretSummarizer(policies);
-    let storedCount = 0;
+    const [kept, lost]: [string[], string[]] = [[], []];
+    const comparedKeys = new Set(compared.map(({ key }) => key));
+    let [storedCount, secretChars] = [0, 0];
     for await (const entry of client.list(prefix, { values: true })) {
       const { key, value, lease } = entry;
       if (lease !== undefined) continue;
       storedCount += 1;
       if (sourceKeys.has(key)) continue;
-      const summary = summarize(key, entry);
-      if (isOutline(key, value)) planned.set(key, entry);
-      else if (request.keepSecrets && summary.secrets.length > 0)
-        planned.set(key, showsValues ? entry : summary);
-      else {
+      const secrets = [...secretsOf(policies, key, value)];
+      if (secrets.length > 0) secretChars += comparedCharsOf(key, value);
+      const isPlannedSecret = secrets.length > 0 && secretChars <= MAX_PRUNED_SECRET_CHARS;
+      if (isPlannedSecret || comparedKeys.has(key) || isOutline(key, value)) planned.set(key, entry);
+      else if (request.keepSecrets && secrets.length > 0) {
+        planned.set(key, { value: '', mod: entry.mod });
+        kept.push(key);
+      } else {
         const guard = request.isReviewed ? entry.mod : undefined;
         others.push({ key, before: showsValues ? entry : undefined, after: undefined, guard });
-        if (!comparedKeys.has(key)) secrets.push(...summary.secrets);
+        if (secrets.some(({ text }) => !isBlankText(text))) lost.push(key);
       }
     }
-    return { planned, others, secrets, storedCount };
+    return { planned, kept, others, lost, storedCount };
   }
 
   async #plan(stored: Omit<Target, 'policies'>, goal: Omit<ImportGoal, 'kind'>): Promise<Plan> {

@@ -1,10 +1,7 @@
-/* Renames keys. They may not fit in memory and may keep changing, so they are read, planned and committed batch by batch. */
-
 import { partitionPoint } from '../../src/collections/partition-point.ts';
+import type { Finding } from '../../src/config/findings.ts';
 import type { Plan, Version, Write } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/planning/warnings.ts';
-import { secretSummarizer } from '../../src/config/secret-summary.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
@@ -97,7 +94,7 @@ export class KeyMover {
   }
 
   /** Plans the whole move without writing, and resolves with its findings. */
-  async review(): Promise<PlanFinding[]> {
+  async review(): Promise<Finding[]> {
     const context = this.#context;
     this.#policies = await loadPolicies(context);
     const outer = [
@@ -108,7 +105,7 @@ export class KeyMover {
     const arrivals = this.#plan([], byKey(outer)).writes.flatMap(({ key, before }) => (before ? [] : key));
     this.#surroundings = byKey([...outer, ...(await readEntries(context, arrivals))]);
     this.#outerWrites = this.#plan([], this.#surroundings).writes;
-    const findings: PlanFinding[] = [];
+    const findings: Finding[] = [];
     for await (const batch of this.#batchesOf(this.originals(), MAX_WRITES_PER_REVISION)) {
       const names = batch.map(({ key }) => this.#newKeyOf(key));
       const above = names
@@ -117,14 +114,18 @@ export class KeyMover {
       const below = names.flatMap(name => this.#below.get(name) ?? []);
       const entries = new Map<string, Version>([
         ...this.#surroundings,
-        ...this.#destinationAt([...above, ...below]),
+        ...this.#destinationAt([...above, ...below, ...names]),
       ]);
-      const replaced = names.filter(name => this.#destination.has(name));
-      // The size of a batch says nothing about the values that it replaces.
-      const summarize = secretSummarizer(this.#policies);
-      for await (const entry of streamEntries(context, replaced))
-        entries.set(entry.key, isOutline(entry.key, entry.value) ? entry : summarize(entry.key, entry));
       for (const finding of this.#plan(batch, entries).findings) findings.push(finding);
+      // The size of a batch says nothing about the values that it replaces, so those are read one after the other.
+      const originals = new Map(batch.map(entry => [this.#newKeyOf(entry.key), entry]));
+      for await (const replaced of streamEntries(
+        context,
+        names.filter(name => this.#destination.has(name)),
+      )) {
+        const planned = this.#plan([originals.get(replaced.key) as Entry], byKey([replaced]));
+        findings.push(...planned.findings.filter(({ code }) => code === 'secret-lost'));
+      }
     }
     return findings;
   }

@@ -1,7 +1,6 @@
 /* The goals of a rollback, a promotion and an update. They differ only in where the new values come from. */
 
-import type { CopyGoal, Version } from '../../src/config/plan.ts';
-import type { HiddenKey } from '../../src/config/planning/warnings.ts';
+import type { CopyGoal, HiddenKey, Version } from '../../src/config/plan.ts';
 import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { localError } from '../errors.ts';
@@ -63,7 +62,7 @@ export async function withWarnings(
 ): Promise<ReviewablePlan> {
   const { plan, findings } = await planning;
   if (plan.hidden?.length) onHidden?.(plan.hidden);
-  const reported = onHidden === undefined ? ['skipped'] : ['skipped', 'hidden', 'more-hidden'];
+  const reported = onHidden === undefined ? ['withheld'] : ['withheld', 'hidden', 'more-hidden'];
   warnOfFindings(findings.filter(({ code }) => !reported.includes(code)));
   return plan;
 }

@@ -1,8 +1,6 @@
-/* Encrypts the secrets of a prefix for the current recipients of their policies. */
-
+import type { Finding } from '../../src/config/findings.ts';
 import type { Version } from '../../src/config/plan.ts';
 import { plan } from '../../src/config/plan.ts';
-import type { PlanFinding } from '../../src/config/planning/warnings.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { encryptedParts, recipientsOf } from '../../src/document/encrypted.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -18,7 +16,7 @@ import { contextOfClient, type IdentityOption, identityFrom, targetOf } from './
 export interface RotationPlan {
   /** How many keys it writes. */
   readonly count: number;
-  readonly findings: readonly PlanFinding[];
+  readonly findings: readonly Finding[];
   /** Writes all keys in one revision, or none if one has changed. Keys keep their leases. */
   apply(options: ApplyOptions): Promise<{ readonly rev: number }>;
 }

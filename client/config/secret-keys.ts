@@ -2,9 +2,10 @@
  * Single values and their secrets, for the CLI and the console. No schema is read for this. An identity is the text of
  * an age identity file.
  */
+
 import type { Finding } from '../../src/config/findings.ts';
-import { findPlainSecrets } from '../../src/config/secrets/rules.ts';
-import { leavesOf, looksSecret } from '../../src/config/secrets.ts';
+import { plan } from '../../src/config/plan.ts';
+import { leavesOf, looksSecret, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Fields } from '../call.ts';
@@ -62,10 +63,19 @@ export async function mayHoldSecrets(
   );
 }
 
-/** The values that a request stores as plain text although they look like secrets. None if the policies cannot be read. */
-export async function findPlainSecretsIn(client: Client, op: string, fields: Fields): Promise<Finding[]> {
+/**
+ * The findings about the values of a `set` or a `txn`. None if the policies cannot be read. `stored` is the value that
+ * a `set` replaces, whose ciphertext is not new.
+ */
+export async function reviewRequest(
+  client: Client,
+  op: string,
+  fields: Fields,
+  stored: string | null = null,
+): Promise<Finding[]> {
   const suspects = valueFieldsOf(op, fields).filter(
-    ({ key, value, isCondition }) => !isCondition && leavesOf(key, value, looksSecret).length > 0,
+    ({ key, value, isCondition }) =>
+      !isCondition && (leavesOf(key, value, looksSecret).length > 0 || mayHoldCiphertext(value)),
   );
   if (suspects.length === 0) return [];
   try {
@@ -75,7 +85,9 @@ export async function findPlainSecretsIn(client: Client, op: string, fields: Fie
     );
     // A partial layer is compared with the prefixes that it may override.
     const policies = own.some(({ partial }) => partial) ? await policiesAround(client, ['']) : own;
-    return suspects.flatMap(({ key, value }) => findPlainSecrets(policies, key, value));
+    const values = new Map(suspects.map(({ key, value }) => [key, { value }]));
+    const entries = new Map(stored === null ? [] : suspects.map(({ key }) => [key, { value: stored }]));
+    return [...plan({ base: '', entries, policies }, { kind: 'edit', values, isVerbatim: true }).findings];
   } catch (error) {
     if (error instanceof ClientError) return [];
     throw error;

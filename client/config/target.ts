@@ -1,8 +1,7 @@
 /* Loads what `plan` compares a goal with: the stored keys, their surroundings and the policies. */
 
-import { describeFindings } from '../../src/config/findings.ts';
+import { describeFindings, type Finding, isRefusal } from '../../src/config/findings.ts';
 import type { Target, Version } from '../../src/config/plan.ts';
-import { isRefusal, type PlanFinding } from '../../src/config/planning/warnings.ts';
 import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { Identity } from '../encryption/identity.ts';
 import { ignoreUnsupported, localError } from '../errors.ts';
@@ -90,7 +89,7 @@ export async function withoutReencryptions(
 }
 
 /** Throws if a rule forbids the plan. */
-export function rejectRefusals(findings: readonly PlanFinding[]): void {
+export function rejectRefusals(findings: readonly Finding[]): void {
   const refusals = findings.filter(isRefusal);
   const [problem] = describeFindings(refusals, 'cli');
   if (problem === undefined) return;

@@ -3,12 +3,16 @@
 import type { Audience, Describers } from './findings/phrases.ts';
 import { PLAN_DESCRIBERS, type PlanFinding } from './planning/warnings.ts';
 import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
-import { RECIPIENT_DESCRIBERS, type RecipientFinding } from './secrets/recipients.ts';
 
 /** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
-export type Finding = ReadFinding | PlanFinding | RecipientFinding;
+export type Finding = ReadFinding | PlanFinding;
 
-const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS, ...RECIPIENT_DESCRIBERS };
+const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
+
+/** Whether a plan with this finding must not be applied. Any other finding is a warning. */
+export function isRefusal({ code }: Finding): boolean {
+  return code === 'secret-exposed' || code === 'secret-in-invalid-json';
+}
 
 export function describeFinding(finding: Finding, audience: Audience): string {
   const describe = DESCRIBERS[finding.code] as (finding: Finding, audience: Audience) => string;

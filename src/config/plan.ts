@@ -28,7 +28,9 @@ export type { CopyGoal, EditGoal, Goal, HiddenKey, ImportGoal, Plan, PlanPolicy,
 
 export function plan(target: Target, goal: Goal): Plan {
   const draft = draftOf(target, goal);
-  const findings = [...draft.findings, ...reviewSecrets(target, goal, draft.writes)];
+  const findings = [...draft.findings, ...reviewSecrets(target, goal, draft)].filter(
+    ({ keys }) => keys.length > 0,
+  );
   return { ...draft, ...withGuards(target, goal, draft.writes), findings };
 }
 

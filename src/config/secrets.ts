@@ -3,14 +3,23 @@
  * ciphertext. Ciphertext is found by its form alone, since a reader that starts from a cache file has no policies.
  */
 
-import { encryptedParts, isCiphertext, type ValuePart } from '../document/encrypted.ts';
+import {
+  type EncryptionPolicy,
+  encryptedParts,
+  isCiphertext,
+  recipientsOf,
+  type ValuePart,
+} from '../document/encrypted.ts';
 import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-members.ts';
 import { isOutline } from '../document/outline.ts';
 import { isJson } from '../document/parse-value.ts';
+import { parentsOf } from '../document/paths.ts';
 import { isSensitive } from '../document/sensitive.ts';
-import type { PlanPolicy } from './planning/goals.ts';
+import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
+import type { SecretFinding } from './secrets/warnings.ts';
 
 const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
+const POST_QUANTUM_START = 'age1pq1';
 /** After its header, an age file has a nonce of 16 bytes, the encrypted text, and a tag of 16 bytes. */
 const EMPTY_PAYLOAD_BYTES = 32;
 /** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value is one member. */
@@ -114,6 +123,37 @@ export function* eachLeafOf(key: string, value: string | null | undefined): Gene
   }
 }
 
+export interface Leaf extends ValuePart {
+  /** Whether a policy encrypts it, or a value that it is a part of. */
+  readonly isEncrypted: boolean;
+}
+
+export function* markedLeavesOf(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null | undefined,
+): Generator<Leaf, void> {
+  const parts = new Set(encryptedParts(policies, key, value ?? '').map(part => part.key));
+  for (const leaf of eachLeafOf(key, value)) {
+    const isEncrypted =
+      parts.size > 0 && [key, leaf.key, ...parentsOf(leaf.key)].some(name => parts.has(name));
+    yield { isEncrypted, ...leaf };
+  }
+}
+
+/** Tests whether a key has a text that is not blank, as its own value or as a member of a JSON value. */
+export function filledKeysOf(values: ReadonlyMap<string, Version>): (key: string) => boolean {
+  const [searched, filled] = [new Set<string>(), new Set<string>()];
+  return key => {
+    for (const name of [key, ...parentsOf(key)].filter(other => !searched.has(other))) {
+      searched.add(name);
+      for (const leaf of eachLeafOf(name, values.get(name)?.value))
+        if (!isBlankText(leaf.text)) filled.add(leaf.key);
+    }
+    return filled.has(key);
+  };
+}
+
 export function ciphertextsOf(key: string, value: string | null | undefined): ValuePart[] {
   return armouredParts(key, value).filter(({ text }) => isCiphertext(text));
 }
@@ -147,4 +187,40 @@ export function looksSecret({ key, text }: ValuePart): boolean {
     .replace(/[^a-z\d]/g, '');
   if (REFERENCE_NAME.test(name)) return false;
   return PASSWORD_NAME.test(name) || (CREDENTIAL_NAME.test(name) && !/^\d+$/.test(text));
+}
+
+/**
+ * Whether a copied value must be decrypted, so that it is validated and encrypted for the target's current recipients
+ * like any write. Its own recipients may be those of another environment, or may have been replaced since.
+ */
+export function isEncryptedAgain(
+  policies: readonly PlanPolicy[],
+  { kind }: Goal,
+  key: string,
+  after: Version | undefined,
+): boolean {
+  if (kind !== 'promote' && kind !== 'rollback') return false;
+  return (
+    after?.key !== undefined &&
+    encryptedParts(policies, key, after.value ?? '').some(({ text }) => isCiphertext(text))
+  );
+}
+
+/** Compares the recipients that a prefix has under two sets of policies, including those that it inherits. */
+export function reviewRecipients(
+  prefix: string,
+  before: readonly EncryptionPolicy[],
+  after: readonly EncryptionPolicy[],
+): SecretFinding[] {
+  const current = recipientsOf(after, prefix);
+  if (current.length === 0) return [];
+  const findings: SecretFinding[] = [];
+  const dropped = recipientsOf(before, prefix).filter(recipient => !current.includes(recipient));
+  if (dropped.length > 0) findings.push({ code: 'dropped-recipients', keys: [prefix], recipients: dropped });
+  const others = after.filter(({ recipients }) => recipients?.some(recipient => dropped.includes(recipient)));
+  if (others.length > 0)
+    findings.push({ code: 'recipient-elsewhere', keys: others.map(other => other.prefix) });
+  if (new Set(current.map(recipient => recipient.startsWith(POST_QUANTUM_START))).size > 1)
+    findings.push({ code: 'mixed-recipients', keys: [prefix] });
+  return findings;
 }

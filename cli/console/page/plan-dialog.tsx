@@ -46,6 +46,7 @@ export function PlanDialog(props: PlanDialogProps) {
             ? `There is nothing to ${verb}.`
             : `This changes ${formatCount(changes.length, 'key')} in one revision.`}{' '}
           {data.leasedKeys > 0 && `It leaves ${formatCount(data.leasedKeys, 'leased key')} alone.`}
+          {data.leftAlone !== undefined && ` ${data.leftAlone}.`}
         </p>
       )}
       <Rejections reasons={rejections} />

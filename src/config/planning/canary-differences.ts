@@ -43,7 +43,7 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
       },
     );
   }
-  return findings.filter(({ keys }) => keys.length > 0);
+  return findings;
 }
 
 /** An outline stands for its object. */

@@ -20,15 +20,6 @@ export interface Version {
   readonly lease?: number;
   /** The value with its ciphertext decrypted, if the goal was made from that. */
   readonly plain?: string;
-  /** Set if `value` was left out to save memory, which is possible for a key that the goal only removes or replaces. */
-  readonly secrets?: readonly StoredSecret[];
-}
-
-/** A secret key or JSON member, without its text. */
-export interface StoredSecret {
-  readonly key: string;
-  /** A hash of the text. Undefined if that is blank. */
-  readonly digest: number | undefined;
 }
 
 /** The part of the store that a goal can affect. */
@@ -69,8 +60,6 @@ export interface ImportGoal extends NewValues {
   readonly mergedMods?: ReadonlyMap<string, number> | undefined;
   /** Set if a blank, null or missing value leaves a stored secret alone. The parser must keep the digits of numbers. */
   readonly keepSecrets?: { readonly parseJson: JsonParser } | undefined;
-  /** The secrets of the keys that the caller removes itself, because they are far from `values` and may be millions. */
-  readonly prunedSecrets?: readonly StoredSecret[] | undefined;
 }
 
 /** Stores what a user has made of the stored values. */
@@ -131,6 +120,8 @@ export interface Write {
   readonly lease?: number | 'kept' | undefined;
 }
 
+export type SkipReason = 'withheld' | 'pinned' | 'encrypted';
+
 export interface Plan extends Draft {
   /** These hold while the guarded ranges of the target are unchanged. */
   readonly conditions: readonly (Condition & KeyRange)[];
@@ -147,6 +138,19 @@ export interface Draft {
   readonly unchanged?: ReadonlyMap<string, string>;
   /** The secrets that stay because of `keepSecrets`, although the goal has another value for them. */
   readonly kept?: readonly string[];
+  /** The keys that differ from the goal, but that a pattern or a policy protects. */
+  readonly skipped?: ReadonlyMap<string, SkipReason>;
   /** The keys that are left alone because they have a lease in the target or in the source. */
   readonly leased?: readonly string[];
+}
+
+/** A planned change, as the rules about secrets see it. Its keys are spelled as in the policies. */
+export interface Change {
+  readonly goal: Goal;
+  readonly policies: readonly PlanPolicy[];
+  readonly stored: ReadonlyMap<string, Version>;
+  readonly writes: readonly Write[];
+  readonly draft: Draft;
+  readonly keyOf: (name: string) => string;
+  readonly base: string;
 }

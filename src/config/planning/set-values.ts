@@ -5,17 +5,22 @@ import { isOutline } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { PathPatterns } from '../../document/path-patterns.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
-import { isLeftEncrypted, keepStoredSecrets } from '../secrets/rules.ts';
+import { SecretKeeper } from '../secrets/keep-secrets.ts';
+import { hasEncryptedPart, mayHoldCiphertext } from '../secrets.ts';
 import { reviewPromotion } from './canary-differences.ts';
-import type { CopyGoal, Draft, Target, ValuesGoal, Version, Write } from './goals.ts';
+import type { CopyGoal, Draft, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
 import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
-import { findingsOfHidden, type PlanFinding, type SkipReason } from './warnings.ts';
+import { findingsOfHidden, type PlanFinding } from './warnings.ts';
 
-export function planValues(target: Target, requested: ValuesGoal): Draft {
-  const { goal, kept } =
-    requested.kind === 'import'
-      ? keepStoredSecrets(target, requested)
-      : { goal: keepHiddenKeys(target, requested), kept: [] };
+export function planValues(target: Target, goal: ValuesGoal): Draft {
+  if (goal.kind !== 'import' || goal.keepSecrets === undefined)
+    return compare(target, keepHiddenKeys(target, goal));
+  const keeper = new SecretKeeper(target, goal);
+  const draft = compare(target, keeper.goalWithSecrets(goal.keepSecrets.parseJson), keeper.kept);
+  return { ...draft, findings: [...draft.findings, ...keeper.findings] };
+}
+
+function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>()): Draft {
   const { entries, base } = target;
   const leased = goal.kind === 'import' ? [] : leasedKeysOf(entries, goal.values);
   const skips = new Skips(target, goal, leased);
@@ -40,9 +45,8 @@ export function planValues(target: Target, requested: ValuesGoal): Draft {
   while (skips.addProtected(key => resolved.writes.has(key))) resolved = resolve();
 
   // A null has no effect while a key is stored below it. Above a kept secret, that is what the user has asked for.
-  const keptKeys = new Set(kept);
   const hidden = resolved.hidden.filter(
-    ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptKeys.has(hiddenBy),
+    ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptSecrets.has(hiddenBy),
   );
   // A source that replaces the whole target is no layer over it.
   const mayBeLayer = goal.kind === 'promote' && ![...current.keys()].some(change.removes);
@@ -54,7 +58,8 @@ export function planValues(target: Target, requested: ValuesGoal): Draft {
       ...(mayBeLayer ? reviewPromotion(change, resolved) : []),
     ],
     hidden,
-    kept: kept.filter(key => goal.values.has(key)),
+    skipped: skips.reasons,
+    kept: [...keptSecrets].filter(key => goal.values.has(key)),
     leased: leased.filter(isWanted),
   };
 }
@@ -84,6 +89,7 @@ function isCopy(goal: ValuesGoal): goal is CopyGoal {
 /** The keys that a plan leaves alone. */
 class Skips {
   readonly findings: PlanFinding[] = [];
+  readonly reasons = new Map<string, SkipReason>();
   readonly #target: Target;
   readonly #goal: ValuesGoal;
   readonly #keys: Set<string>;
@@ -106,7 +112,7 @@ class Skips {
   addProtected(isChanged: (key: string) => boolean): boolean {
     const goal = this.#goal;
     if (!isCopy(goal)) return false;
-    const { entries, base } = this.#target;
+    const { entries } = this.#target;
     const { size } = this.#keys;
     for (const key of [...new Set([...entries.keys(), ...goal.values.keys()])].sort(byCodePoint)) {
       const [before, after] = [entries.get(key)?.value ?? null, goal.values.get(key)?.value ?? null];
@@ -115,7 +121,11 @@ class Skips {
       const reason = this.#reasonToSkip(goal, key, before, after);
       if (reason === undefined) continue;
       this.#keys.add(key);
-      this.findings.push({ code: 'skipped', keys: [key], path: key.slice(base.length), reason });
+      this.reasons.set(key, reason);
+      if (reason === 'withheld') this.findings.push({ code: 'withheld', keys: [key] });
+      // A missing secret has its own warning.
+      if (reason === 'pinned' && before === null && !mayHoldCiphertext(after))
+        this.findings.push({ code: 'pin-missing', keys: [key] });
     }
     return this.#keys.size > size;
   }
@@ -149,6 +159,18 @@ class Skips {
       return new PathPatterns(patterns).isChangedBy(key, before, after);
     });
   }
+}
+
+/** A promotion or a rollback leaves a path alone if the source or the target encrypts a part of one of its values. */
+function isLeftEncrypted(
+  { policies, base, canonicalKey }: Target,
+  { kind, includesEncrypted, sourceBase = base }: CopyGoal,
+  path: string,
+  values: readonly (string | null)[],
+): boolean {
+  if (kind === 'update' || includesEncrypted) return false;
+  const keys = [base + path, sourceBase + path].map(key => canonicalKey?.(key) ?? key);
+  return keys.some(key => values.some(value => hasEncryptedPart(policies, key, value)));
 }
 
 function resolveVerbatim({

@@ -1,5 +1,7 @@
-/* Puts the stored secrets back into a JSON value whose new version leaves them blank. */
+/* With `import --keep-secrets`, a blank, null or missing value leaves a stored secret alone. */
+import type { ValuePart } from '../../document/encrypted.ts';
 import { jsonTextOf } from '../../document/flatten.ts';
+import { parentsOf } from '../../document/paths.ts';
 import { trimName } from '../../document/shape.ts';
 import {
   type ConfigMap,
@@ -8,81 +10,203 @@ import {
   Literal,
   unlessTooComplex,
 } from '../../document/tree.ts';
-import type { PlanPolicy } from '../planning/goals.ts';
-import { isBlankText, isSecret } from '../secrets.ts';
+import type { ImportGoal, Target, Version } from '../planning/goals.ts';
+import { filledKeysOf, isBlankText, isContainer, isSecret, leavesOf, secretsOf } from '../secrets.ts';
+import { contentOf, type ListItem, matchItems, propertyListsOf } from './list-items.ts';
+import type { SecretFinding } from './warnings.ts';
 
-/** Returns `wanted` itself if it lacks no secret, and `stored` if nothing else differs. */
-export function restoreSecretMembers(
-  policies: readonly PlanPolicy[],
-  key: string,
-  stored: string,
-  wanted: string,
-  parseJson: JsonParser,
-): string {
-  const restored = unlessTooComplex(() => {
+/** A document, or an item of a list in it. */
+type Properties = Pick<ListItem, 'key' | 'leaves'>;
+
+/** Makes a goal that has the stored secrets in the place of its blanks. */
+export class SecretKeeper {
+  /** The keys that stay as they are. */
+  readonly kept = new Set<string>();
+  readonly findings: SecretFinding[] = [];
+  readonly #target: Target;
+  readonly #goal: ImportGoal;
+  /** The new key of each member of a list of properties. Undefined if its item has no match. */
+  readonly #newKeys = new Map<string, string | undefined>();
+  /** Those members whose position in the list the file fills. */
+  readonly #overwritten = new Set<string>();
+
+  constructor(target: Target, goal: ImportGoal) {
+    this.#target = target;
+    this.#goal = goal;
+  }
+
+  goalWithSecrets(parseJson: JsonParser): ImportGoal {
+    const { base, entries, policies } = this.#target;
+    const goal = this.#goal;
+    const values = new Map(goal.values);
+    const isFilled = filledKeysOf(goal.values);
+    /** The keys that a secret leaves or arrives at. */
+    const shifted = new Set<string>();
+    this.#followProperties(documentOf(base, entries), documentOf(base, goal.values));
+    for (const [oldKey, { value: stored, lease, ...origin }] of entries) {
+      const secrets = lease === undefined ? [...secretsOf(policies, oldKey, stored)] : [];
+      if (stored === null || secrets.length === 0) continue;
+      const key = this.#newKeys.has(oldKey) ? this.#newKeys.get(oldKey) : oldKey;
+      if (key !== oldKey && this.#overwritten.has(oldKey)) shifted.add(oldKey);
+      if (key === undefined) {
+        if (shifted.has(oldKey) || goal.removes?.(oldKey)) this.#report('secret-unmatched', secrets);
+        continue;
+      }
+      const wanted = goal.values.get(key)?.value ?? '';
+      if (isContainer(stored) && isContainer(wanted)) {
+        const value = unlessTooComplex(() => this.#restoreJson(oldKey, stored, wanted, parseJson));
+        values.set(key, { value: value ?? wanted });
+      } else if (leavesOf(key, wanted).some(({ text }) => !isBlankText(text))) continue;
+      else if (key !== oldKey) {
+        values.set(key, { ...origin, key: oldKey, value: stored });
+        shifted.add(key);
+      } else if (!secrets.every(secret => isFilled(secret.key))) {
+        this.kept.add(key);
+        // A section without settings, as in `auth:`, would hide the secret.
+        for (const parent of parentsOf(key))
+          if (isBlankText(values.get(parent)?.value ?? 'absent')) this.kept.add(parent);
+      }
+    }
+    const keeps = (key: string) => !shifted.has(key) && (this.kept.has(key) || goal.keeps?.(key) === true);
+    return { ...goal, values, keeps, removes: key => shifted.has(key) || goal.removes?.(key) === true };
+  }
+
+  /** Finds the new keys for the lists of properties in a document or in an item. */
+  #followProperties(stored: Properties, wanted: Properties): void {
+    const { policies } = this.#target;
+    const storedLists = propertyListsOf(stored.key, stored.leaves);
+    for (const [name, items] of propertyListsOf(wanted.key, wanted.leaves)) {
+      const oldItems = storedLists.get(name) ?? [];
+      const positions = new Set(items.map(({ key }) => key));
+      for (const { key, leaves } of oldItems)
+        for (const leaf of leaves) {
+          this.#newKeys.set(leaf.key, undefined);
+          if (positions.has(key)) this.#overwritten.add(leaf.key);
+          else if (stored.key === wanted.key) this.#overwritten.delete(leaf.key);
+        }
+      // A list that was shortened without --prune ends in stale copies, which must not make their originals ambiguous.
+      const originals = new Set(
+        oldItems.filter(({ key }) => positions.has(key)).map(item => contentOf(policies, item)),
+      );
+      const candidates = oldItems.filter(
+        item => positions.has(item.key) || !originals.has(contentOf(policies, item)),
+      );
+      for (const [old, item] of this.#pairProperties(candidates, items)) {
+        for (const { key } of old.leaves) this.#newKeys.set(key, item.key + key.slice(old.key.length));
+        this.#followProperties(old, item);
+      }
+    }
+  }
+
+  *#pairProperties(
+    stored: readonly ListItem[],
+    wanted: readonly ListItem[],
+  ): Generator<[ListItem, ListItem]> {
+    const { policies } = this.#target;
+    const byPosition = new Map(stored.map(item => [item.key, item]));
+    // Without --prune, a file may have only the members that it changes.
+    const completed = wanted.map(item => {
+      const stays = ({ key }: ValuePart) => !this.#goal.values.has(key) && !this.#goal.removes?.(key);
+      const { leaves = [], strings = [] } = byPosition.get(item.key) ?? {};
+      return {
+        ...item,
+        leaves: [...item.leaves, ...leaves.filter(stays)],
+        strings: [...item.strings, ...strings.filter(stays)],
+      };
+    });
+    const matches = matchItems(policies, inOrderOf(completed, stored), inOrderOf(completed, completed));
+    const matched = new Set(matches.map(index => stored[index ?? -1]));
+    for (const [index, item] of wanted.entries()) {
+      const [match, old] = [stored[matches[index] ?? -1], byPosition.get(item.key)];
+      if (match !== undefined) yield [match, item];
+      // A secret that was set before the first import has no item yet.
+      else if (!matched.has(old) && old?.leaves.every(leaf => isSecret(policies, leaf))) {
+        this.#report('secret-adopted', old.leaves);
+        yield [old, item];
+      }
+    }
+  }
+
+  /** Returns `wanted` itself if it lacks no secret, and `stored` if nothing else differs. */
+  #restoreJson(key: string, stored: string, wanted: string, parseJson: JsonParser): string {
     const [old, next] = [parseJson(stored), parseJson(wanted)];
-    const text = jsonTextOf(restore(policies, key, old, next) ?? next, key);
+    const text = jsonTextOf(this.#restore(key, old, next) ?? next, key);
     if (text === jsonTextOf(next, key)) return wanted;
     return text === jsonTextOf(old, key) ? stored : text;
-  });
-  return restored ?? wanted;
-}
+  }
 
-/** `wanted` is undefined for a missing member, and so is the result if that has no secret. */
-function restore(
-  policies: readonly PlanPolicy[],
-  key: string,
-  stored: ConfigNode,
-  wanted: ConfigNode | undefined,
-): ConfigNode | undefined {
-  if (stored instanceof Map) {
-    if (!(wanted instanceof Map) && !isBlankNode(wanted)) return wanted;
-    const members: ConfigMap = new Map(wanted instanceof Map ? wanted : []);
-    for (const [name, old] of stored) {
-      const member = restore(policies, `${key}/${trimName(name)}`, old, members.get(name));
-      if (member !== undefined) members.set(name, member);
+  /** `wanted` is undefined for a missing member, and so is the result if that has no secret. */
+  #restore(key: string, stored: ConfigNode, wanted: ConfigNode | undefined): ConfigNode | undefined {
+    if (stored instanceof Map) {
+      if (!(wanted instanceof Map) && !isBlankNode(wanted)) return wanted;
+      const members: ConfigMap = new Map(wanted instanceof Map ? wanted : []);
+      for (const [name, old] of stored) {
+        const member = this.#restore(`${key}/${trimName(name)}`, old, members.get(name));
+        if (member !== undefined) members.set(name, member);
+      }
+      return members.size === 0 ? wanted : members;
     }
-    return members.size === 0 ? wanted : members;
+    if (Array.isArray(stored)) {
+      if (Array.isArray(wanted) && wanted.length > 0) return this.#restoreItems(key, stored, wanted);
+      const hasSecret = stored.some(
+        (item, index) => this.#restore(`${key}/${index}`, item, undefined) !== undefined,
+      );
+      return hasSecret && isBlankNode(wanted) ? stored : wanted;
+    }
+    return isBlankNode(wanted) && isSecret(this.#target.policies, { key, text: textOf(stored) })
+      ? stored
+      : wanted;
   }
-  if (Array.isArray(stored)) {
-    if (Array.isArray(wanted) && wanted.length > 0) return restoreItems(policies, key, stored, wanted);
-    const hasSecret = stored.some(
-      (item, index) => restore(policies, `${key}/${index}`, item, undefined) !== undefined,
+
+  #restoreItems(key: string, stored: readonly ConfigNode[], wanted: readonly ConfigNode[]): ConfigNode[] {
+    const oldItems = itemsOf(key, stored);
+    const matches = matchItems(this.#target.policies, oldItems, itemsOf(key, wanted));
+    const matched = new Set(matches);
+    this.#report(
+      'secret-unmatched',
+      oldItems.flatMap(({ leaves }, index) => (matched.has(index) ? [] : leaves)),
     );
-    return hasSecret && isBlankNode(wanted) ? stored : wanted;
+    return wanted.map((item, index) => {
+      const old = stored[matches[index] ?? -1];
+      return old === undefined ? item : (this.#restore(`${key}/${matches[index]}`, old, item) ?? item);
+    });
   }
-  return isBlankNode(wanted) && isSecret(policies, { key, text: textOf(stored) }) ? stored : wanted;
+
+  #report(code: 'secret-unmatched' | 'secret-adopted', leaves: readonly ValuePart[]): void {
+    const secrets = leaves.filter(leaf => isSecret(this.#target.policies, leaf) && !isBlankText(leaf.text));
+    this.findings.push({ code, keys: secrets.map(({ key }) => key) });
+  }
 }
 
-/**
- * Items may have been reordered, and one user must not get the password of another. So an item is identified by its
- * `name`, or else its first string that is no secret, or else its index. An ambiguous item gets no secret.
- */
-function restoreItems(
-  policies: readonly PlanPolicy[],
-  key: string,
-  stored: readonly ConfigNode[],
-  wanted: readonly ConfigNode[],
-): ConfigNode[] {
-  const idOf = (item: ConfigNode, index: number): string => {
-    const labels = [...(item instanceof Map ? item : [])].filter(
-      ([name, text]) =>
-        typeof text === 'string' &&
-        text !== '' &&
-        !isSecret(policies, { key: `${key}/${index}/${name}`, text }),
+function documentOf(base: string, versions: ReadonlyMap<string, Version>): Properties {
+  const leaves = [...versions].flatMap(([key, { value }]) =>
+    key.includes('[', base.length) ? { key, text: value ?? '' } : [],
+  );
+  return { key: base, leaves };
+}
+
+/** Keys are stored sorted, so the file says which string of an item is the first. */
+function inOrderOf(file: readonly ListItem[], items: readonly ListItem[]): ListItem[] {
+  const names = new Set(file.flatMap(item => item.strings.map(({ key }) => key.slice(item.key.length))));
+  const ranks = new Map([...names].map((name, rank) => [name, rank]));
+  return items.map(item => {
+    const rankOf = ({ key }: ValuePart) => ranks.get(key.slice(item.key.length)) ?? ranks.size;
+    return { ...item, strings: item.strings.toSorted((a, b) => rankOf(a) - rankOf(b)) };
+  });
+}
+
+function itemsOf(listKey: string, nodes: readonly ConfigNode[]): ListItem[] {
+  return nodes.map((node, index) => {
+    const key = `${listKey}/${index}`;
+    const strings = [...(node instanceof Map ? node : [])].flatMap(([name, text]) =>
+      typeof text === 'string' ? { key: `${key}/${name}`, text } : [],
     );
-    return JSON.stringify(labels.find(([name]) => name === 'name') ?? labels[0] ?? index);
-  };
-  const ids = stored.map(idOf);
-  const [firsts, lasts] = [
-    new Map(ids.map((id, index) => [id, index] as const).reverse()),
-    new Map(ids.map((id, index) => [id, index])),
-  ];
-  return wanted.map((item, index) => {
-    const id = idOf(item, index);
-    const only = firsts.get(id) === lasts.get(id) ? firsts.get(id) : undefined;
-    const old = only === undefined ? undefined : stored[only];
-    return old === undefined ? item : (restore(policies, `${key}/${only}`, old, item) ?? item);
+    return {
+      key,
+      position: index,
+      strings,
+      leaves: leavesOf(key, typeof node === 'string' ? node : jsonTextOf(node, key)),
+    };
   });
 }
 

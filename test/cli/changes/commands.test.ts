@@ -206,7 +206,7 @@ describe(
     it('promote says that it leaves a JSON value with an excluded member alone', async () => {
       await setAll({ '/s/db': '{"host":"staging"}', '/p/db/host': 'production' });
       const { err } = await run('promote', '/s/', '/p/', '--exclude', 'db/*');
-      expect(err).to.include('/p/db is left alone as a whole');
+      expect(err).to.include('"/p/db" is left alone as a whole');
       expect(await read('/p/db')).to.equal(null);
     });
 

@@ -61,6 +61,23 @@ describe('the warnings about secrets of get, set and policy set', function () {
     expect(await errorsOf('set', '/canary/db/password', 'hunter2')).to.include('looks like a secret');
   });
 
+  it('policy set names the other prefixes in which a dropped recipient remains', async () => {
+    const { recipient } = await generateKeyPair();
+    for (const prefix of ['/main/', '/trial/']) await setRecipients(prefix, recipient);
+    expect(await setRecipients('/main/', first)).to.include('can still read new secrets in "/trial/";');
+    expect(await setRecipients('/trial/', first)).not.to.include('can still read');
+  });
+
+  it('set warns of ciphertext, unless the key has it already', async () => {
+    await setRecipients('/pasted/', first);
+    await errorsOf('set', '/pasted/db', '{"password":"hunter2","pool":1}');
+    const value = `${(await cluster.client().get('/pasted/db')).value}`.replace('"pool":1', '"pool":2');
+    expect(await errorsOf('set', '/pasted/db', value)).to.equal('');
+    expect(await errorsOf('set', '/pasted/mail', value)).to.include(
+      '"/pasted/mail/password" may not be for the recipients',
+    );
+  });
+
   it('get warns that it prints ciphertext, unless it is quiet', async () => {
     await setRecipients('/read/', first);
     await errorsOf('set', '/read/db/password', 'hunter2');

@@ -203,10 +203,9 @@ describe('encrypted values in commands', function () {
       await client.set('/prod/only/password', 'prod');
       const promote = (...flags: string[]) => cluster.run('promote', '/stage/', '/prod/', ...flags);
       const { err } = await promote('--prune');
-      for (const path of ['db/password', 'cache', 'only/password'])
-        expect(err).to.include(`/prod/${path} is left alone, because it is encrypted`);
-      for (const path of ['db/host', 'mail'])
-        expect(err).to.include(`/prod/${path} is left alone, because a policy pins`);
+      expect(err).to.equal(
+        'raftline: promote: 3 encrypted keys (cache, db/password, only/password) and 2 pinned keys (db/host, mail) left alone\n',
+      );
       expect([await stored('/prod/size'), await decrypted('/prod/db/password')]).to.deep.equal([
         'stage',
         'prod',
@@ -239,7 +238,7 @@ describe('encrypted values in commands', function () {
       const { err } = await cluster.run('promote', '/stage/', '/prod/');
       expect(await decrypted('/prod/db/password')).to.equal('hunter2');
       expect(await stored('/prod/mail')).to.equal('{"host":"prod"}');
-      expect(err).to.include('/prod/db/password is left alone').and.include('/prod/mail is left alone');
+      expect(err).to.include('1 encrypted key (db/password) and 1 pinned key (mail) left alone');
     }
     expect(JSON.parse(await run('export', '/prod/', '--format', 'json', '--identity', key))).to.deep.equal({
       db: { password: 'hunter2' },

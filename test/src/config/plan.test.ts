@@ -2,8 +2,6 @@ import { expect } from 'chai';
 import { describeFindings } from '../../../src/config/findings.ts';
 import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan.ts';
 import { plan } from '../../../src/config/plan.ts';
-import { MAX_LISTED_SECRETS, secretSummarizer } from '../../../src/config/secret-summary.ts';
-import { findPlainSecrets } from '../../../src/config/secrets/rules.ts';
 import { PathPatterns } from '../../../src/document/path-patterns.ts';
 import { parsePlainJson } from '../../../src/document/tree.ts';
 
@@ -35,6 +33,8 @@ function planOf(stored: Texts, goal: Goal, policies: readonly PlanPolicy[] = [PO
   return plan({ base: '/p/', entries: versionsOf(stored), policies }, goal);
 }
 
+const findPlainSecrets = (policies: readonly PlanPolicy[], key: string, value: string) =>
+  planOf({}, { kind: 'edit', values: new Map([[key, { value }]]), isVerbatim: true }, policies).findings;
 const writesOf = ({ writes }: Plan) =>
   Object.fromEntries(writes.map(({ key, after }) => [key.slice('/p/'.length), after?.value ?? null]));
 const findingsOf = ({ findings }: Pick<Plan, 'findings'>) =>
@@ -48,42 +48,6 @@ describe('the plan of an import', () => {
     keepSecrets: keep ? { parseJson: parsePlainJson } : undefined,
   });
   const json = JSON.stringify;
-
-  it('names a JSON value instead of its members if it loses too many secrets to list', () => {
-    const stored = { few: json(['a', 'b']), many: json(Array(MAX_LISTED_SECRETS).fill('a')) };
-    const planned = planOf(stored, importing({}, { prune: true }), [{ prefix: '/p/', sensitive: ['**'] }]);
-    expect(findingsOf(planned)).to.deep.equal(['secret-lost /p/few/0,/p/few/1,/p/many']);
-  });
-
-  it('finds one emptied secret in a JSON value that has too many to list', () => {
-    const users = (last: string) => json([...Array(MAX_LISTED_SECRETS).fill('a'), last]);
-    const planned = planOf({ users: users('b') }, importing({ users: users('') }), [
-      { prefix: '/p/', sensitive: ['**'] },
-    ]);
-    expect(findingsOf(planned)).to.deep.equal([`secret-lost /p/users/${MAX_LISTED_SECRETS}`]);
-  });
-
-  for (const keep of [false, true])
-    it(`a summary of pruned secrets gives the same plan as their values${keep ? ', with keepSecrets' : ''}`, () => {
-      const stored = {
-        'lost/password': SECRET,
-        'blank/password': ciphertextOf(0),
-        'renamed/password': OTHER_SECRET,
-        db: json({ password: SECRET, pool: 1 }),
-      };
-      const summarize = secretSummarizer([POLICY]);
-      const summaries = Object.fromEntries(
-        Object.entries(stored).map(([path, value]) => [path, summarize(`/p/${path}`, { value })]),
-      );
-      const goal = importing({ 'new/password': OTHER_SECRET }, { prune: true, keep });
-      const [whole, summarized] = [planOf(stored, goal), planOf(summaries, goal)];
-      expect(writesOf(summarized)).to.deep.equal(writesOf(whole));
-      expect(findingsOf(summarized)).to.deep.equal([
-        ...(keep ? [] : ['secret-lost /p/db/password,/p/lost/password']),
-        'foreign-ciphertext /p/new/password',
-      ]);
-      expect(summarized.findings).to.deep.equal(whole.findings);
-    });
 
   for (const [change, stored, values, prune] of [
     ['a blank value', { 'db/password': SECRET }, { 'db/password': '' }, false],
@@ -140,7 +104,7 @@ describe('the plan of an import', () => {
     const goal = importing({ users: users(['c', ''], ['b', ''], ['a', '']) }, { keep: true });
     const planned = planOf({ users: users(['a', SECRET], ['b', OTHER_SECRET]) }, goal);
     expect(writesOf(planned)).to.deep.equal({ users: users(['c', ''], ['b', OTHER_SECRET], ['a', SECRET]) });
-    expect(planned.findings).to.deep.equal([]);
+    expect(findingsOf(planned)).to.deep.equal(['secret-empty /p/users/0/password']);
   });
 
   it('finds ciphertext that the key did not have before', () => {
@@ -213,7 +177,7 @@ describe('a value that looks like a secret', () => {
       exclusion: new PathPatterns(),
     };
     expect(findingsOf(planOf({}, goal))).to.deep.equal([
-      'skipped /p/db/password',
+      'secret-missing /p/db/password',
       'plain-source /canary/db/password',
     ]);
   });
@@ -255,6 +219,38 @@ describe('the plan of a promotion', () => {
     it(`finds that lower layers appear when an object replaces ${value}`, () => {
       expect(findingsAfter(stored, source)).to.deep.equal(['lower-layers-uncovered /p/proxy']);
     });
+
+  it('finds the secrets and pinned keys that the target lacks, and none that it has', () => {
+    const list = (...passwords: string[]) => JSON.stringify(passwords.map(password => ({ password })));
+    const source = {
+      'a/password': SECRET,
+      'b/password': SECRET,
+      'c/password': SECRET,
+      same: list(SECRET),
+      longer: list(SECRET, SECRET),
+      host: 's',
+      port: '1',
+    };
+    const stored = {
+      'a/password': OTHER_SECRET,
+      'b/password': ciphertextOf(0),
+      same: list(OTHER_SECRET),
+      longer: list(OTHER_SECRET),
+      host: 'p',
+    };
+    const goal: Goal = {
+      kind: 'promote',
+      values: versionsOf(source),
+      selects: () => true,
+      exclusion: new PathPatterns(),
+    };
+    const planned = planOf(stored, goal, [{ ...POLICY, pinned: ['host', 'port'] }]);
+    expect(findingsOf(planned)).to.deep.equal([
+      'pin-missing /p/port',
+      'secret-missing /p/b/password,/p/c/password,/p/longer',
+    ]);
+    expect(describeFindings(planned.findings, 'cli').join()).not.to.include('--include-encrypted');
+  });
 
   it('finds the tail of a list of properties that the source has shortened', () => {
     expect(findingsAfter(hosts, { 'hosts[0]': 'x' })).to.deep.equal(['stale-properties /p/hosts[1]']);
@@ -457,8 +453,10 @@ describe('the plan of an edit', () => {
   it('names each of many equal secrets and each of their copies, but not each pair', () => {
     const regions = JSON.stringify(Array(10).fill('eu-west-1'));
     const goal: Goal = { kind: 'edit', values: versionsOf({ regions }), removes: () => false };
-    const findings = findingsOf(planOf({ account: { value: SECRET, plain: regions } }, goal));
-    expect([findings.length, new Set(findings).size]).to.deep.equal([19, 10]);
+    const itemsOf = (key: string) => Array.from({ length: 10 }, (_, index) => `${key}/${index}`);
+    expect(planOf({ account: { value: SECRET, plain: regions } }, goal).findings).to.deep.equal([
+      { code: 'secret-copied', keys: itemsOf('/p/account'), into: itemsOf('/p/regions') },
+    ]);
   });
 
   it('only warns of a copy of a secret that stays encrypted', () => {

@@ -1,0 +1,89 @@
+/*
+ * Which item of a stored list an item of a file stands for. Items may have been added, removed or reordered, and none
+ * may get the secret of another.
+ */
+import type { ValuePart } from '../../document/encrypted.ts';
+import type { PlanPolicy } from '../planning/goals.ts';
+import { isBlankText, isSecret } from '../secrets.ts';
+
+export interface ListItem {
+  /** What the keys of its leaves begin with. */
+  readonly key: string;
+  readonly position: number;
+  readonly leaves: readonly ValuePart[];
+  /** Its own members that are strings, in the order of the file. */
+  readonly strings: readonly ValuePart[];
+}
+
+/**
+ * For each wanted item, the index of its stored item, if it has one. A match must be one to one: first on all members
+ * but the secrets, and then on a label. That is the `name`, or else the first string, or else the position.
+ */
+export function matchItems(
+  policies: readonly PlanPolicy[],
+  stored: readonly ListItem[],
+  wanted: readonly ListItem[],
+): (number | undefined)[] {
+  const labelOf = (item: ListItem) => {
+    const labels = publicOf(policies, item, item.strings);
+    return JSON.stringify(labels.find(([name]) => name === 'name') ?? labels[0] ?? item.position);
+  };
+  const old = stored.map(item => contentOf(policies, item));
+  const next = wanted.map(item => contentOf(policies, item));
+  // In an unchanged list, even items that differ only in their secrets are where they were.
+  if (String(old) === String(next)) return [...wanted.keys()];
+  const byContent = matchUnique(old, next);
+  const taken = new Set(byContent);
+  return matchUnique(stored.map(labelOf), wanted.map(labelOf)).map(
+    (byLabel, index) => byContent[index] ?? (taken.has(byLabel) ? undefined : byLabel),
+  );
+}
+
+/** Is the same for items that differ only in their secrets. An item with nothing else has only its position. */
+export function contentOf(policies: readonly PlanPolicy[], item: ListItem): string {
+  const members = publicOf(policies, item, item.leaves).sort();
+  return JSON.stringify(members.length > 0 ? members : item.position);
+}
+
+function publicOf(
+  policies: readonly PlanPolicy[],
+  item: ListItem,
+  leaves: readonly ValuePart[],
+): [path: string, text: string][] {
+  return leaves
+    .filter(leaf => !isBlankText(leaf.text) && !isSecret(policies, leaf))
+    .map(({ key, text }) => [key.slice(item.key.length + 1), text]);
+}
+
+function matchUnique(stored: readonly string[], wanted: readonly string[]): (number | undefined)[] {
+  const [old, next] = [uniqueIndexesOf(stored), uniqueIndexesOf(wanted)];
+  return wanted.map(id => (next.get(id) === undefined ? undefined : old.get(id)));
+}
+
+/** An id that occurs more than once has no index. */
+function uniqueIndexesOf(ids: readonly string[]): Map<string, number | undefined> {
+  const indexes = new Map<string, number | undefined>();
+  for (const [index, id] of ids.entries()) indexes.set(id, indexes.has(id) ? undefined : index);
+  return indexes;
+}
+
+/** The items of lists that have a key for each member, such as `db[0].name`, by list. Only paths after `base` count. */
+export function propertyListsOf(base: string, leaves: Iterable<ValuePart>): Map<string, ListItem[]> {
+  const items = new Map<string, ListItem & { leaves: ValuePart[]; strings: ValuePart[] }>();
+  const lists = new Map<string, ListItem[]>();
+  for (const leaf of leaves) {
+    const [, name, index, member = ''] = /^(.*?)\[(\d+)\](.*)$/s.exec(leaf.key.slice(base.length)) ?? [];
+    if (name === undefined) continue;
+    const key = `${base}${name}[${index}]`;
+    const item = items.get(key) ?? { key, position: Number(index), leaves: [], strings: [] };
+    if (!lists.has(name)) lists.set(name, []);
+    if (!items.has(key)) lists.get(name)?.push(item);
+    items.set(key, item);
+    item.leaves.push(leaf);
+    // A property has no type, so a number or a boolean is known by its text.
+    if (/^[./][^./[]+$/.test(member) && !/^(?:true|false|-?\d+(?:\.\d+)?)$/.test(leaf.text))
+      item.strings.push(leaf);
+  }
+  for (const list of lists.values()) list.sort((a, b) => a.position - b.position);
+  return lists;
+}

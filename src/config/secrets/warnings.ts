@@ -1,0 +1,82 @@
+/* The findings about secrets, and their texts. Each is explained where it is found. */
+import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
+
+type Facts =
+  | { readonly code: 'secret-unmatched' }
+  | { readonly code: 'secret-adopted' }
+  | { readonly code: 'secret-replaced' }
+  | { readonly code: 'secret-empty' }
+  | { readonly code: 'secret-missing'; readonly by: 'promote' | 'rollback' }
+  | { readonly code: 'secret-lost'; readonly by: 'import' | 'copy' | 'edit' }
+  | { readonly code: 'secret-exposed'; readonly into: string }
+  | { readonly code: 'secret-copied'; readonly into: readonly string[] }
+  | { readonly code: 'secret-in-invalid-json' }
+  | { readonly code: 'plain-secret'; readonly prefix: string }
+  | { readonly code: 'plain-source'; readonly prefix: string }
+  | { readonly code: 'foreign-ciphertext'; readonly prefix: string }
+  | { readonly code: 'unrotated-ciphertext' }
+  | { readonly code: 'identity-locked-out' }
+  // The `keys` of these are the prefixes of policies.
+  | { readonly code: 'dropped-recipients'; readonly recipients: readonly string[] }
+  | { readonly code: 'recipient-elsewhere' }
+  | { readonly code: 'mixed-recipients' };
+
+export type SecretFinding = Facts & { readonly keys: readonly string[] };
+
+/** A classic recipient has 62 characters, and a post-quantum one about 2,000. */
+const MAX_SHOWN_CHARS = 62;
+const RESTORE = 'raftline rollback KEY --rev REV --include-encrypted';
+
+function listSecrets(keys: readonly string[]): string {
+  return `${keys.length === 1 ? 'secret' : 'secrets'} ${listKeys(keys)}`;
+}
+
+export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
+  'secret-unmatched': ({ keys }) =>
+    `this drops the ${listSecrets(keys)}, because no list item in the file matches the stored item one to one; if the item still exists, set its secret again, and give each item a unique "name"`,
+  'secret-adopted': ({ keys }) =>
+    `the stored ${listSecrets(keys)} belonged to no list item, so the new item at that position takes over; if it needs another secret, set that with raftline set`,
+  'secret-replaced': ({ keys }) =>
+    `the text of the file replaces the stored ${listSecrets(keys)}; leave a placeholder blank in the file, and restore a secret with ${RESTORE}`,
+  'secret-empty': ({ keys }) =>
+    `this creates the empty ${listSecrets(keys)}, which readers will use, even over a lower layer; store a value with raftline set or edit, or remove the blank from the file and the store`,
+  'secret-missing': ({ keys, by }) =>
+    by === 'promote'
+      ? `the target lacks a secret in ${listKeys(keys)}, which a promotion does not copy; give it a value of its own with raftline set KEY -`
+      : `the target lacks a secret in ${listKeys(keys)}, which this rollback does not restore; restore each key with ${RESTORE}`,
+  'secret-lost': ({ keys, by }, audience) => {
+    const remedy = {
+      import: 'to keep stored secrets, import with --keep-secrets',
+      copy: `to keep a secret, ${audience === 'cli' ? 'name it in --exclude' : 'exclude its key'}`,
+      edit: `if that is a mistake, set the value again, or run ${RESTORE}`,
+    }[by];
+    return `this empties or removes the ${listSecrets(keys)}; ${remedy}`;
+  },
+  'secret-exposed': ({ keys, into }) =>
+    `the secret of ${listKeys(keys)} would be stored as plain text in ${quoteKey(into)}; keep its name, or first add the new name to the encrypted patterns of the policy`,
+  'secret-copied': ({ keys, into }) =>
+    `the plain text of ${listKeys(into)} contains the secret of ${listKeys(keys)}; add it to the encrypted patterns of the policy, and change the secret`,
+  'secret-in-invalid-json': ({ keys }) =>
+    `the value of ${listKeys(keys)} is no longer valid JSON, so its encrypted members would be stored as plain text; correct the JSON`,
+  'plain-secret': ({ keys, prefix }) =>
+    `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteKey(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
+  'plain-source': ({ keys, prefix }) =>
+    `${listKeys(keys)} ${keys.length === 1 ? 'is' : 'are'} stored as plain text, although the target encrypts such a key; give ${quoteKey(prefix)} the same patterns with raftline policy set --encrypt, and then set a new value`,
+  'foreign-ciphertext': ({ keys, prefix }) =>
+    `the ciphertext in ${listKeys(keys)} may not be for the recipients of ${quoteKey(prefix)}, whose readers would then fail to start; if so, write the plain text instead, or run raftline secrets rotate ${quoteKey(prefix)} with an identity file that has the old and the new secret key`,
+  'unrotated-ciphertext': ({ keys }) =>
+    `${listKeys(keys)} ${keys.length === 1 ? 'has' : 'have'} ciphertext that no policy asks for, which keeps its old recipients`,
+  'identity-locked-out': ({ keys }) =>
+    `this identity is not a recipient any more, so it cannot decrypt the new ${keys.length === 1 ? 'value' : 'values'} of ${listKeys(keys)}; give each reader the secret key of a current recipient, or add the old recipient with raftline policy set --recipient and rotate again with a current key`,
+  'dropped-recipients': ({ keys: [prefix = ''], recipients }) => {
+    const names = recipients.map(text =>
+      text.length > MAX_SHOWN_CHARS ? `${text.slice(0, MAX_SHOWN_CHARS)}…` : text,
+    );
+    const problem = `new values in ${quoteKey(prefix)} are no longer encrypted for ${names.join(', ')}`;
+    return `${problem}; to keep a recipient, repeat it with --recipient, and to lock it out of the stored values, run raftline secrets rotate ${quoteKey(prefix)}`;
+  },
+  'recipient-elsewhere': ({ keys }) =>
+    `a dropped recipient can still read new secrets in ${listKeys(keys)}; to lock it out, run raftline policy set --recipient and raftline secrets rotate there too`,
+  'mixed-recipients': ({ keys }) =>
+    `${listKeys(keys)} has both post-quantum and classic recipients, so its values are not safe from a quantum computer; give --recipient keys of one kind`,
+};
