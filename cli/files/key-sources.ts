@@ -12,13 +12,12 @@ import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { consulItems, type ExportedItem, etcdItems, lineItems, objectItems } from './exported-items.ts';
-import { SettingsError } from './formats/tree.ts';
+import { formatTruncatedList, SettingsError } from './formats/tree.ts';
 import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import {
   exactFlagOf,
-  formatTruncatedList,
   KEPT_VALUE,
   MAX_SETTINGS_CHARS,
   parseSettings,
@@ -216,6 +215,11 @@ async function readSettings(
         documents,
         warn: message => warnings.add(message),
       });
+      const lowerCase = format === 'env' ? [...settings.keys()].filter(path => /[a-z]/.test(path)) : [];
+      if (lowerCase.length > 0)
+        warnings.add(
+          `env changes names to upper case; run it with --keep-case for ${formatTruncatedList(lowerCase)}`,
+        );
       if (format !== 'json' || chosenFormat !== undefined || !isEditedExport(text, settings)) return settings;
       throw new UsageError(
         `import: ${name} looks like an export, which cannot have comments or trailing commas; remove them, or specify --format json`,

@@ -10,12 +10,14 @@ import { joinKey } from '../keys/prefix.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import {
   type ConfigDocument,
+  formatTruncatedList,
   InvisibleCharacterError,
   type ParseOptions,
   type Parser,
   SettingsError,
 } from './formats/tree.ts';
 import { findLosses } from './import-losses.ts';
+import { findSpreadConditions } from './spring-conditions.ts';
 
 /*
  * Flattens a configuration file into names and string values. The parsers in `formats` are loaded on demand, and
@@ -58,7 +60,6 @@ export interface SettingsOptions extends ParseOptions {
 export const MAX_SETTINGS_CHARS = 1_048_576;
 /** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
 export const KEPT_VALUE = '(sensitive, not shown)';
-const MAX_LISTED_ITEMS = 5;
 /** Matches a Windows path such as `"C:\new"` in which the parser has expanded the backslash as an escape. */
 const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;
 
@@ -126,6 +127,11 @@ export async function parseSettings(
     const losses = findLosses(mergeMaps(layers), settings, shape, parseJson, hasEmptyStrings);
     if (losses.length > 0) options.onLosses(losses);
   }
+  const conditions = findSpreadConditions(layers);
+  if (conditions.length > 0)
+    options.warn(
+      `${formatTruncatedList(conditions)} of one document now applies to all, so Spring ignores every setting unless that condition holds; remove that key after the import, or import each document into its own prefix`,
+    );
   if (ambiguousLists.length > 0)
     options.warn(
       `a list is stored as JSON, where an unquoted yes or a date becomes a string and 0644 becomes 420: ${formatTruncatedList(ambiguousLists)}`,
@@ -235,10 +241,4 @@ function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonl
     if (root instanceof Map) return root;
     throw new SettingsError('the top level is not a mapping, so its values have no names to use as keys');
   });
-}
-
-export function formatTruncatedList(items: readonly string[]): string {
-  const omitted = items.length - MAX_LISTED_ITEMS;
-  const listed = items.slice(0, MAX_LISTED_ITEMS).map(quoteIfNeeded).join(', ');
-  return omitted > 0 ? `${listed} and ${omitted} more` : listed;
 }

@@ -26,6 +26,7 @@ const MAX_LISTED_NAMES = 10;
 interface WatchedKeys {
   readonly view: View;
   readonly layers: readonly Layer[];
+  readonly keepsCase: boolean;
   /** The prefix of messages about these keys. */
   readonly name: string;
   readonly report: FindingPrinter;
@@ -40,7 +41,7 @@ export const env = clientCommand({
   details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
 but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_HOST, and with /app/web_, /app/web_port becomes
 PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
-A binary value is passed as its data URL.
+A binary value is passed as its data URL. With --keep-case, /app/db/host becomes db_host.
 
 Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision, and some
 may be empty. A null that was imported with --exact removes the variables of earlier layers at and below its path.
@@ -72,6 +73,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     ...SETTLE_FLAG,
     splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
     format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
+    'keep-case': { type: 'boolean', about: 'do not change the names to upper case' },
     sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
     ...VIEW_FLAGS,
     json: { type: 'boolean', about: 'print the variables as one JSON object' },
@@ -85,10 +87,12 @@ so that several machines do not restart at once. Without --settle, a restart wai
     validateFlags(invocation);
     const prefixes = args.map(keyPrefix);
     const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
+    const keepsCase = flags['keep-case'] === true;
     const view = openCommandView('env', subject, invocation, client, entriesOf => {
       // `--sources` prints no values.
       if (flags.sources) return [];
-      return new Environment(prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }))).secrets;
+      const stored = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
+      return new Environment(stored, keepsCase).secrets;
     });
     const { ready, entries } = view.follow(prefixes);
     const layers = prefixes.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
@@ -97,7 +101,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
       const problem = `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`;
       return reportNoResult(invocation, `env ${subject} at ${client.address}: ${problem}`);
     }
-    const environment = new Environment(layers);
+    const environment = new Environment(layers, keepsCase);
     // JSON output and sources override no shell variables, so no name is reserved.
     environment.check({ allowsReserved: !hasCommand && Boolean(flags.json || flags.sources) });
     const report = findingPrinter('env');
@@ -106,7 +110,11 @@ so that several machines do not restart at once. Without --settle, a restart wai
     if (flags.format === 'dotenv') checkDotenvQuoting(variables);
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
     if (flags.watch)
-      return runWithRestarts({ view, layers, name: `env ${subject}`, report }, variables, invocation);
+      return runWithRestarts(
+        { view, layers, keepsCase, name: `env ${subject}`, report },
+        variables,
+        invocation,
+      );
     // Close the connection, since the command may run for a long time.
     await client.close();
     if (hasCommand) return new ChildCommand(childArgv, { commandName: 'env', env: variables }).waitForExit();
@@ -183,13 +191,13 @@ async function runWithRestarts(
  * prints the reason and returns undefined.
  */
 function latestVariables(
-  { view, layers, name, report }: WatchedKeys,
+  { view, layers, keepsCase, name, report }: WatchedKeys,
   argv: readonly string[],
 ): Variables | undefined {
   try {
     const problem = view.failure?.message ?? (isEmpty(layers) ? 'all keys were removed' : undefined);
     if (problem !== undefined) throw new UsageError(`${name}: ${problem}`);
-    const environment = new Environment(layers);
+    const environment = new Environment(layers, keepsCase);
     environment.check();
     const { variables } = environment;
     const spawnProblem = findSpawnProblem(argv, variables);

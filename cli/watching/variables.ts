@@ -18,13 +18,15 @@ export class Environment {
   /** The key that each variable comes from. */
   readonly sources = new Map<string, LayerValue>();
   readonly #reading: Reading;
+  readonly #keepsCase: boolean;
   /** The first two keys of one layer that have the same name. */
   readonly #clash: readonly [LayerValue, LayerValue] | undefined;
 
-  constructor(layers: readonly Layer[]) {
+  constructor(layers: readonly Layer[], keepsCase = false) {
+    this.#keepsCase = keepsCase;
     this.#reading = read(layers, READERS.env);
     for (const value of this.#reading.values()) {
-      const name = nameOf(value);
+      const name = nameOf(value, this.#keepsCase);
       const other = this.sources.get(name);
       if (other?.layerIndex === value.layerIndex) this.#clash ??= [other, value];
       this.sources.set(name, value);
@@ -32,9 +34,7 @@ export class Environment {
   }
 
   get variables(): Variables {
-    const variables: Record<string, string> = {};
-    for (const [name, { text }] of this.sources) variables[name] = text;
-    return variables;
+    return Object.fromEntries(Array.from(this.sources, ([name, { text }]) => [name, text]));
   }
 
   /** The ciphertexts in the variables. */
@@ -50,7 +50,7 @@ export class Environment {
   check({ allowsReserved = false } = {}): void {
     const [first, second] = this.#clash ?? [];
     for (const value of this.#reading.values()) {
-      const name = nameOf(value);
+      const name = nameOf(value, this.#keepsCase);
       checkVariable(name, value, allowsReserved);
       if (first?.layerIndex === value.layerIndex && second?.key === value.key)
         throw new UsageError(
@@ -64,20 +64,20 @@ function pathOf({ prefix, key }: LayerValue): string {
   return key.slice(prefix.length).replace(/^\/+/, '');
 }
 
-function nameOf(value: LayerValue): string {
-  return pathOf(value)
-    .toUpperCase()
-    .replace(/[^A-Z0-9_]/g, '_')
-    .replace(/^(?=\d)/, '_');
+function nameOf(value: LayerValue, keepsCase: boolean): string {
+  const path = keepsCase ? pathOf(value) : pathOf(value).toUpperCase();
+  return path.replace(/\W/g, '_').replace(/^(?=\d)/, '_');
 }
 
 function checkVariable(name: string, value: LayerValue, allowsReserved: boolean): void {
   const key = quoteIfNeeded(value.key);
   if (name === '')
     throw new UsageError(`env: ${key} has no characters after the prefix for a name: use a shorter prefix`);
-  if (!allowsReserved && RESERVED_VARIABLES.has(name) && pathOf(value) !== name)
+  // Windows ignores the case of a name.
+  const replaced = process.platform === 'win32' ? name.toUpperCase() : name;
+  if (!allowsReserved && RESERVED_VARIABLES.has(replaced) && pathOf(value) !== replaced)
     throw new UsageError(
-      `env: ${key} would replace ${name}, which every command needs: rename the key, or name it ${name} if that is intended`,
+      `env: ${key} would replace ${replaced}, which every command needs: rename the key, or name it ${replaced} if that is intended`,
     );
   if (value.text.includes('\0'))
     throw new UsageError(`env: the value of ${key} contains a NUL character, which no variable can have`);

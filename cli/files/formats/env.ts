@@ -1,10 +1,18 @@
 import { parse as parseDotenv } from 'dotenv';
 import type { ConfigMap } from '../../../src/document/tree.ts';
-import { type ConfigDocument, type ParseOptions, rejectDuplicate, rejectLine } from './tree.ts';
+import {
+  type ConfigDocument,
+  formatTruncatedList,
+  type ParseOptions,
+  rejectDuplicate,
+  rejectLine,
+} from './tree.ts';
 
 /** The first line of a setting: its name, the opening quote of its value, and the rest. */
 const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
 const BLANK_OR_COMMENT = /^\s*(?:#|$)/;
+/** A shell and Docker Compose expand this, except in single quotes. */
+const REFERENCE = /\$\{\w/;
 const NOT_A_SETTING = 'is not NAME=value; correct it, or comment it out with #';
 /** Matches a leading drive, `.\` or `%VARIABLE%\`. */
 const WINDOWS_PATH_START = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\/;
@@ -15,6 +23,7 @@ const NON_PATH_CHARACTER = /[?<>|^+[]/;
 /** Reads values as dotenv does, and rejects syntax that a shell or Docker Compose would read differently. */
 export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const root: ConfigMap = new Map();
+  const namesWithReferences: string[] = [];
   const lines = text.split('\n');
   for (let index = 0; index < lines.length; index += 1) {
     const line = index + 1;
@@ -37,8 +46,13 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
     if (!quote) checkUnquoted(firstLine, lines[index + 1] ?? '', line);
     if (root.has(name)) rejectDuplicate(line, name);
     root.set(name, value);
+    if (quote !== "'" && REFERENCE.test(value)) namesWithReferences.push(name);
     options?.onMember?.(root, name, line);
   }
+  if (namesWithReferences.length > 0)
+    options?.warn(
+      `\${NAME} is stored as text, and never expanded; write the value itself, or use single quotes if that text is intended: ${formatTruncatedList(namesWithReferences)}`,
+    );
   return [{ line: 1, root }];
 }
 

@@ -52,3 +52,11 @@ export function rejectInvisibleSpace(line: number): never {
   const reason = 'has an invisible character in place of a space or next to a name; retype it';
   throw new InvisibleCharacterError(`line ${line} ${reason}`);
 }
+
+const MAX_LISTED_ITEMS = 5;
+
+export function formatTruncatedList(items: readonly string[]): string {
+  const omitted = items.length - MAX_LISTED_ITEMS;
+  const listed = items.slice(0, MAX_LISTED_ITEMS).map(quoteIfNeeded).join(', ');
+  return omitted > 0 ? `${listed} and ${omitted} more` : listed;
+}
