@@ -3,7 +3,7 @@ import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { DIFF_ID_LENGTH } from '../../client/config/diff-id.ts';
 import { ignoring } from '../../client/errors.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
-import { formatTruncatedList } from '../files/settings.ts';
+import { formatTruncatedList } from '../files/formats/tree.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { containsName } from '../keys/prefix.ts';
 import {
