@@ -17,8 +17,8 @@ import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { documentMaskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
+import { documentMaskingOf, type Masking, REVEAL_FLAG } from '../changes/sensitive.ts';
+import { IDENTITY_FLAG, identityOptionOf, tolerateDefaultIdentity } from '../keys/identity.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -163,7 +163,9 @@ async function exportAll(
   const { identity } = identityOptionOf(invocation);
   const decrypter = identity === undefined ? undefined : new Decrypter(identity);
   const decryptedKeys = decrypter?.decryptedKeys ?? [];
-  const read: EntryReader = prefix => decrypter?.decryptEach(readStored(prefix)) ?? readStored(prefix);
+  const read: EntryReader = prefix =>
+    decrypter?.decryptEach(readStored(prefix), error => tolerateDefaultIdentity(invocation, error)) ??
+    readStored(prefix);
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -175,7 +177,9 @@ async function exportAll(
   const checkOutput = standardOutputCheck();
   const warnOfOutput = (keys: readonly string[]) => findingPrinter('export')(checkOutput(keys));
   if (format !== undefined) {
-    const masked = new Set(await exportDocument(invocation, format, read, readPolicies));
+    const masked = new Set(
+      await exportDocument(invocation, format, read, readPolicies, identity !== undefined),
+    );
     warnOfOutput(decryptedKeys.filter(key => !masked.has(key)));
     return 0;
   }
@@ -197,6 +201,7 @@ async function exportDocument(
   format: DocumentFormat,
   read: EntryReader,
   readPolicies: PolicyReader,
+  decrypts: boolean,
 ): Promise<readonly string[]> {
   const prefix = keyPrefix(invocation.args[0] ?? '/');
   const entries: StoredEntry[] = [];
@@ -205,8 +210,12 @@ async function exportDocument(
     escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
   const policies = await readPolicies();
-  const { reveal, identity } = invocation.flags;
-  const isMasked = documentMaskingOf(policies, reveal === true, identity !== undefined);
+  const masking = (isDecrypted: boolean) =>
+    documentMaskingOf(policies, invocation.flags.reveal === true, isDecrypted);
+  const [masksPlain, masksCiphertext] = [masking(decrypts), masking(false)];
+  // The identity of RAFTLINE_IDENTITY may have left some values encrypted.
+  const isMasked: Masking = (key, value) =>
+    (mayHoldCiphertext(value) ? masksCiphertext : masksPlain)(key, value);
   const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
   const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;

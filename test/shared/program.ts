@@ -50,7 +50,7 @@ export function runInProcess(
 
 /** The address of a developer's own cluster is left out, so that no test writes to it. */
 function environmentWith(env: Env): NodeJS.ProcessEnv {
-  const { RAFTLINE_ADDRESS: _, ...inherited } = process.env;
+  const { RAFTLINE_ADDRESS: _, RAFTLINE_IDENTITY: _identity, ...inherited } = process.env;
   return { ...inherited, ...env };
 }
 
