@@ -82,7 +82,7 @@ import type {
 } from './results.ts';
 import { RootContext } from './root.ts';
 
-export type { HiddenKey } from '../src/config/planning/warnings.ts';
+export type { HiddenKey } from '../src/config/plan.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
 export type { ApplyOptions } from './config/commit.ts';

@@ -57,6 +57,8 @@ describe('the import rules of the source directories', () => {
         'src/document/encrypted.ts',
       ],
       ['src/replica/a.ts', "import { a } from '../document/outline.ts';", 'src/document/outline.ts'],
+      ['client/config/a.ts', "import '../../src/config/reading/a.ts';", 'src/config/reading/a.ts'],
+      ['cli/keys/get.ts', "import '../../src/config/sixth.ts';", 'src/config/sixth.ts'],
       ['client/lock.ts', "import { a } from '../cli/keys/a.ts';", 'cli/keys/a.ts'],
       ['sim/world/world.ts', "import { a } from '../../lab/web/a.ts';", 'lab/web/a.ts'],
       ['lab/cluster/a.ts', "import { a } from '../../stages/2-two/server.ts';", 'stages/2-two/server.ts'],

@@ -30,6 +30,11 @@ const LAB_COMMANDS: readonly string[] = [
   'lab/cluster/view-changes.ts',
 ];
 
+/** The other files of the configuration engine are private. */
+const ENGINE_INTERFACE: readonly string[] = ['read', 'properties', 'plan', 'secrets', 'findings'].map(
+  name => `src/config/${name}.ts`,
+);
+
 /** The code that knows how outlines and ciphertext are stored. */
 const OUTLINES_AND_ENCRYPTION =
   /^(src\/document\/(outline|outline-index|encrypted)\.ts$|client\/encryption\/)/;
@@ -126,6 +131,8 @@ function mayImport(file: string, imported: string): boolean {
   const [to = '', toModule = ''] = imported.split('/');
   if (from !== 'test' && OUTLINES_AND_ENCRYPTION.test(imported) && !mayKnowEncodings(file, imported))
     return false;
+  const entersEngine = imported.startsWith('src/config/') && !file.startsWith('src/config/');
+  if (from !== 'test' && entersEngine && !ENGINE_INTERFACE.includes(imported)) return false;
   switch (from) {
     case 'src':
       if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
