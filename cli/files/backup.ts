@@ -48,7 +48,7 @@ the name ends with .gz. With -, the backup goes to standard output, and is compl
 restore to create a cluster from it.
 
 --check verifies every record of FILE without contacting a node, and prints a summary. If the file is corrupt, the error gives the
-position, and the exit status is 2.
+position, and the exit status is 2. The check loads the data, and needs about as much memory as the store does in a node.
 
   raftline backup "backup-$(date +%F).ndjson.gz"
   raftline backup --check backup-2026-12-24.ndjson.gz
