@@ -5,7 +5,7 @@ import { parseArgs } from 'node:util';
 import { describeDisk, makeDirectory } from './disk.ts';
 import { buildBenchmarkTool, findEtcd } from './etcd.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
-import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet } from './fleet.ts';
+import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet, userCountOf } from './fleet.ts';
 import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
 import { FLEET_PARTS, type FleetPart, fleetSubjects } from './fleet-subjects.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
@@ -48,7 +48,7 @@ const QUICK_FLEET = {
   leaseSeconds: 10,
 };
 /** For the time estimate, summed over all subjects. */
-const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5 };
+const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5, user: 0.65 };
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
@@ -61,9 +61,9 @@ process and syncs to a real disk. A machine's speed varies from minute to minute
 interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
   --quick          fewer and shorter rounds
-  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, workloads, fleet
+  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, restart, workloads, fleet
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
-                   table "fleet" has the parts start, failover, idle and disk
+                   table "fleet" has the parts start, users, failover, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
   --applications N the size of the fleet (default 5000, or 500 with --quick)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
@@ -172,6 +172,7 @@ function estimateFleetSeconds(plan: FleetPlan): number {
   const idleSeconds = ifMeasured('idle', plan.restSeconds + plan.idleSeconds);
   return (
     ifMeasured('start', plan.rounds * roundSeconds) +
+    ifMeasured('users', plan.rounds * (FLEET_SECONDS.round + userCountOf(plan) * FLEET_SECONDS.user)) +
     ifMeasured('failover', plan.kills * FLEET_SECONDS.kill) +
     Math.max(idleSeconds, ifMeasured('disk', LEASE_TTL_SECONDS + plan.leaseSeconds))
   );

@@ -1,5 +1,9 @@
+import { mkdtempSync } from 'node:fs';
+import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { measureConnections, measureHandover, measureLeases, possibleConnections } from './crowds.ts';
 import { type Spread, spread } from './measure.ts';
+import { type Disruption, measureRestart } from './restart.ts';
+import { secureRaftline, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
 import { measureSnapshots } from './snapshots.ts';
 import { cluster, echo } from './subjects.ts';
 
@@ -89,4 +93,36 @@ const crowds: Figure = {
   },
 };
 
-export const FIGURES: readonly Figure[] = [snapshots, crowds];
+const QUICK_USER_COUNT = 20;
+
+const restart: Figure = {
+  name: 'restart',
+  title: 'A rolling restart with many users',
+  about:
+    `Three nodes with TLS. Each of ${USER_COUNT} users (${QUICK_USER_COUNT} with --quick) holds a lock, and sends a request every second. ` +
+    'The nodes restart one by one, and then the one with the most clients is killed.',
+  estimateMs: isQuick => (isQuick ? 35_000 : 60_000),
+  async measure(directory, isQuick) {
+    const userCount = isQuick ? QUICK_USER_COUNT : USER_COUNT;
+    await using nodes = await startSecureCluster(
+      secureRaftline(PROGRAM),
+      userCount,
+      mkdtempSync(`${directory}-`),
+    );
+    const { restart, crash } = await measureRestart(nodes, userCount);
+    if (restart.lostLocks + restart.failedRequests + crash.lostLocks > 0) process.exitCode = 1;
+    const linesOf = (phase: string, seen: Disruption): FigureLine[] => [
+      { name: `${phase}: lost locks`, value: spread([seen.lostLocks]), unit: `of ${userCount}`, digits: 0 },
+      {
+        name: `${phase}: failed requests`,
+        value: spread([seen.failedRequests]),
+        unit: `of ${seen.requests}`,
+        digits: 0,
+      },
+      { name: `${phase}: slowest request`, value: spread([seen.slowestRequestMs]), unit: 'ms', digits: 0 },
+    ];
+    return [...linesOf('restart', restart), ...linesOf('kill -9', crash)];
+  },
+};
+
+export const FIGURES: readonly Figure[] = [snapshots, crowds, restart];

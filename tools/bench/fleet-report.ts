@@ -5,6 +5,7 @@ import {
   LEASE_TTL_SECONDS,
   MAX_LIBRARY_APPLICATIONS,
   type Quantity,
+  userCountOf,
 } from './fleet.ts';
 import { spread } from './measure.ts';
 import { formatCount, formatRatio } from './report.ts';
@@ -34,6 +35,20 @@ const ROWS: readonly FleetRow[] = [
     unit: 'MiB',
     scale: MIB,
     goal: ['2×', etcd => etcd / 2],
+  },
+  {
+    name: 'start with TLS and users',
+    quantity: 'usersStartMs',
+    unit: 's',
+    scale: 1_000,
+    goal: timesAsFast(1),
+  },
+  {
+    name: 'the same after all nodes were down',
+    quantity: 'usersColdStartMs',
+    unit: 's',
+    scale: 1_000,
+    goal: timesAsFast(1),
   },
   { name: 'all `settings` are ready', quantity: 'settingsStartMs', unit: 's', scale: 1_000 },
   { name: 'one change reaches all `settings`', quantity: 'settingsChangeMs', unit: 'ms', scale: 1 },
@@ -73,7 +88,7 @@ export function describeFleet(plan: FleetPlan): string {
   const { applications, rounds, kills, restSeconds, idleSeconds, leaseSeconds } = plan;
   return (
     `Three nodes hold ${FLEET_DATA.keys} keys of ${FLEET_DATA.size} bytes. ${formatCount(applications)} applications ` +
-    `connect at once, read the keys and watch them. With the client library, ` +
+    `connect at once, read the keys and watch them. With TLS, ${userCountOf(plan)} of them start, each as its own user. With the client library, ` +
     `${Math.min(applications, MAX_LIBRARY_APPLICATIONS)} of them call \`settings\` in one process. Starts: ${rounds}. Kills: ${kills}. Idle nodes are observed for ` +
     `${idleSeconds} s after ${restSeconds} s of rest, and the renewals of a lease with a TTL of ${LEASE_TTL_SECONDS} s for ` +
     `${leaseSeconds} s. A cell has the median, the range, and how many times better that is than etcd. "!" marks a ` +

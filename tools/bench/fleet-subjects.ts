@@ -1,6 +1,7 @@
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { type Etcd, startEtcd } from './etcd.ts';
 import type { FleetTask } from './requests.ts';
+import { type SecureServer, secureEtcd, secureRaftline } from './secure-clusters.ts';
 import { startNodes } from './subjects.ts';
 
 const NODE_COUNT = 3;
@@ -23,10 +24,12 @@ export interface FleetSubject {
   readonly protocol: FleetTask['protocol'];
   /** The parts of the table that are measured for it. */
   readonly parts: readonly FleetPart[];
+  /** For the part `users`. */
+  readonly secureServer: SecureServer;
   start(directory: string): Promise<FleetCluster>;
 }
 
-export const FLEET_PARTS = ['start', 'failover', 'idle', 'disk'] as const;
+export const FLEET_PARTS = ['start', 'users', 'failover', 'idle', 'disk'] as const;
 export type FleetPart = (typeof FLEET_PARTS)[number];
 
 function withLeaderFirst<Node>(nodes: readonly Node[], leader: Node): Node[] {
@@ -65,15 +68,21 @@ function raftline(
       [Symbol.asyncDispose]: stop,
     };
   };
-  return { name, protocol, parts, start };
+  return { name, protocol, parts, start, secureServer: secureRaftline(program) };
 }
 
 /** etcd comes first, since the others are compared with it. `otherProgram` is another version of raftline. */
 export function fleetSubjects(etcd: Etcd, otherProgram?: string): FleetSubject[] {
   return [
-    { name: 'etcd', protocol: 'etcd', parts: FLEET_PARTS, start: data => startEtcdNodes(etcd, data) },
+    {
+      name: 'etcd',
+      protocol: 'etcd',
+      parts: FLEET_PARTS,
+      start: data => startEtcdNodes(etcd, data),
+      secureServer: secureEtcd(etcd),
+    },
     raftline('raftline', 'lines', FLEET_PARTS),
-    raftline('etcd port', 'etcd', ['start', 'idle', 'disk']),
+    raftline('etcd port', 'etcd', ['start', 'users', 'idle', 'disk']),
     raftline('client library', 'library', ['start', 'failover']),
     ...(otherProgram === undefined ? [] : [raftline('other version', 'lines', FLEET_PARTS, otherProgram)]),
   ];

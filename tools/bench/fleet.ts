@@ -5,6 +5,7 @@ import type { FleetNode, FleetPart, FleetSubject } from './fleet-subjects.ts';
 import { LoadGenerators } from './generators.ts';
 import { cpuTimeMs, diskWriteBytes, peakMemoryBytes, residentMemoryBytes } from './processes.ts';
 import type { FleetResult, FleetTask } from './requests.ts';
+import { restartTogether, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
 
 export const FLEET_DATA = { prefix: '/fleet/', keys: 500, size: 100 } as const;
 export const LEASE_TTL_SECONDS = 10;
@@ -33,6 +34,8 @@ export interface FleetPlan {
 
 export type Quantity =
   | 'startMs'
+  | 'usersStartMs'
+  | 'usersColdStartMs'
   | 'nodeCpuMs'
   | 'generatorCpuMs'
   | 'changeMs'
@@ -63,7 +66,11 @@ export class FleetColumn {
 /** A new cluster that holds the keys, with a load generator of its own. */
 interface Trial {
   nodes(): Promise<FleetNode[]>;
-  run(step: FleetTask['step'], nodes: readonly FleetNode[], more?: Partial<FleetTask>): Promise<FleetResult>;
+  run(
+    step: FleetTask['step'],
+    nodes: readonly Pick<FleetNode, 'address'>[],
+    more?: Partial<FleetTask>,
+  ): Promise<FleetResult>;
 }
 
 async function withTrial(
@@ -71,10 +78,16 @@ async function withTrial(
   directory: string,
   use: (trial: Trial) => Promise<void>,
 ): Promise<void> {
-  const { protocol, start } = column.subject;
-  await using cluster = await start(mkdtempSync(`${directory}-`));
+  await using cluster = await column.subject.start(mkdtempSync(`${directory}-`));
   await using generators = new LoadGenerators();
-  const run: Trial['run'] = async (step, nodes, more) => {
+  const run = stepRunner(column, generators);
+  await run('seed', await cluster.nodes());
+  await use({ nodes: cluster.nodes, run });
+}
+
+function stepRunner(column: FleetColumn, generators: LoadGenerators): Trial['run'] {
+  const { protocol } = column.subject;
+  return async (step, nodes, more) => {
     const addresses = nodes.map(({ address }) => address);
     const task = { ...FLEET_DATA, step, protocol, addresses, ...more };
     const result = await generators.runFleetStep(task).catch((error: Error) => {
@@ -83,8 +96,6 @@ async function withTrial(
     for (const error of result.errors) column.errors.push(`${step}: ${error}`);
     return result;
   };
-  await run('seed', await cluster.nodes());
-  await use({ nodes: cluster.nodes, run });
 }
 
 const pause = () => sleep(PAUSE_MS * (0.5 + Math.random() / 2));
@@ -106,6 +117,27 @@ async function measureStart(column: FleetColumn, trial: Trial, plan: FleetPlan):
     column.record(isLibrary ? 'settingsChangeMs' : 'changeMs', (await trial.run('change', nodes)).ms);
   }
   if (!isLibrary) column.record('peakBytes', Math.max(...pids.map(peakMemoryBytes)));
+}
+
+export const userCountOf = ({ applications }: FleetPlan): number => Math.min(applications, USER_COUNT);
+
+/** raftline remembers verified passwords until all nodes are down at once, so the fleet also starts after that. */
+async function measureUsers(column: FleetColumn, directory: string, plan: FleetPlan): Promise<void> {
+  const { secureServer, protocol } = column.subject;
+  const applications = userCountOf(plan);
+  await using cluster = await startSecureCluster(secureServer, applications, mkdtempSync(`${directory}-`));
+  const nodes = cluster.nodes.map(node => ({
+    address: protocol === 'etcd' ? node.etcdAddress : node.address,
+  }));
+  const run = async (step: FleetTask['step']): Promise<number> => {
+    await using generators = new LoadGenerators();
+    await pause();
+    return (await stepRunner(column, generators)(step, nodes, { applications, caPath: cluster.caPath })).ms;
+  };
+  await run('seed');
+  column.record('usersStartMs', await run('start'));
+  await restartTogether(cluster.nodes);
+  column.record('usersColdStartMs', await run('start'));
 }
 
 async function measureFailovers(column: FleetColumn, trial: Trial, { kills }: FleetPlan): Promise<void> {
@@ -166,17 +198,20 @@ export async function measureFleet(
     columns.filter(({ subject }) => plan.parts.includes(part) && subject.parts.includes(part));
   const measure = async (column: FleetColumn, part: FleetPart): Promise<void> => {
     const startedAt = performance.now();
+    const measuring =
+      part === 'users'
+        ? measureUsers(column, directory, plan)
+        : withTrial(column, directory, trial => MEASUREMENTS[part](column, trial, plan));
     // The other trials take minutes, and are still worth having if one fails.
-    await withTrial(column, directory, trial => MEASUREMENTS[part](column, trial, plan)).catch(
-      (error: Error) => column.errors.push(error.message),
-    );
+    await measuring.catch((error: Error) => column.errors.push(error.message));
     const seconds = Math.round((performance.now() - startedAt) / 1_000);
     console.error(`${column.subject.name}, ${part}: ${seconds} s, ${column.errors.length} failures so far`);
   };
   for (let round = 0; round < plan.rounds; round += 1) {
     // Odd rounds run in reverse order, so that a subject does not always follow the same neighbour.
-    for (const column of round % 2 ? columnsOf('start').reverse() : columnsOf('start'))
-      await measure(column, 'start');
+    for (const part of ['start', 'users'] as const)
+      for (const column of round % 2 ? columnsOf(part).reverse() : columnsOf(part))
+        await measure(column, part);
   }
   for (const column of columnsOf('failover')) await measure(column, 'failover');
   // Idle clusters hardly affect each other, so they share the time.

@@ -76,6 +76,8 @@ export interface FleetTask {
   readonly keys: number;
   readonly size: number;
   readonly applications?: number;
+  /** With the path of a CA certificate, each application uses TLS and logs in as a user of its own. */
+  readonly caPath?: string;
   /** The process that `failover` kills. */
   readonly pid?: number;
   /** The TTL of the lease, and for how long it is renewed, in seconds. */

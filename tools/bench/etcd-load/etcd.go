@@ -2,15 +2,20 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
@@ -24,13 +29,26 @@ type etcdConnection struct {
 	keepAlives pb.Lease_LeaseKeepAliveClient
 }
 
-func dialEtcd(ctx context.Context, address string) (connection, error) {
-	channel, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+func dialEtcd(ctx context.Context, address string, config *tls.Config) (connection, error) {
+	transport := insecure.NewCredentials()
+	if config != nil {
+		transport = credentials.NewTLS(config)
+	}
+	channel, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(transport))
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { channel.Close() })
 	return &etcdConnection{ctx: ctx, channel: channel}, nil
+}
+
+func (c *etcdConnection) logIn(user, password string) (bool, error) {
+	reply, err := pb.NewAuthClient(c.channel).Authenticate(c.ctx, &pb.AuthenticateRequest{Name: user, Password: password})
+	if err == nil {
+		c.ctx = metadata.AppendToOutgoingContext(c.ctx, "token", reply.Token)
+	}
+	// etcd hashes all passwords at once, and may time out or lose its leader meanwhile.
+	return status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.Unavailable, err
 }
 
 // The field numbers of a RangeResponse.

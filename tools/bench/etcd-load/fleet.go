@@ -2,8 +2,11 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -12,11 +15,13 @@ import (
 )
 
 const (
-	// patience is how long an application waits before it counts as failed. It never retries.
+	// patience is how long an application waits before it counts as failed. It retries nothing but a login.
 	patience = 60 * time.Second
 	// failoverInterval is the time between two attempts to write, and so the resolution of a failover's duration.
 	failoverInterval = 5 * time.Millisecond
 	renewalsPerTTL   = 3
+	// loginRetryDelay is that of raftline's client library.
+	loginRetryDelay = 200 * time.Millisecond
 )
 
 // fleetTask mirrors FleetTask in requests.ts.
@@ -31,6 +36,9 @@ type fleetTask struct {
 	Pid          int      `json:"pid"`
 	TTL          int64    `json:"ttl"`
 	Seconds      int64    `json:"seconds"`
+	CAPath       string   `json:"caPath"`
+	// tls is nil without a CA.
+	tls *tls.Config
 }
 
 // fleetResult mirrors FleetResult in requests.ts.
@@ -43,6 +51,8 @@ type fleetResult struct {
 // connection is an application's connection to one node. Both protocols do the same work for it: they count the keys of
 // a reply without decoding them. Decoding would take the cores that the generator shares with the nodes.
 type connection interface {
+	// logIn sets isBusy if the node has too many passwords to check.
+	logIn(user, password string) (isBusy bool, err error)
 	// read reads a prefix linearizably.
 	read(prefix string) (rev int64, keys int, err error)
 	// watch returns once the node has acknowledged the watch.
@@ -54,13 +64,23 @@ type connection interface {
 	renew(lease int64) error
 }
 
-// dial opens a connection, which closes when the context ends.
+// dial opens a connection, which closes when the context ends. With TLS, it logs in as the user of application n.
 func (t *fleetTask) dial(ctx context.Context, n int) (connection, error) {
-	address := t.Addresses[n%len(t.Addresses)]
+	dial := dialLines
 	if t.Protocol == "etcd" {
-		return dialEtcd(ctx, address)
+		dial = dialEtcd
 	}
-	return dialLines(ctx, address)
+	c, err := dial(ctx, t.Addresses[n%len(t.Addresses)], t.tls)
+	if err != nil || t.tls == nil {
+		return c, err
+	}
+	user := fmt.Sprintf("app%d", n)
+	for {
+		if isBusy, err := c.logIn(user, user); !isBusy {
+			return c, err
+		}
+		time.Sleep(loginRetryDelay)
+	}
 }
 
 // application is a member of the fleet that has started.
@@ -85,6 +105,14 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 	}[t.Step]
 	if step == nil {
 		return nil, fmt.Errorf("unknown step %q", t.Step)
+	}
+	if t.CAPath != "" {
+		pem, err := os.ReadFile(t.CAPath)
+		if err != nil {
+			return nil, err
+		}
+		t.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "localhost"}
+		t.tls.RootCAs.AppendCertsFromPEM(pem)
 	}
 	began, cpu := time.Now(), processorTime()
 	failures, err := step()

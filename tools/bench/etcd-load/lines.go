@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -35,10 +36,13 @@ type message struct {
 
 type fields = map[string]any
 
-func dialLines(ctx context.Context, address string) (connection, error) {
+func dialLines(ctx context.Context, address string, config *tls.Config) (connection, error) {
 	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
+	}
+	if config != nil {
+		socket = tls.Client(socket, config)
 	}
 	context.AfterFunc(ctx, func() { socket.Close() })
 	return &linesConnection{socket, bufio.NewReaderSize(socket, shortLineBytes)}, nil
@@ -81,6 +85,11 @@ func (c *linesConnection) ask(request fields) (message, error) {
 		return message{}, err
 	}
 	return c.receive()
+}
+
+func (c *linesConnection) logIn(user, password string) (bool, error) {
+	reply, err := c.ask(fields{"op": "auth", "user": user, "password": password})
+	return reply.Error != nil && reply.Error.Code == "BUSY", err
 }
 
 func (c *linesConnection) read(prefix string) (int64, int, error) {
