@@ -17,7 +17,7 @@ export class HostedNode<Core extends LogCore> extends ScriptedNode<Core> {
   readonly loop: ReadyLoop;
   readonly writes: Writes;
 
-  constructor(raft: Core, host: Partial<Host> = {}, keys = new Keyspace()) {
+  constructor(raft: Core, host: Partial<Host> = {}, keys: Keyspace = new Keyspace()) {
     super(raft);
     this.keys = keys;
     this.loop = new ReadyLoop(raft, {
