@@ -1,6 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { loadValue } from '../../client/config/edit.ts';
 import { hasCode } from '../../client/errors.ts';
+import { isArmoured } from '../../src/config/secrets.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { summarise } from '../changes/diff-output.ts';
@@ -31,7 +32,7 @@ is written if the value is unchanged or the editor failed. If another client has
 written, the exit status is 1, and the error names a file that contains your edits.
 
 A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
-value of a new key is a single line. With --bytes, the editor gets the raw bytes of a binary value instead of its data URL, and
+new value of a missing or an encrypted key is a single line. With --bytes, the editor gets the raw bytes of a binary value instead of its data URL, and
 the file is stored exactly as it was saved.
 
 Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
@@ -43,7 +44,8 @@ is written, and the error names the file with your edits. A sensitive value appe
 text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
 
 With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.
-An edit that would store one as plain text, such as a renamed member, is rejected. A closed terminal removes that file, with your edits.
+As a precaution, edit looks for secrets that would become plain text, as in a renamed member, and stops or warns. It cannot find
+every copy. A closed terminal removes that file, with your edits.
 
   raftline edit /nginx/site.conf
   raftline edit /app/ --format yaml -m 'move to the new database'`,
@@ -158,7 +160,9 @@ function editedText(bytes: Buffer, file: string, original: string): string {
   // Drop a byte-order mark that the editor added, but keep one that was part of the value.
   const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
   const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
-  const isSingleLine = original === '' && text.indexOf('\n') === text.length - 1;
+  // The final newline of ciphertext says nothing about the secret that replaces it.
+  const isNew = original === '' || isArmoured(original);
+  const isSingleLine = isNew && text.indexOf('\n') === text.length - 1;
   return lacksFinalNewline(original) || isSingleLine ? text.replace(/\n$/, '') : text;
 }
 

@@ -138,6 +138,21 @@ describe('the rules about secrets in commands', function () {
     });
   });
 
+  long.it(
+    'edit without an identity drops the final newline of a password, but not of several lines',
+    async () => {
+      await client.set('/p/db/password', 'old');
+      for (const [saved, value] of [
+        ['hunter2\n', 'hunter2'],
+        ['a\nb\n', 'a\nb\n'],
+      ] as const) {
+        cluster.env.VISUAL = `cp ${cluster.write('saved', saved)}`;
+        expect(await cluster.run('edit', '/p/db/password')).to.include({ status: 0, err: '' });
+        expect(await plainAt('/p/db/password')).to.equal(value);
+      }
+    },
+  );
+
   /** Sends a signal to `edit` while its editor runs. Returns the text of the file before, and whether it is left. */
   async function interruptEdit(signal: NodeJS.Signals, ...args: string[]) {
     const script = cluster.write('editor.sh', 'echo more >> "$1"; echo "editing $1"; read -r line');
