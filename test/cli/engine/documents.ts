@@ -12,6 +12,33 @@ export function randomSecret(rng: Rng): string {
   return `${SECRET_MARK}${rng.below(1_000_000)}`;
 }
 
+/** Some have a `name`. The others begin with the same string, and there are at least two of them. */
+export function randomUsers(rng: Rng): { readonly login: string }[] {
+  const named = ['ann', 'bob']
+    .filter(() => rng.chance(0.6))
+    .map(name => ({ name, login: name, quota: rng.below(2) }));
+  const absent = rng.below(4);
+  const others = ['reader', 'writer', 'backup']
+    .filter((_, index) => index !== absent)
+    .map(login => ({ host: 'pg', login }));
+  const users: { readonly login: string }[] = [];
+  for (const user of [...named, ...others]) users.splice(rng.below(users.length + 1), 0, user);
+  return users;
+}
+
+/** It ends with the login, so it shows whose it is wherever it appears. */
+export function passwordOf({ login }: { readonly login: string }, rng: Rng): string {
+  return `${randomSecret(rng)}-${login}`;
+}
+
+/** The passwords in `users` by login, whether the list is one value or has properties such as `users[0]`. */
+export function passwordsOf(document: Document): Record<string, string> {
+  const users = Object.entries(document).flatMap(([name, value]) => (name.startsWith('users') ? value : []));
+  return Object.fromEntries(
+    users.filter(isObject).flatMap(({ login, password }) => (password ? [[login, password]] : [])),
+  );
+}
+
 /** A document with a random subset of a few names, so that two documents overlap. Only an exact one has nulls. */
 export function randomDocument(rng: Rng, isExact: boolean): Document {
   const some = (members: Document): Document =>
@@ -25,7 +52,9 @@ export function randomDocument(rng: Rng, isExact: boolean): Document {
       hosts: rng.pick([['a'], ['a', 'b', 3]]),
       db: { host: rng.pick(['pg', 'my']), ...some({ password: password(), pool: scalar() }) },
       mail: { port: scalar(), ...some({ password: password() }) },
-      users: [{ name: rng.pick(['ann', 'bob']), password: randomSecret(rng) }],
+      users: randomUsers(rng)
+        .slice(0, 2)
+        .map(user => ({ ...user, password: passwordOf(user, rng) })),
       ...(isExact && {
         proxy: rng.pick([null, {}, 'direct', { host: 'squid' }, { port: scalar() }]),
         labels: { 'example.com/team': scalar(), ...some({ tier: scalar() }) },

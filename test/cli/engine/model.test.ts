@@ -3,7 +3,7 @@ import { Rng } from '../../../sim/core/rng.ts';
 import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { leavesOf, overlaps, secretPathsOf, without } from './documents.ts';
+import { leavesOf, overlaps, passwordsOf, secretPathsOf, without } from './documents.ts';
 import { expectReadersToAgree } from './readers.ts';
 import { LAYERS, type Observation, Team } from './team.ts';
 import { type Change, WRITERS } from './writers.ts';
@@ -82,6 +82,8 @@ async function runSeed(team: Team, changeCount: number, coverage: Coverage): Pro
     for (const [layer, before] of observations) {
       const observed = await team.observe(layer);
       observations.set(layer, observed);
+      for (const [login, password] of Object.entries(passwordsOf(observed.document)))
+        expect(password.split('-').at(-1), `the owner of a password in ${layer}`).to.equal(login);
       if (!change.isQuiet) continue;
       const after = withoutFormerlyHidden(before, observed);
       expectUnchangedOutside(change, layer, before, after);

@@ -10,6 +10,8 @@ import { type Document, SECRET_MARK } from './documents.ts';
 export const COMMON = '/common/';
 export const PRODUCTION = '/production/';
 export const CANARY = '/canary/';
+/** No layer, but the prefix of a properties file. */
+export const SPRING = '/spring/';
 export const LAYERS = [COMMON, PRODUCTION, CANARY];
 
 const SCHEMA = {
@@ -66,6 +68,10 @@ export class Team {
     }
     this.identity = this.write('key', [...this.#keys.values()].join('\n'));
     const schema = this.rng.chance(0.5) ? { schema: SCHEMA, partial: true } : {};
+    await this.client.setPolicy(SPRING, {
+      encrypt: ['*/password'],
+      recipients: this.chooseRecipients(SPRING),
+    });
     for (const layer of LAYERS) {
       const pinned = layer === PRODUCTION && this.rng.chance(0.4) ? { pinned: ['db/host'] } : {};
       const policy = { keepVersions: 50, encrypt: ['*/password'], ...schema, ...pinned };

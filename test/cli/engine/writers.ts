@@ -1,9 +1,20 @@
 /* The writers of the model test. Each makes one random change, and says what it was allowed to change. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { type Document, isObject, leavesOf, merged, randomDocument, randomSecret } from './documents.ts';
+import {
+  type Document,
+  isObject,
+  leavesOf,
+  merged,
+  passwordOf,
+  passwordsOf,
+  randomDocument,
+  randomSecret,
+  randomUsers,
+} from './documents.ts';
 import { renderedDocument } from './readers.ts';
-import { CANARY, COMMON, LAYERS, type Observation, PRODUCTION, type Team } from './team.ts';
+import { CANARY, COMMON, LAYERS, type Observation, PRODUCTION, SPRING, type Team } from './team.ts';
 
 export interface Change {
   readonly isQuiet: boolean;
@@ -66,6 +77,40 @@ const importConcurrently: Writer = async (team, layer, before) => {
     named: prunes ? whole(layer) : [first, second].flatMap(document => differences(layer, {}, document)),
     expected: [inOrder(first, second), inOrder(second, first)],
   };
+};
+
+/** A file without passwords reorders, adds and removes the items of a list, both as JSON and as properties. */
+const rearrangeList: Writer = async (team, layer) => {
+  const { rng } = team;
+  const old = randomUsers(rng).map(user => ({ ...user, password: passwordOf(user, rng) }));
+  const blank = rng.pick([{ password: '' }, {}]);
+  const next = randomUsers(rng).map(user => ({ ...user, ...blank }));
+  const staying = old.filter(({ login }) => next.some(user => user.login === login));
+  const importUsers = (prefix: string, users: readonly Document[], ...flags: string[]) => {
+    if (prefix !== SPRING) return runImport(team, prefix, { users }, flags);
+    const lines = users.flatMap((user, index) =>
+      Object.entries(user).map(([name, text]) => `users[${index}].${name}=${text}`),
+    );
+    return team.change(
+      'import',
+      team.write('properties', lines.join('\n')),
+      '--prefix',
+      prefix,
+      '--prune',
+      ...flags,
+    );
+  };
+  for (const prefix of [layer, SPRING]) {
+    await importUsers(prefix, old);
+    const { err } = await importUsers(prefix, next, '--keep-secrets');
+    expect(passwordsOf((await team.observe(prefix)).document), prefix).to.deep.equal(
+      passwordsOf({ users: staying }),
+    );
+    expect(err.includes('drops the secret'), err).to.equal(staying.length < old.length);
+    expect(err).not.to.match(/replaces|recipients/);
+  }
+  // Its warnings are checked above, and excuse no other change.
+  return { isQuiet: true, named: [`${layer}users`] };
 };
 
 const edit: Writer = async (team, layer, { document, stored }) => {
@@ -161,7 +206,8 @@ const promoteOverValue: Writer = async (team, layer, before) => {
 const rollBack: Writer = async (team, layer, before) => {
   const { rev } = await team.client.ping();
   const imported = await importFile(team, layer, before);
-  const { isQuiet } = await team.change('rollback', layer, `--rev=${rev}`, '--yes', ...secretFlags(team));
+  const flags = team.rng.chance(0.4) ? ['--include-encrypted'] : secretFlags(team);
+  const { isQuiet } = await team.change('rollback', layer, `--rev=${rev}`, '--yes', ...flags);
   return { isQuiet: isQuiet && imported.isQuiet, named: imported.named, expected: [before.document] };
 };
 
@@ -176,6 +222,7 @@ const rotate: Writer = async (team, layer, { document, stored }) => {
 export const WRITERS = {
   importFile,
   importConcurrently,
+  rearrangeList,
   edit,
   set,
   update,
