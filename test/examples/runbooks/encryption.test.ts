@@ -61,11 +61,13 @@ long.describe('the guide to encrypted values', function () {
       await Runbook.follow(['encryption', 'Encrypt a prefix'], async steps => {
         recipient = await sh(steps.next());
         await sh(steps.next({ RECIPIENT: recipient }));
+        await sh(steps.next());
         await withInput('password.txt', `${SECRET}-1`, steps.next());
       });
       await Runbook.follow(['encryption', 'Read'], async steps => {
         for (let count = 0; count < 3; count += 1) expect(await sh(steps.next())).to.include(`${SECRET}-1`);
       });
+      await client.set('/production/mail', JSON.stringify({ password: `${SECRET}-5` }));
       const { rev } = await client.ping();
 
       const schema = { properties: { db: { properties: { password: { maxLength: 20 } } } } };
@@ -85,6 +87,13 @@ long.describe('the guide to encrypted values', function () {
         await sh(steps.next({ REV: String(rev) }));
         expect(await password('production.key')).to.equal(`${SECRET}-1`);
       });
+      await Runbook.follow(['encryption', 'Import a file again'], async steps => {
+        await withInput('values.yaml', 'db: {host: pg.internal, password: ""}', steps.next());
+      });
+      expect(
+        messages.filter(text => text.includes('warning')),
+        'the warnings of routine commands',
+      ).to.deep.equal([]);
       await Runbook.follow(['encryption', 'Rotate a key'], async steps => {
         await sh(steps.next({ NEW_RECIPIENT: await sh(steps.next()) }));
         await sh(steps.next());
