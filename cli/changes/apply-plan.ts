@@ -104,7 +104,7 @@ export async function applyPlan(
     .join(' or ');
   for (const pattern of plan.unmatchedPatterns)
     printError(`${command}: warning: --exclude ${JSON.stringify(pattern)} matches no key in ${names}`);
-  const leftAlone = describeLeftAlone(plan);
+  const leftAlone = describeLeftAlone(plan, target);
   // After a promotion, that flag would overwrite the secrets of the target with those of another environment.
   const hint = command === 'rollback' ? '; --include-encrypted restores secrets too' : '';
   if (leftAlone !== undefined) printNote(invocation, `${command}: ${leftAlone}${hint}`);
@@ -147,10 +147,16 @@ export function reportChangedDiff(command: string, invocation: Invocation): numb
 }
 
 /** The secrets and pinned keys that differ between environments are routine, and so cause no warning. */
-export function describeLeftAlone({ encrypted = [], pinned = [] }: ReviewablePlan): string | undefined {
+export function describeLeftAlone(
+  { encrypted = [], pinned = [] }: ReviewablePlan,
+  target: string,
+): string | undefined {
   const parts = Object.entries({ encrypted, pinned })
     .filter(([, paths]) => paths.length > 0)
-    .map(([kind, paths]) => `${formatCount(paths.length, `${kind} key`)} (${formatTruncatedList(paths)})`);
+    .map(
+      ([kind, paths]) =>
+        `${formatCount(paths.length, `${kind} key`)} (${formatTruncatedList(paths.map(path => path || target))})`,
+    );
   return parts.length === 0 ? undefined : `${parts.join(' and ')} left alone`;
 }
 

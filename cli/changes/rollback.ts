@@ -4,6 +4,7 @@ import { plannerOf } from '../../client/config/promote-and-rollback.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, reportError } from '../program/output.ts';
+import { findingPrinter } from '../program/warnings.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from './apply-plan.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
 import { policiesOf } from './policies.ts';
@@ -44,8 +45,12 @@ ${PLAN_HELP}
       );
       return status;
     }
-    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan)))
-      return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
+    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan))) {
+      // The keys did exist if all of them were secrets, which are left alone.
+      findingPrinter('rollback')(planned.findings);
+      const problem = planned.plan.encrypted ? 'nothing was written' : describeMissing(keys, when);
+      return reportNoResult(invocation, `rollback: ${problem}`);
+    }
     return applyPlan('rollback', invocation, context, planned, await policiesOf(client), {
       target: { keys },
       source: { keys, note: describePast(when) },

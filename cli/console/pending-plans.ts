@@ -58,7 +58,7 @@ export class PendingPlans {
       diffId: await plan.diffId(),
       changes,
       leasedKeys: plan.leased.length,
-      leftAlone: describeLeftAlone(plan),
+      leftAlone: describeLeftAlone(plan, target),
       warnings: warningsOf(located, exposedCount),
       rejections: await this.#rejectionsOf(located, maskedWrites),
     };

@@ -72,6 +72,7 @@ export interface PlanSettings {
   readonly identity: Identity | undefined;
   /** Changes to these keys are no conflict. */
   readonly exclusion?: Exclusion;
+  readonly options?: CallOptions;
   readonly unmatchedPatterns?: readonly string[];
 }
 
@@ -81,7 +82,7 @@ export async function changePlanOf(
   state: KeyState,
   target: Target,
   requested: CopyGoal | EditGoal,
-  { identity, exclusion = new Exclusion(), unmatchedPatterns = [] }: PlanSettings,
+  { identity, exclusion = new Exclusion(), unmatchedPatterns = [], options = {} }: PlanSettings,
 ): Promise<PlanWithFindings> {
   const { base, keys, rev } = state;
   const goal = { ...requested, values: await withoutReencryptions(target, requested.values, identity) };
@@ -95,7 +96,7 @@ export async function changePlanOf(
   } = plan(target, goal);
   rejectRefusals(findings);
   const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
-  const decrypted = await decryptCopies(context, target, goal, writes, identity);
+  const decrypted = await decryptCopies(context, target, goal, writes, identity, options);
   const skippedAs = (wanted: string) =>
     [...skipped].flatMap(([key, reason]) => (reason === wanted ? key.slice(base.length) : []));
   const [encrypted, pinned] = [skippedAs('encrypted'), skippedAs('pinned')];
@@ -122,13 +123,21 @@ async function decryptCopies(
   goal: CopyGoal | EditGoal,
   writes: readonly Write[],
   identity: Identity | undefined,
+  options: CallOptions,
 ): Promise<Write[]> {
   const decrypted: Write[] = [];
+  let recipientsRev: number | undefined;
   for (const write of writes) {
     const { after } = write;
     const key = context.canonicalKey(write.key);
     if (after?.key === undefined || !isEncryptedAgain(policies, goal, key, after)) decrypted.push(write);
     else if (identity === undefined) {
+      // A version that was written for the current recipients can be restored as it is.
+      recipientsRev ??= goal.kind === 'rollback' ? await readRecipientsRev(context, options) : Infinity;
+      if ((after.mod ?? 0) > recipientsRev) {
+        decrypted.push(write);
+        continue;
+      }
       const message = `${excerpt(after.key)} must be encrypted again for the current recipients of ${excerpt(key)}, which needs an identity; nothing was written`;
       throw localError('BAD_REQUEST', message, { op: 'txn' }, { key: after.key, field: 'identity' });
     } else {
@@ -137,6 +146,12 @@ async function decryptCopies(
     }
   }
   return decrypted;
+}
+
+/** The revision after which no recipients have changed. Nodes before 0.9.0 do not know it. */
+async function readRecipientsRev(context: ClientContext, options: CallOptions): Promise<number> {
+  const reply = await context.request('policies', { prefix: context.absoluteKey(''), limit: 1 }, options);
+  return reply.recipientsRev ?? Infinity;
 }
 
 function differenceOf({ key, before, after }: Write, path: string | undefined): Difference {

@@ -23,7 +23,10 @@ export interface PlanOptions extends SelectionOptions {
    * Default: emit a process warning.
    */
   readonly onHidden?: (hidden: readonly HiddenKey[]) => void;
-  /** Also promote or roll back the keys that a policy encrypts. Copying an encrypted value needs an identity. */
+  /**
+   * Also promote or roll back the keys that a policy encrypts. Copying an encrypted value needs an identity, except in a
+   * rollback if no recipients have changed since that value was written.
+   */
   readonly includeEncrypted?: boolean;
   /** The path or the text of an age identity file, to compare and copy encrypted values. Default: that of the client. */
   readonly identity?: string | undefined;
@@ -162,8 +165,9 @@ async function planCopy(
     ...knownPathsOf(entries),
     ...skippedPaths.map(path => [path, null] as const),
   ]);
-  const target = await targetOf(context, state, callOptionsOf(settings), exclusion);
-  return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns });
+  const options = callOptionsOf(settings);
+  const target = await targetOf(context, state, options, exclusion);
+  return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns, options });
 }
 
 function callOptionsOf(settings: PlanOptions): CallOptions {

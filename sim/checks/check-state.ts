@@ -67,6 +67,8 @@ export function checkState(name: string, store: Store, model: Model): void {
   );
   for (const request of [{ op: 'users', usage: true }, { op: 'roles' }, { op: 'policies' }] as const) {
     const { fields } = model.read(request, OWNER_LOGIN);
-    expect(`the ${request.op}`, readStore(store, request, OWNER_LOGIN), { ok: true, ...fields });
+    // This bound comes from the audit log, which is not replicated state.
+    const { recipientsRev: _, ...reply } = { recipientsRev: 0, ...readStore(store, request, OWNER_LOGIN) };
+    expect(`the ${request.op}`, reply, { ok: true, ...fields });
   }
 }

@@ -44,10 +44,17 @@ export class AccessLog {
   /** Changes of permissions and policies, and purges. Snapshots store both lists under these names. */
   readonly rights: readonly AuditRecord[];
   readonly logins: readonly AuditRecord[];
+  /** The last revision that replaced the recipients of any prefix. Undefined in the snapshots of earlier releases. */
+  readonly recipientsRev: number | undefined;
 
-  constructor(rights: readonly AuditRecord[] = [], logins: readonly AuditRecord[] = []) {
+  constructor(
+    rights: readonly AuditRecord[] = [],
+    logins: readonly AuditRecord[] = [],
+    recipientsRev?: number,
+  ) {
     this.rights = rights;
     this.logins = logins;
+    this.recipientsRev = recipientsRev;
   }
 
   /** All records, in revision order. */
@@ -59,13 +66,23 @@ export class AccessLog {
   rebase(offset: number): AccessLog {
     const shiftRevisions = (records: readonly AuditRecord[]) =>
       records.map(record => ({ ...record, rev: record.rev + offset }));
-    return new AccessLog(shiftRevisions(this.rights), shiftRevisions(this.logins));
+    return new AccessLog(
+      shiftRevisions(this.rights),
+      shiftRevisions(this.logins),
+      this.recipientsRev && this.recipientsRev + offset,
+    );
   }
 
   withAccessChange(request: AuditedRequest, rev: number, { date, user }: Attribution): AccessLog {
     const name = 'user' in request ? request.user : 'role' in request ? request.role : undefined;
     const record: AuditRecord = { rev, date, user, op: request.op, name, about: describeChange(request) };
-    return new AccessLog(trimToLimits([...this.rights, record]), this.logins);
+    return new AccessLog(trimToLimits([...this.rights, record]), this.logins, this.recipientsRev);
+  }
+
+  /** Takes the recipients of a prefix before and after a revision. Its first recipients outdate no ciphertext. */
+  withRecipients(before: readonly string[], after: readonly string[], rev: number): AccessLog {
+    if (String(before.toSorted()) === String(after.toSorted())) return this;
+    return new AccessLog(this.rights, this.logins, before.length > 0 ? rev : (this.recipientsRev ?? rev));
   }
 
   withFailedLogins(failedLogins: FailedLogins, rev: number, date: number | undefined): AccessLog {
@@ -79,7 +96,7 @@ export class AccessLog {
         logins[index] = { ...last, address, count: (last.count ?? 0) + count };
       else logins.push({ rev, date, user: undefined, op: 'auth', name, address, count });
     }
-    return new AccessLog(this.rights, trimToLimits(logins));
+    return new AccessLog(this.rights, trimToLimits(logins), this.recipientsRev);
   }
 }
 

@@ -130,7 +130,7 @@ interface HistoryHeader {
   readonly epoch?: number;
   readonly date?: number;
   readonly inherited?: number;
-  readonly access?: Pick<AccessLog, 'rights' | 'logins'>;
+  readonly access?: Pick<AccessLog, 'rights' | 'logins' | 'recipientsRev'>;
 }
 
 /** Rebuilds a store from the records of `serializeStore`. Throws at the first malformed record. */
@@ -270,7 +270,7 @@ export class ImageReader {
     const { keys, versions, leases } = this.#store.memory;
     this.#store.history.fitMemory(Math.max(0, this.#maxBytes - keys - versions - leases));
     this.#store.epoch = epoch;
-    this.#store.accessLog = new AccessLog(access?.rights, access?.logins);
+    this.#store.accessLog = new AccessLog(access?.rights, access?.logins, access?.recipientsRev);
   }
 
   #readAttribution({ date, user, message }: Partial<Attribution>): void {

@@ -90,6 +90,13 @@ export class Policies {
     return 0;
   }
 
+  /** The recipients of the longest prefix that has any. */
+  recipientsOf(key: string): readonly string[] {
+    for (let chain = this.matching(key); chain !== undefined; chain = chain.outer)
+      if (chain.policy.recipients !== undefined) return chain.policy.recipients;
+    return [];
+  }
+
   /** The prefixes whose keys have kept versions, without those inside another. */
   get versionedPrefixes(): string[] {
     const prefixes: string[] = [];

@@ -24,6 +24,7 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
     return rejection('BAD_REQUEST', 'noRecipients', { prefix }, { field: 'recipients' });
   const range = rangeOf({ prefix });
   const start = versionsKeptSince(store, range) ?? { rev: store.rev, date: store.attribution.date };
+  const recipients = store.policies.recipientsOf(prefix);
   store.policies = store.policies.with(prefix, policy);
   if (policy?.keepVersions !== existing?.keepVersions) {
     store.versions.setStart(prefix, policy?.keepVersions === undefined ? undefined : start);
@@ -33,7 +34,9 @@ export function* changePolicy(store: Store, request: PolicyRequest): Work<ApplyR
       key => store.ignoresLeased(key),
     );
   }
-  return { ok: true, rev: commitAudited(store, request) };
+  const rev = commitAudited(store, request);
+  store.accessLog = store.accessLog.withRecipients(recipients, store.policies.recipientsOf(prefix), rev);
+  return { ok: true, rev };
 }
 
 /** Discards the kept versions of a key or prefix. This is how an operator frees the space of deleted keys. */

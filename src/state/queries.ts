@@ -200,7 +200,9 @@ function listPolicies(
     const described = describePolicy(policy, store.level);
     return query.omitSchemas ? withoutSchema(described) : described;
   });
-  return { ok: true, rev: store.rev, policies, next };
+  const { rights, recipientsRev = rights.at(-1)?.rev ?? store.rev } = store.accessLog;
+  const hasRecipients = listed.some(([, { recipients }]) => recipients !== undefined);
+  return { ok: true, rev: store.rev, policies, next, ...(hasRecipients && { recipientsRev }) };
 }
 
 /** A policy as it is listed. `legacySchema` marks a schema that was set before the cluster had standard schemas. */

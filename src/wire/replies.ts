@@ -59,7 +59,7 @@ interface Replies<Id extends LeaseId> {
   'set-policy': Success & Partial<Pick<ReplyOf<'validate'>, 'violations' | 'next'>>;
   'remove-policy': Success;
   purge: Success & { readonly purged: number };
-  policies: Page & { readonly policies: readonly ListedPolicy[] };
+  policies: Page & { readonly policies: readonly ListedPolicy[]; readonly recipientsRev?: number };
   validate: Page & { readonly violations: readonly Violation[] };
   clients: Page<number> & { readonly node: string; readonly clients: readonly ConnectedClient[] };
   init: MembersReply & { readonly cluster: string };

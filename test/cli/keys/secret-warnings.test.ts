@@ -78,6 +78,19 @@ describe('the warnings about secrets of get, set and policy set', function () {
     );
   });
 
+  it('the console names the command that rolls a secret back', async () => {
+    await setRecipients('/undone/', first);
+    const { rev } = await cluster.client().set('/undone/db/password', 'old');
+    await errorsOf('set', '/undone/db/password', 'new');
+    const preview = await createBackend(() => cluster.client()).planRollback({
+      path: '/undone/',
+      isPrefix: true,
+      rev,
+    });
+    expect(preview.leftAlone).to.equal('1 encrypted key (db/password) left alone');
+    expect(preview.warnings.join()).to.include('raftline rollback --include-encrypted');
+  });
+
   it('get warns that it prints ciphertext, unless it is quiet', async () => {
     await setRecipients('/read/', first);
     await errorsOf('set', '/read/db/password', 'hunter2');

@@ -92,6 +92,13 @@ describe('the time and author of a revision', () => {
     expect(JSON.stringify([...serializeStore(newStore)])).not.to.match(/date|user|epoch/);
   });
 
+  it('the revision of the last change of recipients survives a snapshot, and moves with a restore', () => {
+    const store = storeWithHistory();
+    store.accessLog = store.accessLog.withRecipients(['a'], ['b'], 3).withRecipients([], ['c'], 4);
+    rebaseForNewCluster(store);
+    expect(read(serializeStore(store, true)).accessLog.recipientsRev).to.equal(1_000_000_000_003);
+  });
+
   it('a restored backup keeps its history, unless the backup was written in the format for older versions', () => {
     const REVISION_JUMP = 1_000_000_000_000;
     const store = storeWithHistory();
