@@ -52,12 +52,20 @@ export function clientCommand(command: CommandSpec): ClientCommand {
     async run(invocation) {
       exitOnOutputError();
       endWithNpm();
-      const client = clientFor(invocation, command);
+      // A command that touches only files must not fail because of an address or a login in the environment.
+      let client = command.contactsNode?.(invocation) === false ? undefined : clientFor(invocation, command);
       try {
-        const isJson = invocation.flags.json === true;
-        return await command.perform(invocation, { client, signal: undefined, isPrompt: false, isJson });
+        return await command.perform(invocation, {
+          get client() {
+            client ??= clientFor(invocation, command);
+            return client;
+          },
+          signal: undefined,
+          isPrompt: false,
+          isJson: invocation.flags.json === true,
+        });
       } finally {
-        await closeClient(client, command.name);
+        if (client !== undefined) await closeClient(client, command.name);
       }
     },
   };
