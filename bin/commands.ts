@@ -14,6 +14,7 @@ export const STANDALONE_COMMANDS: CommandLoaders = {
   render: async () => (await import('../cli/watching/render.ts')).render,
   export: async () => (await import('../cli/files/export.ts')).exportKeys,
   import: async () => (await import('../cli/files/import.ts')).importKeys,
+  apply: async () => (await import('../cli/apply/apply.ts')).apply,
   mirror: async () => (await import('../cli/files/mirror.ts')).mirror,
   discover: async () => (await import('../cli/cluster/discovery.ts')).discover,
   recover: async () => (await import('../cli/cluster/recover.ts')).recover,

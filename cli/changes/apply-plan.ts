@@ -22,6 +22,17 @@ import type { ClusterPolicy } from './policies.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, plannedWritesOf, rejectViolations } from './violations.ts';
 
+export const REVIEW_FLAGS: Readonly<Record<string, Flag>> = {
+  ...MESSAGE_FLAG,
+  'dry-run': { type: 'boolean', about: 'show the diff and its id, and write nothing' },
+  'diff-id': {
+    type: 'string',
+    value: 'ID',
+    about: 'apply the diff without asking, but only if it has this id from --dry-run',
+  },
+  yes: { type: 'boolean', about: 'do not ask for confirmation' },
+};
+
 export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   exclude: {
     type: 'string',
@@ -34,14 +45,7 @@ export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
     about: 'also change the keys that a policy encrypts',
   },
   ...IDENTITY_FLAG,
-  ...MESSAGE_FLAG,
-  'dry-run': { type: 'boolean', about: 'show the diff and its id, and write nothing' },
-  'diff-id': {
-    type: 'string',
-    value: 'ID',
-    about: 'apply the diff without asking, but only if it has this id from --dry-run',
-  },
-  yes: { type: 'boolean', about: 'do not ask for confirmation' },
+  ...REVIEW_FLAGS,
   ...REVEAL_FLAG,
   json: { type: 'boolean', about: 'print a JSON object for each difference, and one with the new revision' },
 };

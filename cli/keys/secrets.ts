@@ -9,7 +9,7 @@ import {
   printNote,
   reportNoResult,
 } from '../program/command-context.ts';
-import { type Invocation, MESSAGE_FLAG } from '../program/command-spec.ts';
+import { type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
@@ -18,30 +18,55 @@ export const secrets = commandGroup(
   {
     name: 'secrets',
     hasSession: true,
-    about: 'creates a key for encrypted values, or encrypts a prefix again',
-    usage: 'secrets keygen FILE | secrets rotate PREFIX [--identity FILE] [-m TEXT]',
-    details: `"secrets keygen" writes a new age identity to FILE, which only you can read, and prints its public key for policy set
---recipient. It never replaces a file, and contacts no node.
+    about: 'creates a key, encrypts a secret for a file, or encrypts secrets again',
+    usage:
+      'secrets keygen FILE | secrets encrypt KEY [--file FILE] | secrets rotate PREFIX [--identity FILE] [-m TEXT] | secrets rotate --file FILE --identity FILE',
+    details: `"secrets keygen" writes a new age identity to FILE, which only you can read, and prints its public key for raftline.yaml or
+policy set --recipient. It never replaces a file, and contacts no node.
 
-"secrets rotate" encrypts the values under PREFIX for the current recipients of their policies, in one revision. That includes values
+"secrets encrypt" prints the token that stands for a secret in the files of raftline apply. It reads the secret from a hidden prompt or
+from standard input, and drops the final newline of a single line. It checks the secret against the schema of KEY's layer in
+raftline.yaml, and encrypts it for that layer's recipients. In KEY, an item of a list is named by its index. It contacts no node.
+
+"secrets rotate --file" replaces each token in the layers' files that is not for the layer's current recipients, and changes no other
+byte. If the identity cannot decrypt one of them, no file is changed. It contacts no node.
+
+"secrets rotate PREFIX" encrypts the values under PREFIX for the current recipients of their policies, in one revision. That includes values
 that are still plain text; all others need --identity. If one cannot be decrypted, violates its schema or changes meanwhile,
 nothing is written. Keys keep their leases. A warning says if the identity is no longer a recipient. Old versions and backups stay
 readable with the old key.
 
   raftline secrets keygen production.key
+  raftline secrets encrypt /production/db/password
+  raftline secrets rotate --file raftline.yaml --identity old.key
   raftline secrets rotate /production/ --identity old.key`,
     flags: {
+      file: {
+        type: 'string',
+        value: 'FILE',
+        about: 'the file that lists the layers (default for encrypt: raftline.yaml)',
+      },
       ...IDENTITY_FLAG,
       ...MESSAGE_FLAG,
       json: { type: 'boolean', about: 'print the result as a JSON object' },
     },
-    arity: [2, 2],
-    contactsNode: ({ args }) => args[0] !== 'keygen',
+    arity: [1, 2],
+    contactsNode: ({ args, flags }) => args[0] === 'rotate' && flags.file === undefined,
   },
-  { keygen, rotate },
+  {
+    keygen,
+    // The parsers and the validator are loaded only when they are needed.
+    encrypt: async (invocation, context) =>
+      (await import('../apply/encrypt-secret.ts')).encryptSecret(invocation, context),
+    rotate: async (invocation, context) =>
+      invocation.flags.file === undefined
+        ? rotate(invocation, context)
+        : (await import('../apply/rotate-files.ts')).rotateFiles(invocation),
+  },
 );
 
-async function keygen({ args: [, file = ''], flags }: Invocation): Promise<number> {
+async function keygen({ args: [, file], flags }: Invocation): Promise<number> {
+  if (file === undefined) throw new UsageError('secrets keygen: missing argument FILE');
   const { secretKey, recipient } = await createIdentity();
   const text = `# public key: ${recipient}\n${secretKey}\n`;
   readInput('secrets keygen: ', file, path =>
@@ -52,7 +77,8 @@ async function keygen({ args: [, file = ''], flags }: Invocation): Promise<numbe
 }
 
 async function rotate(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
-  const [, name = ''] = invocation.args;
+  const [, name] = invocation.args;
+  if (name === undefined) throw new UsageError('secrets rotate: missing argument PREFIX, or --file');
   const { json, message = 'encrypted for the current recipients' } = invocation.flags;
   const options = signal ? { signal } : {};
   const plan = await planRotation(client, name, { ...identityOptionOf(invocation), ...options });

@@ -222,6 +222,7 @@ export const SHELL_ONLY_COMMANDS: readonly string[] = [
   'render',
   'export',
   'import',
+  'apply',
   'mirror',
   'discover',
   'recover',

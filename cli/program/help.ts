@@ -8,7 +8,7 @@ import { colourise } from './output.ts';
 const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[]])[] = [
   ['Basic commands', ['get', 'set', 'remove', 'list', 'watch', 'status', 'serve', 'lab', 'repl']],
   ['Keys and history', ['add', 'move', 'txn', 'edit', 'history', 'changes']],
-  ['Safe changes', ['policy', 'diff', 'promote', 'rollback', 'ui']],
+  ['Safe changes', ['apply', 'policy', 'diff', 'promote', 'rollback', 'ui']],
   ['Application configuration', ['env', 'render']],
   ['Coordination', ['lock', 'elect', 'register', 'services', 'lease']],
   ['Backup and migration', ['backup', 'restore', 'import', 'export', 'mirror']],

@@ -65,6 +65,7 @@ const COMMANDS = {
   'rollback {p} --rev {previous}': [0, '1 key removed'],
   'promote {p}a {p}c': [0, '1 key added'],
   'policy set {p} --keep-versions 5': [0, 'is set'],
+  'apply --file {dir}/raftline.yaml --overwrite': [0, 'changed in revision'],
   'policy list': [0],
   'secrets keygen {dir}/new.key': [0, 'age1'],
   'watch {p} -- sh {dir}/stop.sh': [127],
@@ -118,6 +119,8 @@ const OFFLINE_COMMANDS = ['log', 'recover', 'reset-user', 'restore'];
 const OTHER_COMMANDS = ['import', 'mirror', 'serve', 'lab', 'judge', 'discover', 'certs', 'ui'];
 
 const FILES = {
+  'raftline.yaml': 'layers: { {p}: { file: layer.yaml } }',
+  'layer.yaml': 'b: 3',
   'both.liquid': '{{ "{p}a" | key }} {{ "{p}b" | key }}',
   // `watch` ends when its command exits with 127.
   'stop.sh': 'grep -q "{p}b" && exit 127',
@@ -180,7 +183,7 @@ const auth: Feature = {
   },
   outcomes: {
     ...ADMIN_OUTCOMES,
-    ...outcomesOf(/^(lock|elect|register|services|lease list)/, DENIED),
+    ...outcomesOf(/^(apply|lock|elect|register|services|lease list)/, DENIED),
     whoami: [0, 'app'],
   },
   tests() {
@@ -268,6 +271,7 @@ function quotas(): Feature {
     outcomes: {
       ...ADMIN_OUTCOMES,
       ...outcomesOf(/--ttl|^lease grant|^set \{p\}c|^promote/, OVER_QUOTA),
+      ...outcomesOf(/^apply/, [4, 'let an administrator']),
       // A TTL on an existing key does not count against the lease quota.
       'set {p}b 3 --ttl 600': [0, 'for 600 s'],
     },
@@ -459,6 +463,7 @@ function heldUpgrade(release: string, outcomes: NonNullable<Feature['outcomes']>
     outcomes: {
       'hold-level on': [0, 'is held'],
       ...outcomesOf(/^(rollback|promote|policy set)/, [1, 'hold-level off']),
+      ...outcomesOf(/^apply/, [2, 'requires raftline 0.7.0']),
       ...outcomes,
     },
   };

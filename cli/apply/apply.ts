@@ -1,0 +1,229 @@
+import type { Client } from '../../client/client.ts';
+import {
+  changesPolicy,
+  checkLayers,
+  commitLayers,
+  diffIdOfLayers,
+  MAX_LAYERS_PER_RUN,
+} from '../../client/config/apply/commit-layers.ts';
+import { countOf } from '../../client/config/apply/members.ts';
+import { type LayerPlan, planLayers } from '../../client/config/apply/plan-layers.ts';
+import { RECORD_PREFIX, recordDirectoryOf } from '../../client/config/apply/record.ts';
+import { hasCode, ignoring } from '../../client/errors.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { checkDiffId, REVIEW_FLAGS, reportChangedDiff } from '../changes/apply-plan.ts';
+import { policiesOf } from '../changes/policies.ts';
+import { loadJsonParser } from '../files/settings.ts';
+import { directoryPrefix } from '../keys/prefix.ts';
+import {
+  type ClientCommand,
+  clientCommand,
+  printConfirmation,
+  printNote,
+  reportNoResult,
+  sendRequest,
+} from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { isInteractive, promptYesNo } from '../program/confirm.ts';
+import { hasFeatureLevel } from '../program/feature-level.ts';
+import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { findingPrinter } from '../program/warnings.ts';
+import { describeDrift } from './drift.ts';
+import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
+import { type LayerFile, locateKey, readLayerFiles } from './layer-files.ts';
+import { type Layer, MANIFEST_FLAG, readManifest } from './manifest.ts';
+import { Problems } from './problems.ts';
+import { checkSchemas } from './schema-checks.ts';
+import { checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
+
+type Plans = readonly LayerPlan<LayerFile>[];
+
+export const apply: ClientCommand = clientCommand({
+  name: 'apply',
+  hasSession: true,
+  about: 'makes prefixes and their policies equal to the files of raftline.yaml',
+  usage: 'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--overwrite] [-m TEXT] [--yes]',
+  details: `raftline.yaml names a file for each layer, with paths relative to itself. Without a PREFIX, all layers are applied.
+
+  schema: schema.json
+  encrypt: ['*password', '*_TOKEN']
+  layers:
+    /common/:     { file: common.yaml, partial: true }
+    /production/: { file: production.yaml, base: /common/, recipients: [age1…] }
+
+The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It removes the
+keys that a file lacks, and leaves keys with a lease alone. A secret in a file is a token from raftline secrets encrypt, so apply needs
+no secret key.
+
+It writes nothing and exits with 2 if a file has a problem, such as plain text in place of a token, or a violation of the schema once
+the layer is merged over its bases. It writes nothing and exits with 1 if it would undo a change that was made in the store. Put that
+change into the file, or pass --overwrite.
+
+To recognise such changes, it keeps a record of each layer under ${RECORD_PREFIX}. So applying /app/ needs write permission for /app/
+and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both. Only a changed policy needs all permissions.
+
+  raftline apply --check
+  raftline apply --dry-run
+  raftline apply /staging/ -m 'pull request 12'`,
+  flags: {
+    ...MANIFEST_FLAG,
+    check: { type: 'boolean', about: 'only validate the files, without a cluster' },
+    overwrite: { type: 'boolean', about: 'also undo the changes that were made in the store' },
+    ...REVIEW_FLAGS,
+    json: {
+      type: 'boolean',
+      about: 'print a JSON object for each difference, and one with the new revision',
+    },
+  },
+  arity: [0, Number.POSITIVE_INFINITY],
+  contactsNode: ({ flags }) => !flags.check,
+  async perform(invocation, context) {
+    const { flags } = invocation;
+    checkDiffId('apply', flags['diff-id']);
+    if (flags.check && (flags['dry-run'] || flags['diff-id'] !== undefined))
+      throw new UsageError('apply: --check cannot be combined with --dry-run or --diff-id');
+    const problems = new Problems('apply');
+    const layers = await readManifest(invocation, problems);
+    const selected = selectLayers(layers, invocation.args);
+    const files = await readLayerFiles(selected, problems);
+    checkSchemas(files, problems);
+    const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
+    if (flags.check) {
+      for (const file of wanted) printFileWarnings(file);
+      await printConfirmation(invocation, `${formatCount(wanted.length, 'layer')} checked: no problems`);
+      return 0;
+    }
+    const { client } = context;
+    try {
+      const plans = await planAndShow(invocation, client, wanted, layers, problems);
+      return await carryOut(invocation, client, plans);
+    } catch (error) {
+      if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
+        const directories = wanted.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
+        printError(
+          `apply: a role needs the same permission for the records of layers as for the layers; add ${directories} with raftline role set`,
+        );
+      }
+      throw error;
+    }
+  },
+});
+
+function selectLayers(layers: readonly Layer[], names: readonly string[]): Layer[] {
+  const [known, prefixes] = [layers.map(({ prefix }) => prefix), names.map(directoryPrefix)];
+  const unknown = prefixes.find(prefix => !known.includes(prefix));
+  if (unknown !== undefined)
+    throw new UsageError(`apply: ${quoteIfNeeded(unknown)} is not one of the layers ${known.join(', ')}`);
+  return layers.filter(({ prefix }) => prefixes.length === 0 || prefixes.includes(prefix));
+}
+
+async function planAndShow(
+  invocation: Invocation,
+  client: Client,
+  wanted: readonly LayerFile[],
+  layers: readonly Layer[],
+  problems: Problems,
+): Promise<Plans> {
+  if (wanted.length > MAX_LAYERS_PER_RUN)
+    throw new UsageError(
+      `apply: one revision can have ${MAX_LAYERS_PER_RUN} layers; name fewer prefixes in each run`,
+    );
+  const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
+  const plans = await planLayers(client, wanted, await loadJsonParser(), onWait);
+  if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))
+    throw new UsageError(
+      `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
+    );
+  const policies = await policiesOf(client);
+  checkSize(client, plans, problems);
+  await checkOtherPolicies(client, plans, policies, problems);
+  await checkUnselectedLayers(client, plans, layers, problems);
+  problems.stopIfAny();
+  for (const plan of plans) await printLayerDiff(invocation, plan, policies);
+  for (const { layer, writes, leased = [] } of plans) {
+    if (writes.length > 0) printFileWarnings(layer);
+    for (const key of leased.filter(key => layer.values.has(key)))
+      printError(
+        `apply: warning: ${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
+      );
+  }
+  findingPrinter('apply')(plans.flatMap(({ findings }) => findings));
+  return plans;
+}
+
+function printFileWarnings({ source }: LayerFile): void {
+  for (const warning of source.warnings) printError(`apply: warning: ${source.path}: ${warning}`);
+}
+
+/** Resolves with the exit status. */
+async function carryOut(invocation: Invocation, client: Client, plans: Plans): Promise<number> {
+  const { 'dry-run': isDryRun, 'diff-id': approvedId, overwrite, yes, json } = invocation.flags;
+  const drifted = plans.filter(({ drift }) => countOf(drift) > 0);
+  if (drifted.length > 0 && !overwrite) return reportDrift(client, drifted);
+  const id = diffIdOfLayers(plans);
+  if (approvedId !== undefined && approvedId !== id) return reportChangedDiff('apply', invocation);
+  const summary = plans.some(changesLayer) ? summariseLayers(plans) : undefined;
+  if (isDryRun) {
+    await checkLayers(client, plans).catch(ignoring('DENIED'));
+    await printConfirmation(
+      invocation,
+      `${summary ?? 'nothing'} would change (dry run: nothing was written)`,
+    );
+    printNote(invocation, `apply: to apply only this diff, use --diff-id ${id}`);
+    return 0;
+  }
+  if (plans.every(({ recordWrite }) => recordWrite === undefined)) {
+    await printConfirmation(invocation, 'the store is up to date, and nothing was written');
+    return 0;
+  }
+  await checkMaySetPolicies(client, plans);
+  const asks = summary !== undefined && !yes && approvedId === undefined && isInteractive();
+  if (asks && !(await promptYesNo(`Change ${summary}? [y/N] `)))
+    return reportNoResult(invocation, 'apply: nothing was written');
+  const rev = await write(invocation, client, plans);
+  if (json) await print(JSON.stringify({ rev }));
+  const result =
+    summary === undefined ? 'the store already equals the files, which is recorded' : `${summary} changed`;
+  await printConfirmation(invocation, `${result} in revision ${rev}`);
+  return 0;
+}
+
+async function reportDrift(client: Client, plans: Plans): Promise<number> {
+  for (const plan of plans)
+    for (const line of await describeDrift(client, plan)) printError(`apply: ${line}`);
+  printError(
+    'apply: nothing was written; put these changes into the files to keep them, or add --overwrite to undo them',
+  );
+  return 1;
+}
+
+async function checkMaySetPolicies(client: Client, plans: Plans): Promise<void> {
+  const prefixes = plans.filter(changesPolicy).map(({ layer }) => layer.prefix);
+  if (prefixes.length === 0) return;
+  const { access, all, user } = await sendRequest({ client }, 'whoami', {});
+  if (access && !all)
+    rejectRequest(
+      'DENIED',
+      `${user} may not change the policy of ${prefixes.join(', ')}, so nothing was written; let an administrator apply this change`,
+    );
+}
+
+async function write({ flags }: Invocation, client: Client, plans: Plans): Promise<number> {
+  const options = { message: String(flags.message ?? 'applied from files') };
+  const withNewPolicy: string[] = [];
+  try {
+    return (await commitLayers(client, plans, options, prefix => withNewPolicy.push(prefix))).rev;
+  } catch (error) {
+    if (withNewPolicy.length > 0)
+      printError(
+        `apply: the policy of ${withNewPolicy.join(', ')} is already set, and the next run completes the change`,
+      );
+    if (hasCode(error, 'CONFLICT'))
+      rejectRequest(
+        'CONFLICT',
+        'the layers have changed since they were compared, so no data was written; run apply again',
+      );
+    throw error;
+  }
+}

@@ -1,0 +1,59 @@
+/* Explains the changes made in the store that `apply` would undo. */
+import type { Change, Client } from '../../client/client.ts';
+import type { MemberChange } from '../../client/config/apply/members.ts';
+import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
+import { tokensOfStored } from '../../client/config/apply/tokens.ts';
+import { isOutline } from '../../src/config/read.ts';
+import { pagesOf } from '../program/command-context.ts';
+import { type LayerFile, locateKey } from './layer-files.ts';
+
+export async function describeDrift(client: Client, plan: LayerPlan<LayerFile>): Promise<string[]> {
+  const { layer, drift, appliedRev, storedPolicy } = plan;
+  const { prefix, location, file } = layer;
+  const history = await latestChanges(client, prefix, appliedRev + 1);
+  const lines = drift.settings.map(
+    change => `${location}: "${change.path}" in the policy of ${prefix} was ${verbOf(change)} the store`,
+  );
+  for (const change of drift.members) {
+    const { path, before, after } = change;
+    const key = prefix + path;
+    const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
+    lines.push(`${locateKey(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
+    // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
+    const { recipients } = storedPolicy ?? {};
+    for (const token of recipients === undefined ? [] : tokensOfStored(key, before?.text ?? '', recipients))
+      lines.push(`the token of the stored ${token.key} is ${token.text}`);
+  }
+  if (drift.isReordered)
+    lines.push(`${file}: the members of ${prefix} were reordered in the store${byWhom(history.structure)}`);
+  return lines;
+}
+
+function verbOf({ before }: MemberChange): string {
+  return before === undefined ? 'removed from' : 'set in';
+}
+
+interface LatestChanges {
+  readonly keys: Map<string, Change>;
+  /** The last change of an outline, which holds the order. */
+  structure?: Change;
+}
+
+async function latestChanges(client: Client, prefix: string, from: number): Promise<LatestChanges> {
+  const latest: LatestChanges = { keys: new Map() };
+  // `client.changes` would warn that the history lacks leased keys, which `apply` ignores.
+  for await (const { changes } of pagesOf({ client }, 'changes', 'after', { prefix, from }))
+    for (const change of changes) {
+      if (change.type === 'access') continue;
+      if (change.type === 'set' && isOutline(change.key, change.value)) latest.structure = change;
+      else latest.keys.set(change.key, change);
+    }
+  return latest;
+}
+
+function byWhom(change: Change | undefined): string {
+  if (change === undefined) return '';
+  const { user, rev, time } = change;
+  const message = 'message' in change ? ` (${JSON.stringify(change.message)})` : '';
+  return `${user ? ` by ${user}` : ''} in revision ${rev}${time ? ` at ${time}` : ''}${message}`;
+}

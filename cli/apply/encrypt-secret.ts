@@ -1,0 +1,84 @@
+/* `raftline secrets encrypt`. */
+import { existsSync } from 'node:fs';
+import { createToken } from '../../client/config/apply/tokens.ts';
+import { trimName } from '../../src/document/shape.ts';
+import type { ConfigNode } from '../../src/document/tree.ts';
+import { decodeTextFile } from '../../src/files/text-file.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import { promptSecret } from '../access/access.ts';
+import { TYPED_FORMATS } from '../files/settings.ts';
+import { readStdin } from '../keys/keys.ts';
+import type { CommandContext } from '../program/command-context.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { print, quoteIfNeeded } from '../program/output.ts';
+import { readSourceOf } from './layer-files.ts';
+import { type Layer, readManifest } from './manifest.ts';
+import { Problems } from './problems.ts';
+import { describeViolation, ruleBrokenBy } from './schema-checks.ts';
+import { formatOf } from './source-file.ts';
+
+const COMMAND = 'secrets encrypt';
+
+export async function encryptSecret(invocation: Invocation, { isPrompt }: CommandContext): Promise<number> {
+  const [, key] = invocation.args;
+  if (key === undefined) reject('missing argument KEY');
+  if (isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
+  const problems = new Problems(COMMAND);
+  const layers = await readManifest(invocation, problems);
+  const layer = layers.find(({ prefix }) => key.startsWith(prefix) && key !== prefix);
+  // The argument is not quoted, since it may be the secret itself.
+  if (layer === undefined)
+    reject(`KEY must be below one of the layers ${layers.map(({ prefix }) => prefix).join(', ')}`);
+  if (layer.recipients.length === 0)
+    reject(
+      `${layer.location}: ${layer.prefix} has no recipients; add the public key from raftline secrets keygen`,
+    );
+  const source = existsSync(layer.file) ? await readSourceOf(layer, problems) : undefined;
+  problems.stopIfAny();
+  const place = placeOf(key, layer, source?.root);
+  const secret = await readSecret(key);
+  const broken = ruleBrokenBy(secret, layer, place);
+  if (broken !== undefined) reject(describeViolation({ ...broken, key }));
+  const token = await createToken(
+    secret,
+    layer.recipients,
+    place.some(name => typeof name === 'number'),
+  );
+  await print(invocation.flags.json ? JSON.stringify({ token }) : token);
+  return 0;
+}
+
+async function readSecret(key: string): Promise<string> {
+  const input = process.stdin.isTTY
+    ? await promptSecret(`Secret for ${quoteIfNeeded(key)}: `)
+    : decodeTextFile(await readStdin(COMMAND, LIMITS.value), 'standard input');
+  // `echo` and editors end a password with a newline. A text of several lines, such as a PEM file, needs its own.
+  const secret = input.replace(/^([^\r\n]*)\r?\n$/, '$1');
+  if (secret.trim() === '') reject('the secret is blank; if there is none, write null in the file');
+  return secret;
+}
+
+/** The names and indexes that lead to a key. Where the file does not have its parent yet, a number is taken for an index. */
+function placeOf(key: string, { prefix, file }: Layer, root: ConfigNode | undefined): (string | number)[] {
+  const format = formatOf(file) ?? 'yaml';
+  const segments = key.slice(prefix.length).split(format === 'properties' ? /[./]/ : '/');
+  if (!TYPED_FORMATS.includes(format)) return segments;
+  const place: (string | number)[] = [];
+  for (let node = root; segments.length > 0; ) {
+    // A name may contain slashes, and then takes several segments.
+    const names = node instanceof Map ? [...node.keys()] : [];
+    const rest = `${segments.join('/')}/`;
+    const name = names.find(other => rest.startsWith(`${trimName(other)}/`)) ?? (segments[0] as string);
+    segments.splice(0, trimName(name).split('/').length);
+    const isIndex = !(node instanceof Map) && /^\d+$/.test(name);
+    if (Array.isArray(node) && !isIndex)
+      reject(`${prefix}${place.join('/')} is a list; name its item by an index, starting at 0`);
+    place.push(isIndex ? Number(name) : name);
+    node = node instanceof Map ? node.get(name) : Array.isArray(node) ? node[Number(name)] : undefined;
+  }
+  return place;
+}
+
+function reject(message: string): never {
+  throw new UsageError(`${COMMAND}: ${message}`);
+}

@@ -1,0 +1,114 @@
+/*
+ * What `apply` last wrote to a layer. Where the store and the file differ, this record says which of them has changed.
+ *
+ * It is a key outside the layer. Inside, readers would see it, and a `rollback`, `promote` or `remove` of the layer would
+ * change the record together with the data. It holds only digests of what the files hold, where a secret is ciphertext.
+ */
+import { createHash } from 'node:crypto';
+import type { Write } from '../../../src/config/plan.ts';
+import { isObject, parseJson } from '../../../src/wire/json.ts';
+import type { Entry } from '../../results.ts';
+import {
+  changesBetween,
+  differInOrder,
+  type FlatMember,
+  type FlatMembers,
+  type LayerChanges,
+  type LayerState,
+  type MemberChange,
+  typedTextOf,
+} from './members.ts';
+
+export const RECORD_PREFIX = '/.raftline-apply/';
+
+/** 48 bits. The digests detect accidents, and the record must fit in one revision with the data. */
+const DIGEST_CHARS = 8;
+
+/** The digests of each path and its value, in the order of the document. */
+type Digests = readonly (readonly [path: string, value: string])[];
+
+interface LayerRecord {
+  /** The version of the record's own key. It differs if another command has written that, as `rollback /` does. */
+  readonly version: number;
+  readonly members: Digests;
+  readonly settings: Digests;
+}
+
+/** Records are arranged like their layers, so that a role can cover those of one team or environment. */
+export function recordDirectoryOf(prefix: string): string {
+  return RECORD_PREFIX + (prefix.startsWith('/') ? prefix.slice(1) : `./${prefix}`);
+}
+
+export function recordKeyOf(prefix: string): string {
+  return `${recordDirectoryOf(prefix)}record`;
+}
+
+/** Exists, with a lease, while a run changes policies. */
+export function lockKeyOf(prefix: string): string {
+  return `${recordKeyOf(prefix)}.lock`;
+}
+
+export function isRecorded(entry: Entry, state: LayerState): boolean {
+  return entry.value === formatRecord(state, entry.version);
+}
+
+export function recordWriteOf(entry: Entry, state: LayerState): Write {
+  return {
+    key: entry.key,
+    before: entry,
+    after: { value: formatRecord(state, entry.version + 1) },
+    guard: entry.mod,
+  };
+}
+
+/** The changes from `stored` to `wanted` that would undo something that `apply` has not written. */
+export function driftOf(entry: Entry, stored: LayerState, wanted: LayerState): LayerChanges {
+  const changes = changesBetween(stored, wanted);
+  const record = entry.value === null ? { members: [], settings: [] } : parseRecord(entry);
+  if (record === undefined) return changes;
+  const recordedOrder = record.members.map(([path]) => path);
+  return {
+    members: unrecorded(changes.members, record.members),
+    settings: unrecorded(changes.settings, record.settings),
+    isReordered:
+      changes.isReordered && differInOrder(recordedOrder, [...stored.members.keys()].map(digestOf)),
+  };
+}
+
+function unrecorded(changes: readonly MemberChange[], digests: Digests): MemberChange[] {
+  const recorded = new Map(digests);
+  return changes.filter(({ path, before, after }) => {
+    const digest = recorded.get(digestOf(path));
+    if (digest !== undefined) return before === undefined || digestOfValue(before) !== digest;
+    // The type of a key from `set` or `import` is only a guess, so a file with the same text undoes nothing.
+    return before !== undefined && before.text !== after?.text;
+  });
+}
+
+function formatRecord({ members, settings }: LayerState, version: number): string {
+  const digestsOf = (all: FlatMembers): Digests =>
+    [...all].map(([path, member]) => [digestOf(path), digestOfValue(member)]);
+  return JSON.stringify({
+    version,
+    members: digestsOf(members),
+    settings: digestsOf(settings),
+  } satisfies LayerRecord);
+}
+
+/** Undefined unless `apply` has written this entry. */
+function parseRecord({ value, version }: Entry): LayerRecord | undefined {
+  const json = parseJson(value ?? '');
+  const record = (isObject(json) ? json : {}) as Partial<LayerRecord>;
+  const hasDigests = [record.members, record.settings].every(
+    list => Array.isArray(list) && list.every(Array.isArray),
+  );
+  return hasDigests && record.version === version ? (record as LayerRecord) : undefined;
+}
+
+function digestOfValue(member: FlatMember): string {
+  return digestOf(typedTextOf(member) ?? '');
+}
+
+function digestOf(text: string): string {
+  return createHash('sha256').update(text).digest('base64url').slice(0, DIGEST_CHARS);
+}

@@ -1,0 +1,273 @@
+import { expect } from 'chai';
+import { loadJsonParser } from '../../../cli/files/settings.ts';
+import type { Client } from '../../../client/client.ts';
+import { commitLayers } from '../../../client/config/apply/commit-layers.ts';
+import { planLayers } from '../../../client/config/apply/plan-layers.ts';
+import { long } from '../../shared/long.ts';
+import { InProcessProgram } from '../../shared/program.ts';
+import { advance, simulated, simulation } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { FORMATS, Repository } from './repository.ts';
+
+describe(
+  'apply',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const repo = new Repository(cluster);
+    let client: Client;
+
+    beforeEach(() => {
+      client = cluster.client();
+    });
+
+    const revision = async () => (await client.ping()).rev;
+    const policyOf = async (prefix: string) =>
+      (await client.policies()).find(policy => policy.prefix === prefix);
+    async function render(...layers: string[]) {
+      return JSON.parse(
+        (await cluster.run('render', ...layers, '--format=json', '--identity', repo.path('own.key'))).out,
+      );
+    }
+    async function expectStop(expected: number, text: string, ...args: string[]) {
+      const rev = await revision();
+      const { status, out, err } = await repo.run(['apply', ...args]);
+      expect(err).to.include(text);
+      expect(out + err).not.to.include('hunter2');
+      expect({ status, rev: await revision() }).to.deep.equal({ status: expected, rev });
+      return err;
+    }
+
+    it('writes all layers in one revision with their policies, and nothing on a second run', async () => {
+      await repo.apply('-m', 'first');
+      const rev = await revision();
+      for (const key of ['/common/size', '/prod/db/host'])
+        expect((await client.history(key)).events[0]).to.include({ rev, message: 'first' });
+      expect(await policyOf('/canary/')).to.deep.include({
+        keepVersions: 50,
+        partial: true,
+        encrypt: ['*password'],
+        recipients: [repo.recipient],
+      });
+      expect(await repo.apply()).to.equal('the store is up to date, and nothing was written\n');
+      expect(await revision()).to.equal(rev);
+    });
+
+    long.it('shows members, and keeps their types and order', async () => {
+      repo.write({ 'canary.yaml': 'a: 1\nz: 1\nold: {x: 1}' });
+      await repo.apply();
+      repo.write({ 'canary.yaml': `z: "1"\na: null\npassword: ${await repo.token('hunter2')}` });
+      expect(await repo.apply()).to.equal(`--- /canary/
++++ canary.yaml
+~ z: 1 -> 1 (a string)
+~ a: 1 -> null
++ password: (sensitive)
+- old/x: 1
+~ (the order of members)
+4 members of 1 layer changed in revision ${await revision()}
+`);
+      expect(JSON.stringify(await render('/canary/'))).to.equal('{"z":"1","a":null,"password":"hunter2"}');
+    });
+
+    long.it('gives readers the password 1234 as a string, in a key and in a list', async () => {
+      const [inKey, inList] = [
+        await repo.encrypt('/canary/password', '1234'),
+        await repo.encrypt('/canary/users/0/password', '1234'),
+      ];
+      repo.write({ 'canary.yaml': `password: ${inKey}\nusers: [{name: a, password: ${inList}}]` });
+      await repo.apply();
+      expect(await render('/canary/')).to.deep.equal({
+        password: '1234',
+        users: [{ name: 'a', password: '1234' }],
+      });
+    });
+
+    long.it('reads every format, and lets a layer change its format', async () => {
+      let previous = 'canary.yaml';
+      for (const [name, textWith] of Object.entries(FORMATS)) {
+        repo.replace('raftline.yaml', previous, name);
+        repo.write({ [name]: textWith(await repo.token(name)) });
+        await repo.apply();
+        expect(await render('/canary/')).to.deep.equal({ size: 7, password: name });
+        previous = name;
+      }
+    });
+
+    long.it('leaves leased keys alone, and warns if a file has one', async () => {
+      await client.set('/canary/alive', 'yes', { ttl: 60 });
+      await repo.apply();
+      repo.write({ 'canary.yaml': 'alive: always' });
+      expect((await repo.run(['apply'])).err).to.include('canary.yaml:1: /canary/alive has a lease');
+      expect(await client.get('/canary/alive')).to.include({ value: 'yes' });
+      await advance(70_000);
+      await repo.apply();
+      expect(await client.get('/canary/alive')).to.include({ value: 'always' });
+    });
+
+    long.it('applies only the diff that has the id of a dry run', async () => {
+      const [id = ''] = /\w{32}/.exec(await expectStop(0, '--diff-id', '--dry-run')) ?? [];
+      repo.replace('raftline.yaml', '*password', '*secret');
+      await expectStop(1, 'no longer has the id', '--diff-id', id);
+      repo.replace('raftline.yaml', '*secret', '*password');
+      const lines = (await repo.apply('--diff-id', id, '--json')).trim().split('\n');
+      expect(lines.map(line => JSON.parse(line))).to.deep.include.members([
+        { prefix: '/prod/', type: 'added', path: 'db/host', before: null, after: 'pg' },
+        { rev: await revision() },
+      ]);
+    });
+
+    long.it('stores plain text in the same run that drops its pattern', async () => {
+      await repo.apply();
+      repo.replace('raftline.yaml', '*password', 'db/password');
+      repo.write({ 'canary.yaml': 'ask_password: true' });
+      await repo.apply();
+      expect(await client.get('/canary/ask_password')).to.include({ value: 'true' });
+    });
+
+    long.it('checks a single layer against the others as they are in the store', async () => {
+      await expectStop(2, 'with /common/ as in the store, /prod/size is required', '/prod/');
+      await repo.apply('/common');
+      expect(await policyOf('/prod/')).to.equal(undefined);
+      await repo.apply('/prod/');
+      repo.write({ 'common.yaml': '', 'prod.yaml': 'size: 1' });
+      await expectStop(2, 'with /prod/ as in the store, /prod/size is required', '/common/');
+      await expectStop(2, '"" is not one of the layers', '');
+    });
+
+    long.it('sets no policy if the data is too large for one revision', async () => {
+      const text = `size: 1\nblob: ${'x'.repeat(600_000)}`;
+      repo.write({ 'common.yaml': text, 'prod.yaml': text });
+      await expectStop(2, 'prod.yaml: with 3 changed keys here, the change exceeds');
+    });
+
+    long.it('sets no policy if the policy of another prefix rejects the data', async () => {
+      await client.setPolicy('/prod/db/', { schema: { properties: { host: { minLength: 5 } } } });
+      await expectStop(2, 'prod.yaml:2: /prod/db/host must NOT have fewer than 5');
+      await client.setPolicy('/', { encrypt: ['*host'], recipients: [repo.recipient] });
+      await expectStop(2, 'prod.yaml:2: the policy of another prefix encrypts /prod/db/host');
+    });
+
+    describe('after a change in the store', () => {
+      long.it('stops at other data on the first run, without showing a plain password', async () => {
+        await client.set('/prod/db/password', 'hunter2');
+        await client.set('/prod/db/host', 'pg');
+        expect(await expectStop(1, 'prod.yaml:1: /prod/db/password was set in the store')).not.to.include(
+          'db/host',
+        );
+      });
+
+      for (const [command, problem, resolved] of [
+        ['set /canary/a 5', 'canary.yaml:1: /canary/a was set', 'a: 5\nb: {c: 2}'],
+        ['set /canary/new 5', 'canary.yaml: /canary/new was set', 'new: "5"\na: 1\nb: {c: 2}'],
+        ['set /canary/b off', 'canary.yaml:2: /canary/b was set', 'a: 1\nb: "off"'],
+        ['remove /canary/b/c', 'canary.yaml:2: /canary/b/c was removed', 'a: 1'],
+        ['remove /canary/ --prefix', 'canary.yaml:1: /canary/a was removed', ''],
+      ] as const)
+        long.it(`does not undo ${command}, until the file has had that change`, async () => {
+          const original = 'a: 1\nb: {c: 2}';
+          repo.write({ 'canary.yaml': original });
+          await repo.apply();
+          await cluster.run(...command.split(' '), '-m', 'outage');
+          expect(await expectStop(1, problem))
+            .to.include(`in revision ${await revision()}`)
+            .and.include('"outage"');
+          for (const text of [resolved, original]) {
+            repo.write({ 'canary.yaml': text });
+            await repo.apply();
+          }
+          expect(await render('/canary/')).to.deep.equal({ a: 1, b: { c: 2 } });
+        });
+
+      for (const [subject, prefix, text] of [
+        ['a type', '/canary/', 'a: "1"\nb: 2'],
+        ['the order', '/canary/', 'b: 2\na: 1'],
+        ['a null', '/canary/', 'a: 1\nb: 2\nc: null'],
+        ['the whole store, with the records', '/', 'a: 3\nb: 2'],
+      ] as const)
+        long.it(`undoes a rollback of ${subject} only with --overwrite`, async () => {
+          repo.write({ 'canary.yaml': 'a: 1\nb: 2' });
+          await repo.apply();
+          const rev = await revision();
+          repo.write({ 'canary.yaml': text });
+          await repo.apply();
+          const applied = JSON.stringify(await render('/canary/'));
+          await cluster.run('rollback', prefix, `--rev=${rev}`, '--yes');
+          await expectStop(1, 'add --overwrite', '--dry-run');
+          await repo.apply('--overwrite');
+          expect(JSON.stringify(await render('/canary/'))).to.equal(applied);
+        });
+
+      long.it('prints the token with which a file keeps a password that was set in the store', async () => {
+        await repo.apply();
+        await cluster.run('set', '/canary/password', 'hunter2');
+        const [token] = /encrypted:\S+/.exec(await expectStop(1, '/canary/password was set')) ?? [];
+        repo.write({ 'canary.yaml': `password: ${token}` });
+        await repo.apply();
+        expect(await render('/canary/')).to.deep.equal({ password: 'hunter2' });
+      });
+
+      long.it(
+        'does not bring back a recipient, and keeps the settings that the files cannot have',
+        async () => {
+          await repo.apply();
+          await client.setPolicy('/prod/', { recipients: [repo.otherRecipient], pinned: ['db'] });
+          await expectStop(1, 'raftline.yaml:5: "recipients" in the policy of /prod/ was set in the store');
+          await repo.apply('--overwrite');
+          expect(await policyOf('/prod/')).to.deep.include({ recipients: [repo.recipient], pinned: ['db'] });
+        },
+      );
+    });
+
+    describe('beside another run', () => {
+      /** Plans a run that gives /app/ a policy and one key. */
+      async function planRun(keepVersions: number, key: string) {
+        const layer = {
+          prefix: '/app/',
+          policy: { prefix: '/app/', keepVersions },
+          values: new Map([[key, 'x']]),
+        };
+        const own = cluster.client();
+        const plans = await planLayers(own, [layer], await loadJsonParser(), () => {});
+        return () => commitLayers(own, plans, {}, () => {}).then(() => ({ keepVersions, keys: [key] }));
+      }
+
+      for (const [subject, ...versions] of [
+        ['both change the policy', 2, 3],
+        ['one changes the policy', 2, 1],
+        ['both change only data', 1, 1],
+      ] as const)
+        long.it(`one run wins with its policy and its data if ${subject}`, async () => {
+          for (let delayMs = 0; delayMs < 12; delayMs += 1) {
+            await (await planRun(1, '/app/start'))();
+            const [first, second] = [
+              await planRun(versions[0], '/app/a'),
+              await planRun(versions[1], '/app/b'),
+            ];
+            const results = await Promise.allSettled([first(), advance(delayMs).then(second)]);
+            const keys = (await client.range('/app/', { to: '/app0' })).entries.map(({ key }) => key);
+            const stored = { keepVersions: (await policyOf('/app/'))?.keepVersions, keys };
+            expect(
+              results.map(result => ('value' in result ? result.value : result.reason.code)),
+            ).to.have.deep.members([stored, 'CONFLICT']);
+          }
+        });
+
+      long.it('completes a run that was killed between policies and data', async () => {
+        repo.write({ 'canary.yaml': `password: ${await repo.token('hunter2')}` });
+        const host = simulation().createHost('ci');
+        new InProcessProgram(
+          ['apply', '--file', repo.path('raftline.yaml')],
+          { RAFTLINE_ADDRESS: cluster.addresses.join() },
+          host,
+        );
+        while ((await client.policies()).length === 0);
+        host.kill();
+        expect(await client.get('/canary/password')).to.include({ value: null });
+        expect(await repo.run(['apply'])).to.include({
+          status: 0,
+          err: 'raftline: apply: waiting for another run of apply\n',
+        });
+        expect(await render('/canary/')).to.deep.equal({ password: 'hunter2' });
+      });
+    });
+  }),
+);

@@ -1,0 +1,197 @@
+import { Ajv } from 'ajv';
+import { expect } from 'chai';
+import { parse } from 'yaml';
+import { LAYER_SETTINGS, SHARED_SETTINGS } from '../../../cli/apply/manifest.ts';
+import { readProjectFile } from '../../examples/runbooks/runbook.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { FORMATS, Repository } from './repository.ts';
+
+describe(
+  'apply --check',
+  simulated(() => {
+    const repo = new Repository();
+
+    async function expectProblem(text: string) {
+      const { status, out, err } = await repo.run(['apply', '--check']);
+      expect(err).to.include(`apply: ${text}`).and.not.include('hunter2');
+      expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+    }
+    const writePassword = (text: string) =>
+      repo.write({ 'prod.yaml': `db:\n  host: pg\n  password: ${text}\n` });
+
+    it('accepts a token or null at a secret path, and a token at any other', async () => {
+      const token = await repo.token('hunter2');
+      repo.write({ 'canary.yaml': `password: null\nlicence: ${token}\nnote: "encrypted: no"` });
+      writePassword(token);
+      expect(await repo.apply('--check')).to.equal('3 layers checked: no problems\n');
+    });
+
+    for (const text of ['hunter2', '1234', '"null"', '[hunter2]', '(sensitive, not shown)'])
+      it(`stops at ${text} in place of a token`, async () => {
+        writePassword(text);
+        await expectProblem('prod.yaml:3: /prod/db/password matches "encrypt", but is not a token');
+      });
+
+    for (const text of ['', '""']) {
+      it(`stops at the blank secret "password: ${text}"`, async () => {
+        writePassword(text);
+        await expectProblem('prod.yaml:3: /prod/db/password is a blank secret');
+      });
+
+      it(`accepts "password: ${text}" in a base without recipients only if it is overridden`, async () => {
+        repo.write({ 'common.yaml': `size: 1\npassword: ${text}` });
+        await expectProblem('prod.yaml: /prod/password inherits a blank secret from common.yaml:2');
+        repo.write({ 'prod.yaml': `password: ${await repo.token('hunter2')}` });
+        await repo.apply('--check');
+      });
+    }
+
+    it('stops at a secret in a layer without recipients', async () => {
+      repo.write({ 'common.yaml': 'size: 1\npassword: hunter2' });
+      await expectProblem('common.yaml:2: /common/password is a secret, but /common/ has no recipients');
+    });
+
+    for (const [name, textWith] of Object.entries(FORMATS))
+      it(`names the line of a plain secret in ${name}`, async () => {
+        repo.replace('raftline.yaml', 'canary.yaml', name);
+        repo.write({ [name]: textWith('hunter2') });
+        await expectProblem(`${name}:3: /canary/password matches`);
+      });
+
+    it('names the line of a member of a list', async () => {
+      repo.replace('raftline.yaml', 'canary.yaml', 'app.toml');
+      repo.write({
+        'prod.yaml': 'users:\n- name: a\n- name: b\n  password: hunter2',
+        'app.toml': '[[users]]\nname = """\na"""\n[[users]]\npassword = "hunter2"',
+      });
+      await expectProblem('prod.yaml:4: /prod/users/1/password');
+      await expectProblem('app.toml:5: /canary/users/1/password');
+    });
+
+    it('stops at a token that is cut off or inside other text, at any path', async () => {
+      const token = await repo.token('hunter2');
+      for (const text of [token.slice(0, 14), token.slice(0, 60), token.slice(3), `pg://u:${token}@host`]) {
+        repo.write({ 'canary.yaml': `licence: ${text}` });
+        await expectProblem('canary.yaml:1: /canary/licence has a damaged token');
+      }
+    });
+
+    it('stops at a token for other recipients', async () => {
+      writePassword(await repo.token('hunter2', repo.otherRecipient));
+      await expectProblem('prod.yaml:3: /prod/db/password has a token for other recipients');
+    });
+
+    it('stops if the token of 1234 moves into or out of a list', async () => {
+      repo.write({
+        'canary.yaml': `users: [{name: a, password: ${await repo.encrypt('/prod/db/password', '1234')}}]`,
+      });
+      writePassword(await repo.encrypt('/prod/users/0/password', '1234'));
+      await expectProblem('canary.yaml:1: /canary/users/0/password has a token that cannot move');
+      await expectProblem('prod.yaml:3: /prod/db/password has a token that cannot move');
+    });
+
+    it('advises a pattern if the schema would be applied to ciphertext', async () => {
+      repo.write({ 'canary.yaml': `db: {url: ${await repo.token('pg:hunter2')}}` });
+      await expectProblem(
+        'canary.yaml:1: /canary/db/url must match pattern "^pg:" (rule "pattern"); add its path to "encrypt"',
+      );
+    });
+
+    for (const [rule, name, text, problem] of [
+      [
+        'a required member that no layer has',
+        'prod.yaml',
+        '\ndb:\n  pool: 1',
+        'prod.yaml:2: merged over common.yaml, /prod/db/host is required',
+      ],
+      [
+        'an invalid value in a partial layer',
+        'common.yaml',
+        '\nsize: 500',
+        'common.yaml:2: /common/size must be <= 100',
+      ],
+      [
+        'a bare name over members of a base',
+        'canary.yaml',
+        'db:\n#  host: x',
+        'canary.yaml:1: /canary/db has no value, which would erase what prod.yaml has',
+      ],
+      [
+        'the mask of an export',
+        'canary.yaml',
+        'a: (sensitive, not shown)',
+        'canary.yaml:1: /canary/a has the mask',
+      ],
+      [
+        'a second document',
+        'canary.yaml',
+        'a: 1\n---\na: 2',
+        'raftline.yaml:6: canary.yaml: line 2 starts a second document',
+      ],
+      ['a schema that is not JSON', 'schema.json', '{', 'raftline.yaml:1: schema.json: invalid JSON'],
+      ['an empty manifest', 'raftline.yaml', '', 'raftline.yaml: "layers" must name a file'],
+    ] as const)
+      it(`stops at ${rule}`, async () => {
+        repo.write({ [name]: text });
+        await expectProblem(problem);
+      });
+
+    it('stops at an empty file whose layer has required members', async () => {
+      repo.write({ 'common.yaml': '', 'prod.yaml': '' });
+      await expectProblem('prod.yaml: merged over common.yaml, /prod/size is required');
+    });
+
+    it('lets an explicit null erase the members of a base', async () => {
+      repo.write({ 'canary.yaml': 'db: null' });
+      await repo.apply('--check');
+    });
+
+    for (const [rule, old, text, problem] of [
+      [
+        'an unknown setting',
+        'encrypt:',
+        'encrypted:',
+        '2: unknown setting "encrypted"; did you mean encrypt?',
+      ],
+      [
+        'a setting of the wrong type',
+        'partial: true',
+        'keepVersions: 0',
+        '4: "keepVersions" must be an integer',
+      ],
+      [
+        'a secret key as a recipient',
+        'partial: true',
+        'recipients: [AGE-SECRET-KEY-hunter2]',
+        '4: "recipients[0]" is a secret key',
+      ],
+      ['a missing file', 'canary.yaml', 'gone.yaml', '6: gone.yaml'],
+      ['overlapping layers', '/canary/', '/prod/canary', '6: /prod/canary/ overlaps /prod/'],
+      [
+        'a cycle of bases',
+        'base: /common/',
+        'base: /canary/',
+        '6: the bases form a cycle, /prod/ -> /canary/ -> /prod/',
+      ],
+      ['an unknown base', 'base: /prod/', 'base: /live/', '6: the base /live/ is not a layer'],
+      ['a pattern that repeats a prefix', '*password', '/prod/password', '5: patterns are relative'],
+    ] as const)
+      it(`stops at ${rule} in raftline.yaml`, async () => {
+        repo.replace('raftline.yaml', old, text);
+        await expectProblem(`raftline.yaml:${problem}`);
+      });
+
+    it('lets a layer drop the schema and the patterns', async () => {
+      repo.replace('raftline.yaml', 'base: /prod/', 'schema: null, encrypt: []');
+      repo.write({ 'canary.yaml': 'size: 500\npassword: test' });
+      await repo.apply('--check');
+    });
+
+    it('has the same settings as the JSON Schema for editors', () => {
+      const schema = JSON.parse(readProjectFile('raftline.schema.json'));
+      expect(schema.properties).to.have.keys('layers', ...Object.keys(SHARED_SETTINGS));
+      expect(schema.definitions.layer.properties).to.have.keys(Object.keys(LAYER_SETTINGS));
+      expect(new Ajv().validate(schema, parse(String(repo.read('raftline.yaml'))))).to.equal(true);
+    });
+  }),
+);

@@ -1,0 +1,78 @@
+import { Decrypter } from 'age-encryption';
+import { expect } from 'chai';
+import { simulated } from '../../shared/simulated.ts';
+import { FORMATS, Repository } from './repository.ts';
+
+const TOKEN = /encrypted:[\w:+/=]+/g;
+
+describe(
+  'secrets in the files of apply',
+  simulated(() => {
+    const repo = new Repository();
+
+    function decrypt(token = '', identity = 'own.key') {
+      const decrypter = new Decrypter();
+      decrypter.addIdentity(String(repo.read(identity)));
+      return decrypter.decrypt(Buffer.from(token.split(':')[3] ?? '', 'base64'), 'text');
+    }
+    const rotate = () => repo.run(['secrets', 'rotate', '--identity', repo.path('own.key')]);
+
+    for (const [input, secret] of [
+      ['пароль \n', 'пароль '],
+      ['\ufeffword\r\n', 'word'],
+      ['two\nlines\n', 'two\nlines\n'],
+    ] as const)
+      it(`encrypt reads ${JSON.stringify(input)} as ${JSON.stringify(secret)}`, async () => {
+        expect(await decrypt(await repo.encrypt('/canary/db/password', input))).to.equal(secret);
+      });
+
+    it('encrypt does not take a numeric name of an object for an index', async () => {
+      repo.write({ 'prod.yaml': 'shards:\n  1: {}' });
+      expect(await decrypt(await repo.encrypt('/prod/shards/1/password', '1234'))).to.equal('1234');
+    });
+
+    for (const [key, input, problem] of [
+      ['/prod/db/password', 'xyz', 'must NOT have fewer than 4 characters'],
+      ['/prod/users/3/password', 'xyz', 'must NOT have fewer than 4 characters'],
+      ['/prod/db/password', '\n', 'the secret is blank'],
+      ['/common/password', 'xyz', 'raftline.yaml:4: /common/ has no recipients'],
+      ['xyz', '', 'KEY must be below one of the layers'],
+    ] as const)
+      it(`encrypt ${key} fails with "${problem}"`, async () => {
+        const { err, ...rest } = await repo.run(['secrets', 'encrypt', key], input);
+        expect(err).to.include(problem).and.not.include('xyz');
+        expect(rest).to.deep.equal({ status: 2, out: '' });
+      });
+
+    for (const [name, encoding, start] of [
+      ['app.yaml', 'utf8', '\ufeff'],
+      ['app.json', 'utf16le', '\ufeff'],
+      ['app.properties', 'latin1', ''],
+    ] as const)
+      it(`rotate changes only the token of ${name} in ${encoding}`, async () => {
+        const bytesWith = (token = '') =>
+          Buffer.from(start + FORMATS[name]?.(token).replaceAll('\n', '\r\n'), encoding);
+        repo.write({ [name]: bytesWith(await repo.token('1234')) });
+        repo.replace('raftline.yaml', 'canary.yaml', name);
+        repo.replace('raftline.yaml', repo.recipient, repo.otherRecipient);
+        expect(await rotate()).to.deep.equal({ status: 0, out: `${name}: 1 token replaced\n`, err: '' });
+        const [token] = repo.read(name).toString(encoding).match(TOKEN) ?? [];
+        expect(await decrypt(token, 'other.key')).to.equal('1234');
+        expect(await rotate()).to.include({ out: 'all tokens are up to date\n' });
+        expect(repo.read(name)).to.deep.equal(bytesWith(token));
+        await repo.apply('--check');
+      });
+
+    it('rotate changes no file if the identity cannot read one token', async () => {
+      const readable = `password: ${await repo.token('a')}`;
+      repo.write({
+        'prod.yaml': readable,
+        'canary.yaml': `\npassword: ${await repo.token('b', repo.otherRecipient)}`,
+      });
+      repo.replace('raftline.yaml', repo.recipient, `${repo.recipient}, ${repo.otherRecipient}`);
+      const { status, err } = await rotate();
+      expect(err).to.include('canary.yaml:2: "/canary/password" cannot be decrypted');
+      expect({ status, file: String(repo.read('prod.yaml')) }).to.deep.equal({ status: 2, file: readable });
+    });
+  }),
+);
