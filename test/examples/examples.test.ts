@@ -104,6 +104,7 @@ describe('the examples', function () {
       'alerts.yaml',
       'bin',
       'clients',
+      'config-in-git',
       'cron.js',
       'deploy',
       'grafana.json',

@@ -1,0 +1,1 @@
+# Overrides for the canary instances. It is empty between experiments.

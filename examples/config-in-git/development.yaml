@@ -1,0 +1,3 @@
+db:
+  host: pg.development.internal
+  password: TOKEN

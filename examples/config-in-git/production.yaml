@@ -1,0 +1,3 @@
+db:
+  host: pg.production.internal
+  password: TOKEN

@@ -1,0 +1,22 @@
+# The example of docs/guides/config-in-git.md. Replace each RECIPIENT here, and each TOKEN in the other files.
+schema: schema.json
+encrypt: ['*password', '*Password', '*Token']
+layers:
+  /shop/common/:
+    file: common.yaml
+    partial: true
+  /shop/development/:
+    file: development.yaml
+    base: /shop/common/
+    recipients: [RECIPIENT]
+  /shop/staging/:
+    file: staging.yaml
+    base: /shop/common/
+    recipients: [RECIPIENT]
+  /shop/production/:
+    file: production.yaml
+    base: /shop/common/
+    recipients: [RECIPIENT]
+  /shop/canary/:
+    file: canary.yaml
+    base: /shop/production/

@@ -1,0 +1,3 @@
+db:
+  host: pg.staging.internal
+  password: TOKEN
