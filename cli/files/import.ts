@@ -234,9 +234,9 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
     progress.end();
     return previewPlan(writer, invocation, client, scan.count).finally(printFindings);
   }
-  const { counts } = plan;
+  const { counts } = writer.writes;
   try {
-    if (!(await importer.apply(plan, writer, messageOf(invocation)))) return undefined;
+    if (!(await importer.apply(writer, messageOf(invocation)))) return undefined;
   } catch (error) {
     progress.end();
     if (counts.imported + counts.removed > 0)

@@ -25,19 +25,19 @@ export interface ImportCounts {
   removed: number;
 }
 
-export interface ImportWrites {
+export interface ImportWrites extends Pick<Plan, 'conditions'> {
   readonly sets: AsyncGenerator<Write>;
   readonly removals: readonly Write[];
   /** A reviewed change is never split into batches. */
   readonly isReviewed: boolean;
   /** The writer updates these, and then calls `onProgress`. */
   readonly counts: ImportCounts;
-  onProgress(): void;
+  onProgress(counts: Readonly<ImportCounts>): void;
 }
 
 export class ImportWriter {
   readonly #context: ClientContext;
-  readonly #writes: ImportWrites;
+  readonly writes: ImportWrites;
   /** The first changes. Reading stops when they no longer fit in one revision. */
   readonly #head: Write[] = [];
   #isOneRevision = false;
@@ -50,7 +50,7 @@ export class ImportWriter {
 
   private constructor(context: ClientContext, writes: ImportWrites) {
     this.#context = context;
-    this.#writes = writes;
+    this.writes = writes;
   }
 
   get isOneRevision(): boolean {
@@ -58,9 +58,9 @@ export class ImportWriter {
   }
 
   /** Unless the plan is one revision, this can be iterated only once. */
-  async *changes(removals = this.#writes.removals): AsyncGenerator<Write> {
+  async *changes(removals = this.writes.removals): AsyncGenerator<Write> {
     yield* this.#head;
-    yield* this.#writes.sets;
+    yield* this.writes.sets;
     yield* removals;
   }
 
@@ -94,9 +94,9 @@ export class ImportWriter {
       if (this.#isOneRevision) return await this.#commit(this.#wholeChange, options);
     } catch (error) {
       // A node also limits the work of a transaction, which the client cannot predict. Fall back to batches then.
-      if (this.#writes.isReviewed || !hasCode(error, 'TOO_LARGE')) throw error;
+      if (this.writes.isReviewed || !hasCode(error, 'TOO_LARGE')) throw error;
     }
-    const removals = [...this.#writes.removals];
+    const removals = [...this.writes.removals];
     for await (const batch of batchesOf(this.changes([]), change => [operationOf(change)])) {
       try {
         await this.#commit(batch, options);
@@ -115,13 +115,13 @@ export class ImportWriter {
   }
 
   get #wholeChange(): Write[] {
-    return [...this.#head, ...this.#writes.removals];
+    return [...this.#head, ...this.writes.removals];
   }
 
   /** Resolves with whether it has read all changes. */
   async #readHead(): Promise<boolean> {
     for (let chars = 0; chars <= LARGE_LIMITS.line && this.#head.length <= MAX_WRITES_PER_REVISION; ) {
-      const { done, value: change } = await this.#writes.sets.next();
+      const { done, value: change } = await this.writes.sets.next();
       if (done) return true;
       this.#head.push(change);
       chars += change.key.length + (change.after?.value?.length ?? 0);
@@ -141,7 +141,7 @@ export class ImportWriter {
     options: ApplyOptions,
     conditions: Plan['conditions'] = [],
   ): Promise<boolean> {
-    const { isReviewed, counts, onProgress } = this.#writes;
+    const { isReviewed, counts, onProgress } = this.writes;
     try {
       if (changes.length > 0) await commit(this.#context, { writes: changes, conditions }, options);
     } catch (error) {
@@ -151,7 +151,7 @@ export class ImportWriter {
         await this.#context.request(op, { ...fields, ...options });
     }
     for (const { after } of changes) counts[after === undefined ? 'removed' : 'imported'] += 1;
-    onProgress();
+    onProgress(counts);
     return true;
   }
 }

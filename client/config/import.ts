@@ -18,7 +18,6 @@ import { hasCode, ignoring } from '../errors.ts';
 import { batchesOf } from '../recipes/batches.ts';
 import { backOff, type ClientContext } from '../recipes/context.ts';
 import { rangeOfPrefix } from '../recipes/key-selection.ts';
-import type { Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
 import { type ApplyOptions, hasLevel } from './commit.ts';
 import { type ImportCounts, ImportWriter } from './import-writer.ts';
@@ -46,8 +45,8 @@ const MAX_ATTEMPTS = 50;
 const MAX_EQUAL_ATTEMPTS = 3;
 /** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
 const MAX_PRUNED_SECRET_CHARS = 4 * 1_048_576;
-/** A warning names only a few keys, and bulk data could have a finding for each. */
-const MAX_FINDINGS_PER_CODE = 10_000;
+/** A warning names only a few keys, and bulk data could have a finding for each. Only new codes exceed this. */
+const MAX_FINDINGS = 10_000;
 
 export interface ImportedKey {
   readonly key: string;
@@ -75,6 +74,31 @@ interface ParsedAgainst {
   readonly rev: number;
   /** The mod revisions of the JSON objects that the file's members may have been merged into. */
   readonly objectMods: ReadonlyMap<string, number>;
+}
+
+/** The keys that --prune removes. */
+interface Pruned {
+  /** Those that `plan` must see: outlines, and secrets, which the source may keep or rename. */
+  readonly planned: Map<string, Version>;
+  /** The secrets that `keepSecrets` keeps, and whose values did not fit in `planned`. */
+  readonly kept: string[];
+  readonly others: Write[];
+  /** Those of the others that hold a secret. */
+  readonly lost: string[];
+  /** How many keys without a lease the prefix has. */
+  readonly storedCount: number;
+}
+
+/** One attempt of an import. */
+export interface ImportPlan {
+  /** For bulk data, these are complete only once all writes have been read. */
+  readonly findings: readonly Finding[];
+  /** Whether the prefix has keys to prune, even if they are secrets that will be kept. */
+  readonly prunesKeys: boolean;
+  /** The imported keys as they will be, changed or not, and then the removed ones. Outlines come first. */
+  results(): AsyncGenerator<{ readonly key: string; readonly value: string | null }>;
+  /** Can be called only once. */
+  openWriter(): Promise<ImportWriter>;
 }
 
 /** One import, over all its attempts. */
@@ -128,22 +152,50 @@ export class Importer {
 
   async plan(request: ImportRequest): Promise<ImportPlan> {
     const policies = await loadPolicies(this.#context);
-    return ImportPlan.load({
-      client: this.#client,
-      context: this.#context,
-      identity: this.#identity,
-      parsedAgainst: this.#parsedAgainst,
-      policies,
-      request,
-    });
+    const { planned, pruned, keys } = await this.#planDocument(request, policies);
+    const batches = () => (keys === undefined ? this.#planBatches(request, policies) : [planned]);
+    const removals = [
+      ...(pruned?.others ?? []),
+      ...planned.writes.filter(({ after }) => after === undefined),
+    ];
+    removals.sort((a, b) => byCodePoint(a.key, b.key));
+    const findings = [...planned.findings];
+    if (pruned?.lost.length) findings.push({ code: 'secret-lost', keys: pruned.lost, by: 'import' });
+    const counts = { imported: 0, unchanged: request.maskedKeys.length, removed: 0 };
+
+    async function* sets(): AsyncGenerator<Write> {
+      const codes = new Set<string>();
+      for await (const batch of batches()) {
+        for (const finding of batch === planned ? [] : batch.findings) {
+          if (findings.length < MAX_FINDINGS || !codes.has(finding.code)) findings.push(finding);
+          codes.add(finding.code);
+        }
+        counts.unchanged += (batch.unchanged?.size ?? 0) + (batch.kept?.length ?? 0);
+        yield* batch.writes.filter(({ after }) => after !== undefined);
+        request.onProgress(counts);
+      }
+    }
+
+    const { isReviewed, onProgress } = request;
+    const writes = { sets: sets(), removals, conditions: planned.conditions, isReviewed, counts, onProgress };
+    return {
+      findings,
+      prunesKeys: pruned !== undefined && pruned.planned.size + pruned.others.length > 0,
+      async *results() {
+        if (keys === undefined && request.keepSecrets === undefined) yield* request.keys();
+        else for await (const batch of batches()) yield* resultsOf(batch, keys ?? []);
+        for (const { key } of removals) yield { key, value: null };
+      },
+      openWriter: () => ImportWriter.read(this.#context, writes),
+    };
   }
 
   /**
    * Resolves with false, and writes nothing, if another client has changed the document since it was read. The caller
    * then parses and plans again, so that concurrent imports take effect one after the other.
    */
-  async apply(plan: ImportPlan, writer: ImportWriter, options: ApplyOptions): Promise<boolean> {
-    const { counts, conditions, isReviewed } = plan;
+  async apply(writer: ImportWriter, options: ApplyOptions): Promise<boolean> {
+    const { counts, conditions, isReviewed } = writer.writes;
     this.#attempts += 1;
     const mayRetry = !isReviewed && this.#attempts < MAX_ATTEMPTS;
     const isGuarded =
@@ -163,153 +215,62 @@ export class Importer {
     await backOff(this.#context, 1);
     return false;
   }
-}
 
-/** Unlike a diff id, this leaves out the old values, which an application may change all the time. */
-async function describeWrites(writer: ImportWriter): Promise<string> {
-  const writes: unknown[] = [];
-  for await (const { key, after } of writer.changes()) writes.push([key, after?.value]);
-  return JSON.stringify(writes);
-}
-
-interface Attempt {
-  readonly client: Client;
-  readonly context: ClientContext;
-  readonly identity: Identity | undefined;
-  readonly policies: readonly Policy[];
-  readonly parsedAgainst: ParsedAgainst | undefined;
-  readonly request: ImportRequest;
-}
-
-/** The keys that --prune removes. */
-interface Pruned {
-  /** Those that `plan` must see: outlines, and secrets, which the source may keep or rename. */
-  readonly planned: Map<string, Version>;
-  /** The secrets that `keepSecrets` keeps, and whose values did not fit in `planned`. */
-  readonly kept: string[];
-  readonly others: Write[];
-  /** Those of the others that hold a secret. */
-  readonly lost: string[];
-  /** How many keys without a lease the prefix has. */
-  readonly storedCount: number;
-}
-
-/** One attempt of an import. */
-export class ImportPlan {
-  readonly counts: ImportCounts;
-  /** For bulk data, these are complete only once all writes have been read. */
-  readonly findings: Finding[] = [];
-  readonly #attempt: Attempt;
-  readonly #findingCounts = new Map<string, number>();
-  #removals: readonly Write[] = [];
-  #prunesKeys = false;
-  /** Undefined for bulk data. */
-  #document: { readonly plan: Plan; readonly keys: readonly string[] } | undefined;
-
-  static async load(attempt: Attempt): Promise<ImportPlan> {
-    const importPlan = new ImportPlan(attempt);
-    await importPlan.#load();
-    return importPlan;
-  }
-
-  private constructor(attempt: Attempt) {
-    this.#attempt = attempt;
-    this.counts = { imported: 0, unchanged: attempt.request.maskedKeys.length, removed: 0 };
-  }
-
-  get isReviewed(): boolean {
-    return this.#attempt.request.isReviewed;
-  }
-
-  /** These hold while the compared keys are unchanged. Empty if the last writer of each key may win. */
-  get conditions(): Plan['conditions'] {
-    return this.#document?.plan.conditions ?? [];
-  }
-
-  /** Whether the prefix has keys to prune, even if they are secrets that will be kept. */
-  get prunesKeys(): boolean {
-    return this.#prunesKeys;
-  }
-
-  /** The imported keys as they will be, changed or not, and then the removed ones. Outlines come first. */
-  async *results(): AsyncGenerator<{ readonly key: string; readonly value: string | null }> {
-    const { request } = this.#attempt;
-    if (this.#document !== undefined) yield* resultsOf(this.#document.plan, this.#document.keys);
-    else if (request.keepSecrets === undefined) yield* request.keys();
-    else for await (const batch of this.#planBatches()) yield* resultsOf(batch, []);
-    for (const { key } of this.#removals) yield { key, value: null };
-  }
-
-  /** Can be called only once. */
-  openWriter(): Promise<ImportWriter> {
-    const { context, request } = this.#attempt;
-    const { counts, isReviewed } = this;
-    const onProgress = () => request.onProgress(counts);
-    return ImportWriter.read(context, {
-      sets: this.#sets(),
-      removals: this.#removals,
-      isReviewed,
-      counts,
-      onProgress,
-    });
-  }
-
-  async #load(): Promise<void> {
-    const { context, request, parsedAgainst } = this.#attempt;
+  /** Plans the whole import. For bulk data, it plans only the removals, and returns no `keys`. */
+  async #planDocument(
+    request: ImportRequest,
+    policies: Target['policies'],
+  ): Promise<{ planned: Plan; pruned: Pruned | undefined; keys?: string[] }> {
+    const context = this.#context;
     const values = await readIfSmall(request.keys());
-    const base = request.prefix ?? commonDirectoryOf([...(values?.keys() ?? [])]);
-    const names = [...(values?.keys() ?? []), ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
-    const segments = [...names, ...request.segments, ...(await this.#findListItems(base, names))];
+    const keys = [...(values?.keys() ?? [])];
+    const base = request.prefix ?? commonDirectoryOf(keys);
+    const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
+    const items = request.keepSecrets ? await this.#findListItems(base, names) : [];
+    const segments = [...names, ...request.segments, ...items];
     const members = values && (await readMembers(context, base, segments, key => values.has(key)));
-    const pruned = await this.#findPruned(base, members?.entries ?? []);
+    const pruned = await this.#findPruned(request, { base, policies }, members?.entries ?? []);
     const kept = new Set([...request.maskedKeys, ...(pruned?.kept ?? [])]);
     const keeps = (key: string) => kept.has(key);
     const removes = (key: string) => pruned !== undefined && key.startsWith(base);
-    const entries = pruned?.planned ?? new Map<string, Version>();
-    this.#prunesKeys = entries.size + (pruned?.others.length ?? 0) > 0;
-    let planned: Plan;
-    if (values === undefined || members === undefined)
-      planned = await this.#plan(
-        { base, entries },
-        {
-          values: new Map(),
-          removes,
-          keeps,
-          isVerbatim: true,
-        },
-      );
-    else {
-      // The prefix itself is a key without a segment.
-      const own = await readEntries(context, values.has(base) ? [base] : []);
-      for (const entry of [...(await readSurroundings(context, base, {})), ...members.entries, ...own])
-        entries.set(entry.key, entry);
-      const rev = Math.min(members.rev, parsedAgainst?.rev ?? members.rev);
-      const isExact = [...values].some(([key, { value }]) => isOutline(key, value));
-      const ranges = pruned
-        ? [{ ...rangeOfPrefix(base), count: pruned.storedCount }]
-        : isExact
-          ? rangesOfMembers(base, segments)
-          : [];
-      planned = await this.#plan({ base, entries, guarded: { rev, ranges } }, { values, removes, keeps });
-      this.#document = { plan: planned, keys: [...values.keys()] };
+    const entries = new Map(pruned?.planned);
+    if (values === undefined || members === undefined) {
+      const goal = { values: new Map(), removes, keeps, isVerbatim: true };
+      return { pruned, planned: await this.#plan(request, { base, entries, policies }, goal) };
     }
-    this.#addFindings(planned);
-    if (pruned?.lost.length) this.findings.push({ code: 'secret-lost', keys: pruned.lost, by: 'import' });
-    // The stored members are all in the plan, which may keep one that the source lacks.
-    const others = pruned?.others.filter(({ key }) => !entries.has(key)) ?? [];
-    this.#removals = [...others, ...planned.writes.filter(({ after }) => after === undefined)].sort((a, b) =>
-      byCodePoint(a.key, b.key),
-    );
+    // The prefix itself is a key without a segment.
+    const own = await readEntries(context, values.has(base) ? [base] : []);
+    for (const entry of [...(await readSurroundings(context, base, {})), ...members.entries, ...own])
+      entries.set(entry.key, entry);
+    const rev = Math.min(members.rev, this.#parsedAgainst?.rev ?? members.rev);
+    const isExact = [...values].some(([key, { value }]) => isOutline(key, value));
+    const wholePrefix = pruned && [{ ...rangeOfPrefix(base), count: pruned.storedCount }];
+    const ranges = wholePrefix ?? (isExact ? rangesOfMembers(base, segments) : []);
+    const target = { base, entries, policies, guarded: { rev, ranges } };
+    return { pruned, keys, planned: await this.#plan(request, target, { values, removes, keeps }) };
+  }
+
+  async *#planBatches(request: ImportRequest, policies: Target['policies']): AsyncGenerator<Plan> {
+    for await (const batch of batchesOf(request.keys(), ({ key, value }) => [{ op: 'set', key, value }])) {
+      const values = new Map(batch.map(({ key, value }) => [key, { value }]));
+      const entries = byKey(await readEntries(this.#context, [...values.keys()]));
+      yield this.#plan(request, { base: '', entries, policies }, { values, isVerbatim: true });
+    }
+  }
+
+  async #plan(request: ImportRequest, target: Target, goal: Omit<ImportGoal, 'kind'>): Promise<Plan> {
+    const { keepSecrets, isReviewed } = request;
+    const values = await withoutReencryptions(target, goal.values, this.#identity);
+    const mergedMods = this.#parsedAgainst?.objectMods;
+    return plan(target, { ...goal, kind: 'import', values, keepSecrets, isReviewed, mergedMods });
   }
 
   /** The first segments of all stored items of lists such as `db[0].name`, since a secret moves with its item. */
   async #findListItems(base: string, names: readonly string[]): Promise<string[]> {
-    const { client, request } = this.#attempt;
-    if (request.keepSecrets === undefined) return [];
     const segments: string[] = [];
     try {
       for (const start of new Set(names.flatMap(name => /^.*?\[(?=\d+\])/s.exec(name) ?? [])))
-        for await (const key of client.list(base + start)) segments.push(firstSegmentAfter(base, key));
+        for await (const key of this.#client.list(base + start)) segments.push(firstSegmentAfter(base, key));
     } catch (error) {
       if (!hasCode(error, 'DENIED')) throw error;
     }
@@ -317,8 +278,11 @@ export class ImportPlan {
   }
 
   /** Keys with a lease are left alone. */
-  async #findPruned(prefix: string, compared: readonly Entry[]): Promise<Pruned | undefined> {
-    const { client, policies, request } = this.#attempt;
+  async #findPruned(
+    request: ImportRequest,
+    { base, policies }: Omit<Target, 'entries'>,
+    compared: readonly Entry[],
+  ): Promise<Pruned | undefined> {
     if (request.prune === undefined) return undefined;
     const { sourceKeys, showsValues } = request.prune;
     const planned = new Map<string, Version>();
@@ -326,7 +290,7 @@ export class ImportPlan {
     const [kept, lost]: [string[], string[]] = [[], []];
     const comparedKeys = new Set(compared.map(({ key }) => key));
     let [storedCount, secretChars] = [0, 0];
-    for await (const entry of client.list(prefix, { values: true })) {
+    for await (const entry of this.#client.list(base, { values: true })) {
       const { key, value, lease } = entry;
       if (lease !== undefined) continue;
       storedCount += 1;
@@ -346,42 +310,13 @@ export class ImportPlan {
     }
     return { planned, kept, others, lost, storedCount };
   }
+}
 
-  async #plan(stored: Omit<Target, 'policies'>, goal: Omit<ImportGoal, 'kind'>): Promise<Plan> {
-    const { policies, identity, request, parsedAgainst } = this.#attempt;
-    const { keepSecrets, isReviewed } = request;
-    const target = { ...stored, policies };
-    const values = await withoutReencryptions(target, goal.values, identity);
-    const mergedMods = parsedAgainst?.objectMods;
-    return plan(target, { ...goal, kind: 'import', values, keepSecrets, isReviewed, mergedMods });
-  }
-
-  async *#planBatches(): AsyncGenerator<Plan> {
-    const { context, request } = this.#attempt;
-    for await (const batch of batchesOf(request.keys(), ({ key, value }) => [{ op: 'set', key, value }])) {
-      const values = new Map(batch.map(({ key, value }) => [key, { value }]));
-      const entries = byKey(await readEntries(context, [...values.keys()]));
-      yield this.#plan({ base: '', entries }, { values, isVerbatim: true });
-    }
-  }
-
-  async *#sets(): AsyncGenerator<Write> {
-    const { request } = this.#attempt;
-    for await (const batch of this.#document === undefined ? this.#planBatches() : [this.#document.plan]) {
-      if (this.#document === undefined) this.#addFindings(batch);
-      this.counts.unchanged += (batch.unchanged?.size ?? 0) + (batch.kept?.length ?? 0);
-      for (const write of batch.writes) if (write.after !== undefined) yield write;
-      request.onProgress(this.counts);
-    }
-  }
-
-  #addFindings({ findings }: Plan): void {
-    for (const finding of findings) {
-      const count = this.#findingCounts.get(finding.code) ?? 0;
-      this.#findingCounts.set(finding.code, count + 1);
-      if (count < MAX_FINDINGS_PER_CODE) this.findings.push(finding);
-    }
-  }
+/** Unlike a diff id, this leaves out the old values, which an application may change all the time. */
+async function describeWrites(writer: ImportWriter): Promise<string> {
+  const writes: unknown[] = [];
+  for await (const { key, after } of writer.changes()) writes.push([key, after?.value]);
+  return JSON.stringify(writes);
 }
 
 /** Undefined for bulk data, and if there are no keys. */

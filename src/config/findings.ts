@@ -14,11 +14,6 @@ export function isRefusal({ code }: Finding): boolean {
   return code === 'secret-exposed' || code === 'secret-in-invalid-json';
 }
 
-export function describeFinding(finding: Finding, audience: Audience): string {
-  const describe = DESCRIBERS[finding.code] as (finding: Finding, audience: Audience) => string;
-  return describe(finding, audience);
-}
-
 /** One text for all findings that differ only in their keys, in the order of their first occurrence. */
 export function describeFindings(findings: Iterable<Finding>, audience: Audience): string[] {
   const groups = new Map<string, { readonly first: Finding; readonly keys: Set<string> }>();
@@ -28,9 +23,10 @@ export function describeFindings(findings: Iterable<Finding>, audience: Audience
     groups.set(kind, group);
     for (const key of finding.keys) group.keys.add(key);
   }
-  return [...groups.values()].map(({ first, keys }) =>
-    describeFinding({ ...first, keys: [...keys] }, audience),
-  );
+  return [...groups.values()].map(({ first, keys }) => {
+    const describe = DESCRIBERS[first.code] as (finding: Finding, audience: Audience) => string;
+    return describe({ ...first, keys: [...keys] }, audience);
+  });
 }
 
 /** Remembers what was reported, so that a command or a reader that sees a finding again stays quiet. */

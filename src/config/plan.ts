@@ -5,18 +5,7 @@
  * This is a pure function. `client/config` loads the target, decrypts, and commits the plan.
  */
 
-import type {
-  CopyGoal,
-  Draft,
-  EditGoal,
-  Goal,
-  ImportGoal,
-  Plan,
-  PlanPolicy,
-  Target,
-  Version,
-  Write,
-} from './planning/goals.ts';
+import type { Draft, Goal, Plan, Target, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
 import { planMove } from './planning/move-keys.ts';
 import { planValues } from './planning/set-values.ts';
@@ -24,7 +13,8 @@ import type { HiddenKey } from './planning/warnings.ts';
 import { reviewSecrets } from './secrets/rules.ts';
 import { hasEncryptedPart } from './secrets.ts';
 
-export type { CopyGoal, EditGoal, Goal, HiddenKey, ImportGoal, Plan, PlanPolicy, Target, Version, Write };
+export type { CopyGoal, EditGoal, ImportGoal, PlanPolicy, Version } from './planning/goals.ts';
+export type { Goal, HiddenKey, Plan, Target, Write };
 
 export function plan(target: Target, goal: Goal): Plan {
   const draft = draftOf(target, goal);

@@ -12,7 +12,6 @@ import {
 } from '../document/encrypted.ts';
 import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-members.ts';
 import { isOutline } from '../document/outline.ts';
-import { isJson } from '../document/parse-value.ts';
 import { parentsOf } from '../document/paths.ts';
 import { isSensitive } from '../document/sensitive.ts';
 import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
@@ -55,7 +54,7 @@ export function isArmoured(text: string): boolean {
 /** The armoured parts of a value. */
 export function armouredParts(key: string, value: string | null | undefined): ValuePart[] {
   if (!mayHoldCiphertext(value)) return [];
-  if (!isJsonObject(value) && !isJsonList(value)) return isArmoured(value) ? [{ key, text: value }] : [];
+  if (!isContainer(value)) return isArmoured(value) ? [{ key, text: value }] : [];
   // Only a string that begins with a dash, white space or an escape can be armoured.
   const isWanted = (start: number) => value[start] === '"' && /^[-\\\s]/.test(value.charAt(start + 1));
   return [...jsonMembersOf(key, value, { isWanted })].flatMap(({ key: member, start, end }) => {
@@ -77,7 +76,7 @@ export function hasEncryptedPart(
 }
 
 export function isContainer(text: string): boolean {
-  return /^\s*[[{]/.test(text) && isJson(text);
+  return isJsonObject(text) || isJsonList(text);
 }
 
 /** Whether a text stands for no value. */

@@ -105,6 +105,7 @@ describe(
       await client.set('/s/a', '1');
       client = await logIn(cluster, { read: ['/s/', '/p/'] });
       const id = await idOf('promote', '/s', '/p');
+      expect((await cluster.run(...PROMOTE, '--dry-run')).err).not.to.include('warning');
       cluster.env.RAFTLINE_USER = 'root';
       expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });
     });

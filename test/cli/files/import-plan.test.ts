@@ -82,7 +82,7 @@ describe(
         const plan = await importer.plan({ ...request, isReviewed, onProgress() {} });
         const writer = await plan.openWriter();
         await client.set('/p/a', 'theirs');
-        const code = await importer.apply(plan, writer, {}).then(
+        const code = await importer.apply(writer, {}).then(
           () => undefined,
           error => error.code,
         );
@@ -194,6 +194,7 @@ describe(
       await client.set('/p/a', '1');
       await logIn(cluster, { read: ['/p/'] });
       const id = await idOf('a: 2');
+      expect((await importText('a: 2', '--dry-run')).err).not.to.include('warning');
       cluster.env.RAFTLINE_USER = 'root';
       expect(await importText('a: 2', '--diff-id', id)).to.include({ status: 0 });
     });
