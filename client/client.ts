@@ -432,7 +432,7 @@ export class Client implements StoreMethods {
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
    */
   planRollback(keys: KeySelection, when: number | Date, options: PlanOptions = {}): Promise<ReviewablePlan> {
-    return withWarnings(planRollback(this.#context, keys, when, options), options);
+    return withWarnings(planRollback(this, keys, when, options), options);
   }
 
   /**
@@ -442,7 +442,7 @@ export class Client implements StoreMethods {
    *     if ((await plan.diffId()) === approvedId) await plan.apply();
    */
   planPromote(from: KeySelection, to: KeySelection, options: PromoteOptions = {}): Promise<ReviewablePlan> {
-    return withWarnings(planPromote(this.#context, from, to, options), options);
+    return withWarnings(planPromote(this, from, to, options), options);
   }
 
   /**
@@ -456,7 +456,7 @@ export class Client implements StoreMethods {
     values: ReadonlyMap<string, string | null>,
     options: PromoteOptions = {},
   ): Promise<ReviewablePlan> {
-    return withWarnings(planUpdate(this.#context, prefix, values, options), options);
+    return withWarnings(planUpdate(this, prefix, values, options), options);
   }
 
   /**

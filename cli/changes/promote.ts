@@ -1,5 +1,5 @@
 import type { ReviewablePlan } from '../../client/client.ts';
-import { plannerOf } from '../../client/config/promote-and-rollback.ts';
+import { planPromote } from '../../client/config/promote-and-rollback.ts';
 import { baseOf } from '../../client/recipes/key-selection.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
@@ -32,7 +32,7 @@ ${PLAN_HELP}
       ...planOptionsOf('promote', invocation, context),
       prune: invocation.flags.prune === true,
     };
-    const planned = await plannerOf(client).promote(from, to, options);
+    const planned = await planPromote(client, from, to, options);
     const policies = await policiesOf(client);
     await warnOfLostMasks(policies, planned.plan, baseOf(from), baseOf(to));
     return applyPlan('promote', invocation, context, planned, policies, {

@@ -1,6 +1,6 @@
 import { ClientError } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
-import { plannerOf } from '../../client/config/promote-and-rollback.ts';
+import { planRollback } from '../../client/config/promote-and-rollback.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, reportError } from '../program/output.ts';
@@ -34,7 +34,7 @@ ${PLAN_HELP}
     const [keys = ''] = await selectKeys('rollback', client, invocation.args, when);
     let planned: PlanWithFindings;
     try {
-      planned = await plannerOf(client).rollback(keys, when, planOptionsOf('rollback', invocation, context));
+      planned = await planRollback(client, keys, when, planOptionsOf('rollback', invocation, context));
     } catch (error) {
       const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
       // Do not suggest an `--exclude` that matches every key, since it would leave nothing to roll back.

@@ -1,5 +1,5 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
-import { plannerOf } from '../../client/config/promote-and-rollback.ts';
+import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
 import { describeKey } from '../../client/config/reader.ts';
 import { reviewRequest } from '../../client/config/secret-keys.ts';
 import { describeFindings } from '../../src/config/findings.ts';
@@ -174,14 +174,14 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     compareValues: ({ path, reveal, ...sides }) => compareValues(currentClient(), sides, path, reveal),
 
     async planRollback({ path, isPrefix, rev }) {
-      const planned = await plannerOf(currentClient()).rollback(isPrefix ? path : { key: path }, rev);
+      const planned = await planRollback(currentClient(), isPrefix ? path : { key: path }, rev);
       return plans.add({ ...planned, target: path, source: path });
     },
 
     async planPromote({ prune, ...request }) {
       const [source, target] = [keyPrefix(request.source), keyPrefix(request.target)];
       const exclude = parsePatternField('the list of excluded keys', request.exclude, [source, target]);
-      const planned = await plannerOf(currentClient()).promote(source, target, { exclude, prune });
+      const planned = await planPromote(currentClient(), source, target, { exclude, prune });
       return plans.add({ ...planned, target, source });
     },
 

@@ -1,14 +1,11 @@
 import type { Client } from '../../client/client.ts';
-import { type ImportedKey, Importer, type ImportPlan } from '../../client/config/import.ts';
+import { Importer, type ImportPlan } from '../../client/config/import.ts';
 import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
 import { ignoring } from '../../client/errors.ts';
-import { isEmptyDocument } from '../../src/document/flatten.ts';
 import type { TextChange } from '../../src/document/outline-changes.ts';
-import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import { isLargeValue } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { checkDiffId, reportChangedDiff } from '../changes/apply-plan.ts';
@@ -39,9 +36,9 @@ import {
 } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { FORMATS, type Format } from './input-layout.ts';
-import { summariseProblems } from './key-directory.ts';
 import { type KeySource, openSource } from './key-sources.ts';
 import { KEPT_VALUE, loadJsonParser, rejectKeptValue } from './settings.ts';
+import { keysToWrite, type SourceScan, scanSource } from './source-scan.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
 /** Outlines are ordinary keys, but only from this level on is every leader certain to know them. */
@@ -355,64 +352,6 @@ async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
   }
 }
 
-/** The result of the validation pass. */
-interface SourceScan {
-  readonly count: number;
-  /** Whether there is nothing to import, except perhaps the outline of an empty document. */
-  readonly isEmpty: boolean;
-  readonly leased: number;
-  /** All keys, if they are needed to find those to remove. */
-  readonly keys: ReadonlySet<string>;
-  /** The keys whose values are masked in the source. */
-  readonly keptKeys: readonly string[];
-  /** The index of the last occurrence of each duplicate key. */
-  readonly repeated: ReadonlyMap<string, number>;
-  /** The first key that is binary or has a large value, which older clusters reject. */
-  readonly extendedKey: string | undefined;
-}
-
-/** Validates the whole source before any write. Throws if an item cannot be written. */
-async function scanSource(
-  source: KeySource,
-  needsKeys: boolean,
-  progress: ProgressReporter,
-): Promise<SourceScan> {
-  const keys = new Set<string>();
-  const keptKeys: string[] = [];
-  const problems: string[] = [];
-  const duplicates = new DuplicateDetector();
-  let keyCount = 0;
-  let leased = 0;
-  let isEmpty = true;
-  let extendedKey: string | undefined;
-  for await (const { key, value = '', fault, isLeased, isKept } of source.read()) {
-    if (fault !== undefined) problems.push(fault);
-    else if (isLeased) leased += 1;
-    else {
-      keyCount += 1;
-      isEmpty &&= keyCount === 1 && isEmptyDocument([[key, value]]);
-      duplicates.add(key);
-      if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
-      if (needsKeys) keys.add(key);
-      if (isKept) keptKeys.push(key);
-    }
-    progress.update(() => `${formatCount(keyCount, 'key')} read`);
-  }
-  if (problems.length > 0)
-    throw new UsageError(
-      `import: ${summariseProblems(problems)}; move files that are not configuration out of ${source.name}`,
-    );
-  const duplicateHashes = duplicates.duplicateHashes();
-  const repeated = new Map<string, number>();
-  let index = 0;
-  if (duplicateHashes.size > 0)
-    for await (const { key, isLeased } of source.read()) {
-      if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
-      index += 1;
-    }
-  return { count: keyCount, isEmpty, leased, keys, keptKeys, repeated, extendedKey };
-}
-
 /** Fails before the first write if the cluster would reject a later one. */
 async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): Promise<void> {
   const needed = Math.max(FEATURE_LEVEL.largeValues, FEATURE_LEVEL.binaryKeys);
@@ -434,48 +373,6 @@ async function checkSchemasReadOutlines(
   throw new UsageError(
     `import: --exact under the schema of ${quoteIfNeeded(policy.prefix)} requires raftline 0.7.0 on every node (feature level ${OUTLINE_AWARE_LEVEL}); nothing was written`,
   );
-}
-
-/** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */
-class DuplicateDetector {
-  #hashes = new Float64Array(1_024);
-  #size = 0;
-
-  add(key: string): void {
-    if (this.#size === this.#hashes.length) {
-      const larger = new Float64Array(this.#size * 2);
-      larger.set(this.#hashes);
-      this.#hashes = larger;
-    }
-    this.#hashes[this.#size] = hashKey(key);
-    this.#size += 1;
-  }
-
-  /** The hashes that were added more than once, which includes rare collisions. */
-  duplicateHashes(): ReadonlySet<number> {
-    const sorted = this.#hashes.subarray(0, this.#size).sort();
-    return new Set(sorted.filter((hash, index) => index > 0 && hash === sorted[index - 1]));
-  }
-}
-
-/** A 53-bit hash. */
-function hashKey(key: string): number {
-  const { high, low } = hashOfText(key);
-  return (high >>> 0) * 2 ** 21 + (low >>> 11);
-}
-
-/** The keys to write. For a duplicate key, the last value wins. */
-async function* keysToWrite(source: KeySource, { repeated }: SourceScan): AsyncGenerator<ImportedKey> {
-  let index = -1;
-  for await (const { key, value, isLeased, isKept } of source.read()) {
-    index += 1;
-    if (isLeased || isKept || (repeated.get(key) ?? index) !== index) continue;
-    if (value === undefined)
-      throw new UsageError(
-        `import: ${quoteIfNeeded(key)} changed during the import and cannot be read; run the import again`,
-      );
-    yield { key, value };
-  }
 }
 
 function formatCounts({ imported, unchanged, removed }: ImportCounts): string {

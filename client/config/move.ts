@@ -65,21 +65,25 @@ export class KeyMover {
 
   /** Counts the keys to rename, and finds the destination keys that already exist. */
   async scan(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
-    const names = new SortedNames();
+    /** The new names, sorted as the old ones are listed. */
+    const names: string[] = [];
+    const firstFrom = (start: string) =>
+      names[partitionPoint(0, names.length, index => byCodePoint(names[index] as string, start) < 0)];
     for await (const key of this.#listKeys(this.#from)) {
       const name = this.#newKeyOf(key);
       if (keyBytes(name) > LIMITS.key) {
         const message = `${excerpt(name)} would be longer than ${LIMITS.key} bytes; nothing was renamed`;
         throw localError('BAD_REQUEST', message, { op: 'txn' }, { key });
       }
-      names.add(name);
+      names.push(name);
       this.#hasOutlines ||= directoryOutlinedBy(name) !== undefined;
     }
     const taken: string[] = [];
-    for await (const key of names.size === 0 ? [] : this.#listKeys(this.#to)) {
+    for await (const key of names.length === 0 ? [] : this.#listKeys(this.#to)) {
       const directory = directoryOutlinedBy(key);
-      const isNear = names.has(key) || names.hasPrefix(directory ?? `${key}/`);
-      const above = parentsOf(key).find(parent => names.has(parent));
+      const [isReplaced, start] = [firstFrom(key) === key, directory ?? `${key}/`];
+      const isNear = isReplaced || firstFrom(start)?.startsWith(start);
+      const above = parentsOf(key).find(parent => firstFrom(parent) === parent);
       if (above !== undefined)
         this.#below
           .set(above, this.#below.get(above) ?? [])
@@ -88,9 +92,9 @@ export class KeyMover {
       else if (!isNear) continue;
       const version = directory === undefined && key !== this.#to ? UNREAD : await this.#client.get(key);
       if (version.value !== null) this.#destination.set(key, version);
-      if (names.has(key) && !isOutline(key, version.value)) taken.push(key);
+      if (isReplaced && !isOutline(key, version.value)) taken.push(key);
     }
-    return { keys: names.size, taken };
+    return { keys: names.length, taken };
   }
 
   /** Plans the whole move without writing, and resolves with its findings. */
@@ -232,32 +236,6 @@ export class KeyMover {
 
   #newKeyOf(key: string): string {
     return this.#to + key.slice(this.#from.length);
-  }
-}
-
-/** Keys that are added in the order of a listing. Unlike a set of their directories, this needs no memory for each level. */
-class SortedNames {
-  readonly #names: string[] = [];
-
-  get size(): number {
-    return this.#names.length;
-  }
-
-  add(name: string): void {
-    this.#names.push(name);
-  }
-
-  has(name: string): boolean {
-    return this.#firstFrom(name) === name;
-  }
-
-  hasPrefix(prefix: string): boolean {
-    return this.#firstFrom(prefix)?.startsWith(prefix) === true;
-  }
-
-  #firstFrom(start: string): string | undefined {
-    const names = this.#names;
-    return names[partitionPoint(0, names.length, index => byCodePoint(names[index] as string, start) < 0)];
   }
 }
 

@@ -47,17 +47,6 @@ interface Source extends Pick<CopyGoal, 'kind' | 'sourceBase' | 'outerOutlines' 
   readonly skippedPaths?: readonly string[];
 }
 
-/** Plans for a caller that reports the findings itself. The methods of `Client` emit process warnings instead. */
-export function plannerOf(client: object) {
-  const context = contextOfClient(client);
-  return {
-    rollback: (keys: KeySelection, when: number | Date, options?: PlanOptions) =>
-      planRollback(context, keys, when, options),
-    promote: (from: KeySelection, to: KeySelection, options?: PromoteOptions) =>
-      planPromote(context, from, to, options),
-  };
-}
-
 /** Warns of the findings that a program does not get from the plan or from `onHidden`. */
 export async function withWarnings(
   planning: Promise<PlanWithFindings>,
@@ -71,11 +60,12 @@ export async function withWarnings(
 }
 
 export async function planRollback(
-  context: ClientContext,
+  client: object,
   keys: KeySelection,
   when: number | Date,
   settings: PlanOptions = {},
 ): Promise<PlanWithFindings> {
+  const context = contextOfClient(client);
   if (typeof when !== 'number' && !(when instanceof Date))
     throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
   const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
@@ -89,11 +79,12 @@ export async function planRollback(
 }
 
 export async function planPromote(
-  context: ClientContext,
+  client: object,
   sourceKeys: KeySelection,
   targetKeys: KeySelection,
   { prune = false, ...settings }: PromoteOptions = {},
 ): Promise<PlanWithFindings> {
+  const context = contextOfClient(client);
   const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
   const [from, to] = await selectScopes(context, [sourceKeys, targetKeys], settings.plainPrefix, options);
   const [fromBase, toBase] = [from, to].map(({ keys }) => context.canonicalKey(baseOf(keys))) as [
@@ -119,11 +110,12 @@ export async function planPromote(
 }
 
 export async function planUpdate(
-  context: ClientContext,
+  client: object,
   prefix: string,
   values: ReadonlyMap<string, string | null>,
   { prune = false, ...settings }: PromoteOptions = {},
 ): Promise<PlanWithFindings> {
+  const context = contextOfClient(client);
   const isValid = ([path, value]: readonly unknown[]) =>
     typeof path === 'string' && (typeof value === 'string' || value === null);
   if (typeof prefix !== 'string' || !(values instanceof Map) || ![...values].every(isValid))

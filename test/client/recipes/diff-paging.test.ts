@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { planPromote, planRollback } from '../../../client/config/promote-and-rollback.ts';
+import { contextsByClient } from '../../../client/recipes/context.ts';
 import { diff } from '../../../client/recipes/diff.ts';
 import { resolveScopes } from '../../../client/recipes/key-selection.ts';
 import { readState } from '../../../client/recipes/key-state.ts';
@@ -16,6 +17,8 @@ long.describe(
     let context: ScriptedContext;
     beforeEach(() => {
       context = new ScriptedContext();
+      // The script stands for a client too.
+      contextsByClient.set(context, context);
     });
 
     const read = (entries: object[], fields?: object) => context.answer('range', { rev: 9, entries }, fields);
