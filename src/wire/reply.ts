@@ -26,6 +26,10 @@ export function outcomeOfError(error: unknown): Outcome {
 
 /** Makes a reply line, without its newline. It starts with the `id` of the request, if there was one. */
 export function encodeReply(id: RequestId | null | undefined, outcome: Outcome): string {
-  const start = id === undefined ? '{"ok":' : `{"id":${typeof id === 'string' ? quoteJson(id) : id},"ok":`;
-  return `${appendFields(start + outcome.ok, outcome, 'ok')}}`;
+  return `${appendFields(startOfReply(id) + outcome.ok, outcome, 'ok')}}`;
+}
+
+/** A reply line up to the value of `ok`. */
+export function startOfReply(id: RequestId | null | undefined): string {
+  return id === undefined ? '{"ok":' : `{"id":${typeof id === 'string' ? quoteJson(id) : id},"ok":`;
 }
