@@ -1,4 +1,5 @@
 /** Large values beside as many streams as a small real heap admits. A node that aborts fails the test. */
+
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 import { expect } from 'chai';
@@ -8,6 +9,7 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { readBackup } from '../../shared/read-backup.ts';
+import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 import { framed, openCall } from '../../shared/small-heap-node.ts';
 import { TIMEOUT_MS } from './workloads/probed-node.ts';
 import { txn } from './workloads/workload.ts';
@@ -30,7 +32,7 @@ long.describe('a crowd of streams on a small heap', function () {
 
   /** Starts nodes with 60 MB of data. n1 is their leader. */
   async function start(nodes: number, flags: readonly string[] = []): Promise<void> {
-    const nodeFlags = () => ['--max-old-space-size=128'];
+    const nodeFlags = () => FLAGS_WITH_MARGIN;
     cluster = await startCluster({
       nodes,
       isDirect: true,

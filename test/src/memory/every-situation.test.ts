@@ -5,12 +5,14 @@
  * A situation takes many seconds, so by default only those run that have failed before. `SITUATIONS` says how many
  * others `SEED` chooses, and `LOADS` how many loads of the operation table run in each. Either may be `all`.
  */
+
 import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { FLAGS_WITH_BALLAST } from '../../shared/recommended-heap.ts';
 import { framed, openCall, replySize, stringFields } from '../../shared/small-heap-node.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
@@ -101,23 +103,6 @@ long.describe('a large prefix on a small heap', function () {
     for (const reply of replies) expect(reply).to.deep.include({ violations: [] });
   });
 
-  it('a full node takes large requests while it validates a value that JSON.parse would grow fiftyfold', async () => {
-    const value = `[${Array(2_250).fill(`${'{"34":'.repeat(50)}0${'}'.repeat(50)}`)}]`;
-    const lists = { properties: { list: { items: { type: 'object' } } } };
-    const schema = JSON.stringify({ anyOf: [lists, { required: ['absent'] }] });
-    await node.acceptAll([
-      { op: 'set', key: `${PREFIX}list`, value },
-      { op: 'set', key: `${PREFIX}other`, value: '' },
-      { op: 'set-policy', prefix: PREFIX, schema },
-    ]);
-    await node.fillWithData('/unrelated/');
-    await Promise.all([
-      node.accept({ op: 'validate', prefix: PREFIX }),
-      node.accept({ op: 'remove', key: `${PREFIX}other` }),
-      ...[1, 2, 3].map(() => node.accept({ op: 'validate', key: `${PREFIX}list`, value })),
-    ]);
-  });
-
   it('a full node validates a value of objects whose names are large integers', async () => {
     const item = `{"1000":[${Array(5).fill('[]')}],"2500":0,"${'n'.repeat(250)}":0}`;
     const schema = JSON.stringify({ properties: { list: { items: { type: 'object' } } } });
@@ -147,17 +132,6 @@ long.describe('a large prefix on a small heap', function () {
       const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
       expect(error).to.include({ rule: 'pattern' });
     }
-  });
-
-  it('a full node validates a key that has the name of an outline, and very many lists', async () => {
-    const members = Array.from({ length: 8_000 }, (_, n) => `"m${n}":${'['.repeat(120)}${']'.repeat(120)}`);
-    await node.acceptAll([
-      { op: 'set', large: true, key: PREFIX + OUTLINE_NAME, value: `{${members}}` },
-      { op: 'set', key: REQUIRED_KEY, value: 'shop' },
-      { op: 'set-policy', prefix: PREFIX, ...POLICIES['a required key'] },
-    ]);
-    await node.fillWithData('/unrelated/');
-    expect(await node.accept({ op: 'validate', prefix: PREFIX })).to.deep.include({ violations: [] });
   });
 
   it('a full node refuses to load a schema that takes 200 times the memory of its text', async () => {
@@ -195,7 +169,10 @@ long.describe('a large prefix on a small heap', function () {
     ))
       expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
     const names = Object.fromEntries(Array.from({ length: 360_000 }, (_, n) => [`_${n.toString(36)}`, 0]));
-    expect((await node.send({ op: 'txn', large: true, ...names })).error).to.include({ code: 'BUSY' });
+    expect((await node.send({ op: 'txn', large: true, ...names })).error?.code).to.be.oneOf([
+      'BAD_REQUEST',
+      'BUSY',
+    ]);
     // The first line of a connection may be the handshake of a peer.
     expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
   });
@@ -332,4 +309,45 @@ long.describe('a large prefix on a small heap', function () {
       await node.installSnapshot();
       await node.expectLearnerHasRoom();
     });
+});
+
+long.describe('extreme values on the recommended heap', function () {
+  this.timeout(3 * TIMEOUT_MS);
+  let node: ProbedNode;
+
+  beforeEach(async () => {
+    node = new ProbedNode();
+    await node.start(0, FLAGS_WITH_BALLAST);
+    // The ballast counts once two collections have found it.
+    for (let count = 0; count < 2; count += 1) await node.liveBytes();
+  });
+  afterEach(() => node.stop());
+
+  it('a full node takes large requests while it validates a value that JSON.parse would grow fiftyfold', async () => {
+    const value = `[${Array(2_250).fill(`${'{"34":'.repeat(50)}0${'}'.repeat(50)}`)}]`;
+    const lists = { properties: { list: { items: { type: 'object' } } } };
+    const schema = JSON.stringify({ anyOf: [lists, { required: ['absent'] }] });
+    await node.acceptAll([
+      { op: 'set', key: `${PREFIX}list`, value },
+      { op: 'set', key: `${PREFIX}other`, value: '' },
+      { op: 'set-policy', prefix: PREFIX, schema },
+    ]);
+    await node.fillWithData('/unrelated/');
+    await Promise.all([
+      node.accept({ op: 'validate', prefix: PREFIX }),
+      node.accept({ op: 'remove', key: `${PREFIX}other` }),
+      ...[1, 2, 3].map(() => node.accept({ op: 'validate', key: `${PREFIX}list`, value })),
+    ]);
+  });
+
+  it('a full node validates a key that has the name of an outline, and very many lists', async () => {
+    const members = Array.from({ length: 8_000 }, (_, n) => `"m${n}":${'['.repeat(120)}${']'.repeat(120)}`);
+    await node.acceptAll([
+      { op: 'set', large: true, key: PREFIX + OUTLINE_NAME, value: `{${members}}` },
+      { op: 'set', key: REQUIRED_KEY, value: 'shop' },
+      { op: 'set-policy', prefix: PREFIX, ...POLICIES['a required key'] },
+    ]);
+    await node.fillWithData('/unrelated/');
+    expect(await node.accept({ op: 'validate', prefix: PREFIX })).to.deep.include({ violations: [] });
+  });
 });

@@ -1,4 +1,5 @@
 /** Fills real heaps. A node that aborts closes its connections, which fails the test. */
+
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,6 +12,7 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { addVoters, connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { readBackup } from '../../shared/read-backup.ts';
+import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 
 const SEED = Number(process.env.SEED ?? 1);
 const MEBIBYTE = 1_048_576;
@@ -44,10 +46,11 @@ async function start(
   heapMebibytes: number | ((id: string) => number),
   nodes: number,
   flags: readonly string[] = [],
+  heapFlags: readonly string[] = [],
 ): Promise<void> {
   const heapOf = typeof heapMebibytes === 'number' ? () => heapMebibytes : heapMebibytes;
   const nodeFlags = (id: string) => {
-    const flagsOfNode = [`--max-old-space-size=${heapOf(id)}`];
+    const flagsOfNode = [`--max-old-space-size=${heapOf(id)}`, ...heapFlags];
     nodeFlagsById.set(id, flagsOfNode);
     return flagsOfNode;
   };
@@ -286,7 +289,7 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n3');
   });
 
-  it('a node at its ceiling rejects the values and requests that it has no room to parse', async () => {
+  it('a node at its ceiling parses wide values and large requests within the margin of the recommended heap', async () => {
     const objectOf = (length: number, member: unknown) =>
       JSON.stringify(
         Object.fromEntries(Array.from({ length }, (_, index) => [`k${index.toString(36)}`, member])),
@@ -298,19 +301,16 @@ long.describe('a node whose memory fills up', function () {
         ...txn([{ op: 'remove', key: '/none' }]),
         if: values.map(value => ({ key, value })),
       });
-    await start(128, 1);
+    await start(128, 1, [], FLAGS_WITH_MARGIN);
     const { recipient } = await generateKeyPair();
     await accept({ op: 'set-policy', prefix: '/e/', encrypt: ['password'], recipients: [recipient] });
     await accept({ large: true, ...set(outlineKey, outline) });
     await fillToCeiling();
     const wideText = '€'.padEnd(2_090_000, 'x');
-    expect((await send({ op: 'validate', prefix: '/e/' })).error).to.include({ code: 'BUSY' });
-    expect((await compare(outlineKey, outline)).error).to.include({ code: 'NO_SPACE' });
-    // These need about as much as is free, so the node may also serve them.
-    for (let round = 0; round < 2; round += 1) {
-      expect((await compare('/e/x', objectOf(150_000, {}))).error?.code).to.be.oneOf([undefined, 'NO_SPACE']);
-      expect((await compare('/k', wideText, wideText)).error?.code).to.be.oneOf([undefined, 'BUSY']);
-    }
+    await accept({ op: 'validate', prefix: '/e/' });
+    expect((await compare(outlineKey, outline)).error).to.equal(undefined);
+    expect((await compare('/e/x', objectOf(150_000, {}))).error).to.equal(undefined);
+    expect((await compare('/k', wideText, wideText)).error).to.equal(undefined);
     await accept({ op: 'remove', prefix: '/k/' });
   });
 

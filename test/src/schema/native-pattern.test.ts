@@ -1,14 +1,16 @@
 import { spawnSync } from 'node:child_process';
 import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
+import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 
 const urlOf = (path: string) => JSON.stringify(new URL(`../../../src/${path}.js`, import.meta.url));
 
 const PRELUDE = `
-  import { PROCESS_HEAP } from ${urlOf('memory/heap')};
+  import { heapCapacity, PROCESS_HEAP } from ${urlOf('memory/heap')};
   import { Pattern } from ${urlOf('schema/pattern')};
   import { Meter } from ${urlOf('schema/work')};
 
+  heapCapacity();
   PROCESS_HEAP.observe(() => {});
   function outcomeOf(pattern, text) {
     try {
@@ -22,8 +24,14 @@ const PRELUDE = `
 long.describe("a pattern that needs JavaScript's own engine", function () {
   this.timeout(120_000);
 
-  function outputOf(script: string, heapMebibytes = 64): string {
-    const options = [`--max-old-space-size=${heapMebibytes}`, '--input-type=module', '-e', PRELUDE + script];
+  function outputOf(script: string, heapMebibytes = 64, flags: readonly string[] = []): string {
+    const options = [
+      `--max-old-space-size=${heapMebibytes}`,
+      ...flags,
+      '--input-type=module',
+      '-e',
+      PRELUDE + script,
+    ];
     const { status, stdout, stderr } = spawnSync(process.execPath, options, {
       encoding: 'utf8',
       timeout: 110_000,
@@ -80,12 +88,16 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
   });
 
   it('a pattern whose code exceeds the free heap matches, and keeps no code', () => {
-    const output = outputOf(String.raw`
-      globalThis.held = Array.from({ length: 32 * 22 }, () => Array(4_096).fill(0));
+    const output = outputOf(
+      String.raw`
+      globalThis.held = Array.from({ length: 32 * 86 }, () => Array(4_096).fill(0));
       globalThis.pattern = new Pattern('(?:' + '\\p{L}'.repeat(1_600) + '){3}');
       const outcome = outcomeOf(pattern, 'ж'.repeat(4_800));
       for (let count = 0; count < 2; count += 1) PROCESS_HEAP.collect();
-      console.log(outcome, process.memoryUsage().heapUsed > 45_000_000);`);
+      console.log(outcome, process.memoryUsage().heapUsed > 112_000_000);`,
+      128,
+      FLAGS_WITH_MARGIN,
+    );
     expect(output).to.equal('true false');
   });
 

@@ -35,14 +35,14 @@ export class ProbedNode {
   #watcher!: LineClient;
 
   /** `largeValues` is how many values of 1 MB the ballast has. */
-  async start(largeValues = FILLER_COUNT): Promise<void> {
+  async start(largeValues = FILLER_COUNT, heapFlags = [`--max-old-space-size=${HEAP_MIB}`]): Promise<void> {
     this.#cluster = await startCluster({
       nodes: 2,
       waiting: 1,
       isDirect: true,
       flags: ['--etcd', '127.0.0.1:0', '--tail-entries', '1', '--catch-up-bytes', '1'],
       nodeFlags: () => [
-        `--max-old-space-size=${HEAP_MIB}`,
+        ...heapFlags,
         '--max-semi-space-size=2', // with a large one, a small heap gets only full collections
         '--expose-gc',
         '--single-threaded-gc', // which takes less CPU time in all
