@@ -14,7 +14,7 @@ import { keyPrefix } from '../keys/prefix.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
-import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
+import { KEPT_VALUE, loadJsonParser, MAX_SETTINGS_CHARS } from './settings.ts';
 
 const DOCUMENT_FORMATS = ['yaml', 'json'] as const;
 export type DocumentFormat = (typeof DOCUMENT_FORMATS)[number];
@@ -81,10 +81,11 @@ export async function documentOf(
       shown.push({ key: `/${path}`, value: isMasked ? KEPT_VALUE : value });
     }
   }
-  const { fileTreeOf, parseStoredJson, printTree } = await import('./formats/printer.ts');
+  const { fileTreeOf, printTree } = await import('./formats/printer.ts');
+  const parseJson = await loadJsonParser();
   // A reading takes far more memory than its tree, so it is dropped before printing.
   const readShown = () => {
-    const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseStoredJson);
+    const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseJson);
     const hidden = [...reading.hiddenKeys().keys()].map(key => prefix + key.slice(1));
     return { tree: fileTreeOf(reading.document(), view.format), hidden };
   };

@@ -192,14 +192,7 @@ export function rejectKeptValue(key: string): never {
 
 /** Unlike `JSON.parse`, this parser keeps the digits of numbers and the order of names. */
 export async function loadJsonParser(): Promise<JsonParser> {
-  const { parse } = await PARSERS.json();
-  return json => {
-    try {
-      return parse(json, { warn() {} })[0]?.root ?? null;
-    } catch (error) {
-      throw error instanceof SettingsError ? new DocumentError(error.message) : error;
-    }
-  };
+  return (await import('./formats/json.ts')).parseStoredJson;
 }
 
 function asSettingsError<Result>(convert: () => Result): Result {

@@ -1,37 +1,36 @@
 /* Renders the merged document of several prefixes, without a template. */
-import { extname } from 'node:path';
-import type { Client, Entry } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
+import type { SecretFinder } from '../../client/config/view-secrets.ts';
 import type { ReaderNotes } from '../../client/recipes/cache-file.ts';
 import type { View } from '../../client/recipes/view.ts';
-import { layerOf } from '../../src/config/read.ts';
+import type { Finding } from '../../src/config/findings.ts';
+import { readProperties } from '../../src/config/properties.ts';
+import { allMembers, type Layer, type Member, READERS, type Reading, read } from '../../src/config/read.ts';
+import type { Secret } from '../../src/config/secrets.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
-import { DocumentError } from '../../src/document/tree.ts';
+import { DocumentError, Literal, unlessTooComplex } from '../../src/document/tree.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
+import { escapeControls } from '../../src/wire/text.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { parseStoredJson } from '../files/formats/json.ts';
+import { fileTreeOf, printTree } from '../files/formats/printer.ts';
+import { printProperties } from '../files/formats/properties-printer.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
-import { FORMATS, type Format, type LayeredDocument } from './layered-document.ts';
-import type { Renderer, RendererOptions, Rendering } from './renderer.ts';
+import type { Format, Renderer, RendererOptions, Rendering } from './renderer.ts';
 
 type Schemas = NonNullable<ReaderNotes['schemas']>;
 
-/** The format in which the arguments are to be written as layers; undefined if the argument is a template. */
-export function renderedFormatOf({ args, flags }: Invocation): Format | undefined {
-  // No template ends with a slash.
-  if (flags.format === undefined && !args.every(arg => arg.endsWith('/'))) {
-    if (args.length === 1) return undefined;
-    throw new UsageError('render: give one template, or prefixes and --format yaml, json or properties');
-  }
-  const name = flags.format ?? extname(String(flags.out)).slice(1).toLowerCase().replace(/^yml$/, 'yaml');
-  const format = FORMATS.find(known => known === name);
-  if (format === undefined) throw new UsageError('render: prefixes need --format yaml, json or properties');
-  if (flags.bytes) throw new UsageError('render: --bytes requires a template');
-  return format;
-}
-
 interface DocumentOptions extends RendererOptions {
   readonly client: Client;
+  readonly format: Format;
+}
+
+/** A reading takes far more memory than this, so it is dropped before `print` is called. */
+interface PreparedFile {
+  readonly secrets: readonly Secret[];
+  readonly findings: readonly Finding[];
+  print(): string;
 }
 
 /** An empty file would start an application with none of its settings. */
@@ -39,17 +38,14 @@ class EmptyLayersError extends Error {}
 
 export class DocumentRenderer implements Renderer {
   readonly hasTargets = true;
-  readonly #document: LayeredDocument;
   readonly #prefixes: readonly string[];
   readonly #view: View;
   readonly #options: DocumentOptions;
   /** The schemas of the previous rendering. */
   #schemas: Schemas | undefined;
-  readonly #notedKeys = new Set<string>();
 
-  constructor(document: LayeredDocument, view: View, options: DocumentOptions) {
-    this.#document = document;
-    this.#prefixes = document.prefixes;
+  constructor(prefixes: readonly string[], view: View, options: DocumentOptions) {
+    this.#prefixes = prefixes;
     this.#view = view;
     this.#options = options;
   }
@@ -57,32 +53,21 @@ export class DocumentRenderer implements Renderer {
   async render(): Promise<Rendering> {
     const { result: layers, saveCache } = await this.#view.load(entriesOf => {
       this.#options.onRead();
-      return this.#prefixes.map(prefix => ({
-        prefix,
-        entries: [...(entriesOf({ prefix })?.values() ?? [])],
-      }));
+      return this.#prefixes.map(prefix => ({ prefix, entries: new Map(entriesOf({ prefix })) }));
     });
     const { decryptedKeys } = this.#view;
-    if (layers.every(({ entries }) => entries.length === 0))
+    if (layers.every(({ entries }) => entries.size === 0))
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
       );
     const schemas = await this.#readSchemas();
     this.#schemas = schemas;
     const shapes = shapesOf(this.#prefixes, schemas);
-    const print = (entriesByLayer: readonly (readonly Entry[])[]) =>
-      this.#document.print(
-        layers.map(({ prefix }, index) => layerOf(prefix, entriesByLayer[index] ?? [], shapes[index])),
-      );
-    let printed = print(layers.map(({ entries }) => entries));
+    const shaped = layers.map((layer, index) => ({ ...layer, shape: shapes[index] }));
+    const { secrets, findings, print } = prepareFile(shaped, this.#options);
     // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
-    if (printed.secrets.length > 0)
-      printed = print(
-        await Promise.all(layers.map(({ entries }) => this.#view.decrypt(entries, printed.secrets))),
-      );
-    const { content, guessedNumbers, findings } = printed;
-    for (const key of guessedNumbers) this.#noteGuessedNumber(key);
-    return { content, findings, decryptedKeys, saveCache: () => saveCache({ schemas }) };
+    await this.#view.checkReadable(secrets);
+    return { content: print(), findings, decryptedKeys, saveCache: () => saveCache({ schemas }) };
   }
 
   reportError(error: unknown): number {
@@ -113,14 +98,42 @@ export class DocumentRenderer implements Renderer {
       return this.#schemas;
     }
   }
+}
 
-  #noteGuessedNumber(key: string): void {
-    if (this.#notedKeys.has(key) || this.#options.isQuiet) return;
-    this.#notedKeys.add(key);
-    printError(
-      `render: ${quoteIfNeeded(key)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
-    );
+/** The schemas are not loaded yet. They rarely decide which key overrides another. */
+export function secretFinderOf(prefixes: readonly string[], format: Format): SecretFinder {
+  return entriesOf => {
+    const layers = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
+    const reading = readAs(format, layers);
+    const secretsOfFile = () =>
+      format === 'properties' ? readProperties(reading).secrets : reading.secrets();
+    return unlessTooComplex(secretsOfFile) ?? reading.secrets([...reading.values()]);
+  };
+}
+
+function readAs(format: Format, layers: readonly Layer[]): Reading {
+  return read(layers, format === 'properties' ? READERS.properties : READERS.render, parseStoredJson);
+}
+
+/** Throws a `DocumentError` if the format cannot represent the document. */
+function prepareFile(layers: readonly Layer[], { format, isQuiet }: DocumentOptions): PreparedFile {
+  const reading = readAs(format, layers);
+  if (format === 'properties') {
+    const { documents, secrets, findings } = readProperties(reading);
+    return { secrets, findings, print: () => printProperties(documents) };
   }
+  const tree = fileTreeOf(reading.document(), format);
+  const findings = reading.findings();
+  const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
+  if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
+  return { secrets: reading.secrets(), findings, print: () => printTree(tree, format, escapeControls) };
+}
+
+/** The key of a value such as `3.10` or `4512e34` that has no type. */
+function guessedKeyOf({ value, source }: Member): string | undefined {
+  if (!(value instanceof Literal) || source?.text?.trim() !== value.text) return undefined;
+  const isGuess = !source.node.isTyped && source.node.shape.types === undefined;
+  return isGuess && String(JSON.parse(value.text)) !== value.text ? source.key : undefined;
 }
 
 /** A layer without a schema is read like the last one that has one, since it overrides the same settings. */

@@ -1,20 +1,19 @@
 import { existsSync, statSync, writeFileSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { extname, resolve } from 'node:path';
 import type { View } from '../../client/recipes/view.ts';
 import { withAnySignal } from '../../client/signals.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../files/readable-file.ts';
 import { decryptingCommand } from '../keys/identity.ts';
+import { keyPrefix } from '../keys/prefix.ts';
 import { ChildCommand } from '../program/child-command.ts';
 import { printConfirmation, runUntilStopped, whenAborted } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
-import { DocumentRenderer, renderedFormatOf } from './document-renderer.ts';
-import { LayeredDocument } from './layered-document.ts';
 import { openCommandView, VIEW_FLAGS } from './open-view.ts';
-import type { Renderer, Rendering } from './renderer.ts';
+import { FORMATS, type Format, type Renderer, type Rendering } from './renderer.ts';
 import { warnWhenStale } from './stale-warning.ts';
 import { TemplateRenderer } from './template-renderer.ts';
 
@@ -97,17 +96,19 @@ permission is still an error.
     )
       throw new UsageError('render: --cache-file must be another file than the template and --out');
     const subject = args.map(arg => quoteIfNeeded(arg)).join(' ');
-    const document = format === undefined ? undefined : await LayeredDocument.load(args, format);
-    const findSecrets = document?.findSecrets;
+    const prefixes = args.map(keyPrefix);
+    // This loads the YAML library, which a template does not need.
+    const documents = format && (await import('./document-renderer.ts'));
+    const findSecrets = format && documents?.secretFinderOf(prefixes, format);
     const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, findSecrets);
     const report = findingPrinter('render');
     const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
     changeTracker.track(view);
     const options = { isQuiet: flags.quiet === true, onRead: () => changeTracker.markSeen() };
     const renderer =
-      document === undefined
+      format === undefined || documents === undefined
         ? new TemplateRenderer(args[0] ?? '', view, { ...options, decodesBinary: flags.bytes === true })
-        : new DocumentRenderer(document, view, { ...options, client: context.client });
+        : new documents.DocumentRenderer(prefixes, view, { ...options, format, client: context.client });
     return runUntilStopped(context, stopSignal =>
       watch
         ? renderOnChanges(renderer, { view, changeTracker, subject, report }, invocation, stopSignal)
@@ -115,6 +116,20 @@ permission is still an error.
     );
   },
 });
+
+/** The format in which the arguments are to be written as layers; undefined if the argument is a template. */
+function renderedFormatOf({ args, flags }: Invocation): Format | undefined {
+  // No template ends with a slash.
+  if (flags.format === undefined && !args.every(arg => arg.endsWith('/'))) {
+    if (args.length === 1) return undefined;
+    throw new UsageError('render: give one template, or prefixes and --format yaml, json or properties');
+  }
+  const name = flags.format ?? extname(String(flags.out)).slice(1).toLowerCase().replace(/^yml$/, 'yaml');
+  const format = FORMATS.find(known => known === name);
+  if (format === undefined) throw new UsageError('render: prefixes need --format yaml, json or properties');
+  if (flags.bytes) throw new UsageError('render: --bytes requires a template');
+  return format;
+}
 
 interface WatchedKeys {
   readonly view: View;

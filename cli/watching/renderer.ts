@@ -2,6 +2,9 @@
 
 import type { Finding } from '../../src/config/findings.ts';
 
+export const FORMATS = ['yaml', 'json', 'properties'] as const;
+export type Format = (typeof FORMATS)[number];
+
 export interface Rendering {
   readonly content: string | Buffer;
   readonly findings: readonly Finding[];

@@ -19,18 +19,11 @@ export class Environment {
   readonly sources = new Map<string, LayerValue>();
   readonly #reading: Reading;
   readonly #keepsCase: boolean;
-  /** The first two keys of one layer that have the same name. */
-  readonly #clash: readonly [LayerValue, LayerValue] | undefined;
 
   constructor(layers: readonly Layer[], keepsCase = false) {
     this.#keepsCase = keepsCase;
     this.#reading = read(layers, READERS.env);
-    for (const value of this.#reading.values()) {
-      const name = nameOf(value, this.#keepsCase);
-      const other = this.sources.get(name);
-      if (other?.layerIndex === value.layerIndex) this.#clash ??= [other, value];
-      this.sources.set(name, value);
-    }
+    for (const value of this.#reading.values()) this.sources.set(nameOf(value, keepsCase), value);
   }
 
   get variables(): Variables {
@@ -48,11 +41,13 @@ export class Environment {
 
   /** Throws if a key cannot become a variable, or two of one layer have one name. */
   check({ allowsReserved = false } = {}): void {
-    const [first, second] = this.#clash ?? [];
+    const named = new Map<string, LayerValue>();
     for (const value of this.#reading.values()) {
       const name = nameOf(value, this.#keepsCase);
       checkVariable(name, value, allowsReserved);
-      if (first?.layerIndex === value.layerIndex && second?.key === value.key)
+      const first = named.get(name);
+      named.set(name, value);
+      if (first?.layerIndex === value.layerIndex)
         throw new UsageError(
           `env: ${quoteIfNeeded(first.key)} and ${quoteIfNeeded(value.key)} would both be ${name}: rename one`,
         );

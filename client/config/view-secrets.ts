@@ -93,17 +93,8 @@ export class ViewSecrets {
   }
 
   /** Rejects if one of the secrets cannot be decrypted. */
-  async decryptCopies(entries: readonly Entry[], secrets: readonly Secret[]): Promise<Entry[]> {
-    const ciphertexts = new Set(secrets.map(({ ciphertext }) => ciphertext));
-    const copies: Entry[] = [];
-    for (const entry of entries) {
-      const { key, value } = entry;
-      copies.push({
-        ...entry,
-        value: value && (await this.#identity.decrypt(key, value, text => ciphertexts.has(text))),
-      });
-    }
-    return copies;
+  async checkReadable(secrets: readonly Secret[]): Promise<void> {
+    for (const { key, ciphertext } of secrets) await this.#identity.decrypt(key, ciphertext);
   }
 
   #revealAll(entries: StoredEntries): Layer['entries'] {

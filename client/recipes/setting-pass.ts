@@ -1,13 +1,7 @@
-import {
-  type Interpreter,
-  type Member,
-  plainValueOf,
-  type Reading,
-  type StoredValue,
-} from '../../src/config/read.ts';
+import type { Interpreter, Member, Reading, StoredValue } from '../../src/config/read.ts';
 import { isArmoured, type Secret } from '../../src/config/secrets.ts';
 import { parsePlainJson } from '../../src/document/tree.ts';
-import { kindOf, parseStored, type Validator, validate } from './setting-values.ts';
+import { jsonOf, kindOf, parseStored, type Validator, validate } from './setting-values.ts';
 
 /** The layer of a `StoredValue`, without the nodes of that layer, which a setting must not keep in memory. */
 interface Source {
@@ -169,7 +163,7 @@ function undeclared(isExact: (layerIndex: number) => boolean): Interpreter<unkno
       // A member of a JSON object has no outline to say that it is a string.
       const isJson =
         node.isTyped || (typeof overridden !== 'string' && (node.isExact || isExact(layer.index)));
-      return isJson ? plainValueOf({ value: node.valueTree(parsePlainJson) }) : text;
+      return isJson ? jsonOf(node.valueTree(parsePlainJson)) : text;
     },
   };
   return interpreter;

@@ -1,5 +1,7 @@
 /* Parses and validates the value of one setting. */
 import type { StoredValue } from '../../src/config/read.ts';
+import { type ConfigNode, Literal } from '../../src/document/tree.ts';
+import { parseJson } from '../../src/wire/json.ts';
 
 /** A key whose value is invalid for its setting. */
 export interface SettingProblem {
@@ -101,4 +103,13 @@ export function kindOf(value: unknown): keyof typeof KIND_DESCRIPTIONS {
   if (value === null || value === undefined) return 'null';
   if (Array.isArray(value)) return 'array';
   return typeof value === 'object' ? 'object' : 'other';
+}
+
+/** A node as `JSON.parse` would return it. */
+export function jsonOf(node: ConfigNode): unknown {
+  // `1e999` has been parsed to Infinity, which is not JSON.
+  if (node instanceof Literal) return parseJson(node.text) ?? Number(node.text);
+  if (node instanceof Map)
+    return Object.fromEntries([...node].map(([name, member]) => [name, jsonOf(member)]));
+  return Array.isArray(node) ? node.map(jsonOf) : node;
 }

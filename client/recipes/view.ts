@@ -143,9 +143,9 @@ export class View {
     return keys.filter(key => usedKeys.has(key));
   }
 
-  /** Decrypts secrets that `findSecrets` could not foresee, in a copy of some entries. Without an identity they stay. */
-  async decrypt(entries: readonly Entry[], secrets: readonly Secret[]): Promise<readonly Entry[]> {
-    return this.#secrets?.decryptCopies(entries, secrets) ?? entries;
+  /** Rejects if the identity cannot read one of these secrets, whose use `findSecrets` could not foresee. */
+  async checkReadable(secrets: readonly Secret[]): Promise<void> {
+    await this.#secrets?.checkReadable(secrets);
   }
 
   /**

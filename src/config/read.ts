@@ -9,14 +9,7 @@
  * Nothing here decrypts. A member lists the ciphertexts that it holds, so a reader knows which ones it needs.
  */
 import { directoryOutlinedBy, isOutline } from '../document/outline.ts';
-import {
-  type ConfigMap,
-  type ConfigNode,
-  type JsonParser,
-  Literal,
-  parsePlainJson,
-} from '../document/tree.ts';
-import { parseJson } from '../wire/json.ts';
+import { type ConfigMap, type ConfigNode, type JsonParser, parsePlainJson } from '../document/tree.ts';
 import { findHiders, type Hider } from './reading/hidden-keys.ts';
 import { type Interpreter, lastLayerOf, type Member, membersOf, merge } from './reading/merge.ts';
 import { Place, type StoredValue } from './reading/precedence.ts';
@@ -48,8 +41,8 @@ export interface LayerValue {
 }
 
 /** Reads layers, lowest first. The result is computed on demand, so their entries must not change while it is used. */
-export function read(layers: readonly Layer[], options: ReadOptions, jsonParser = parsePlainJson): Reading {
-  return new Reading(layers, options, jsonParser);
+export function read(layers: readonly Layer[], options: ReadOptions, parseJson = parsePlainJson): Reading {
+  return new Reading(layers, options, parseJson);
 }
 
 /** Of entries with the same key, the last counts. */
@@ -68,20 +61,20 @@ export class Reading {
   readonly #layers: readonly TypedLayer[];
   readonly #root: Place;
   readonly #options: ReadOptions;
-  readonly #jsonParser: JsonParser;
+  readonly #parseJson: JsonParser;
   #document: Member | undefined;
   #hiders: readonly Map<string, Hider>[] | undefined;
 
-  constructor(layers: readonly Layer[], options: ReadOptions, jsonParser: JsonParser) {
+  constructor(layers: readonly Layer[], options: ReadOptions, parseJson: JsonParser) {
     this.#layers = TypedLayer.stackOf(layers);
     this.#root = Place.rootOf(this.#layers);
     this.#options = options;
-    this.#jsonParser = jsonParser;
+    this.#parseJson = parseJson;
   }
 
   /** The merged document. Throws a `DocumentError` if it is nested too deeply. */
   document(): Member {
-    this.#document ??= merge(this.#root, interpreterOf(this.#options, this.#jsonParser));
+    this.#document ??= merge(this.#root, interpreterOf(this.#options, this.#parseJson));
     return this.#document ?? { members: new Map() };
   }
 
@@ -137,7 +130,7 @@ export class Reading {
   }
 
   #hidersIn(layerIndex: number): ReadonlyMap<string, Hider> {
-    const keeps = (value: StoredValue) => keepsKeysBelow(value, this.#options, this.#jsonParser);
+    const keeps = (value: StoredValue) => keepsKeysBelow(value, this.#options, this.#parseJson);
     this.#hiders ??= findHiders(this.#root, this.#layers.length, keeps);
     return this.#hiders[layerIndex] as Map<string, Hider>;
   }
@@ -174,19 +167,6 @@ export function treeOfMembers(
       tree.set(value === undefined ? name : `${name}/`, treeOfMembers(member, nodeOf));
   }
   return tree;
-}
-
-/** A member as `JSON.parse` would return it. */
-export function plainValueOf({ value, members }: Member): unknown {
-  return jsonOf(members === undefined ? (value ?? null) : treeOfMembers({ members }));
-}
-
-function jsonOf(node: ConfigNode): unknown {
-  // `1e999` has been parsed to Infinity, which is not JSON.
-  if (node instanceof Literal) return parseJson(node.text) ?? Number(node.text);
-  if (node instanceof Map)
-    return Object.fromEntries([...node].map(([name, member]) => [name, jsonOf(member)]));
-  return Array.isArray(node) ? node.map(jsonOf) : node;
 }
 
 /** In the order of their keys, unless the layer records another. */

@@ -1,6 +1,12 @@
 import { visit } from 'jsonc-parser';
 import { withFloatTag } from '../../../src/document/plain-scalar.ts';
-import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../../src/document/tree.ts';
+import {
+  type ConfigMap,
+  type ConfigNode,
+  checkDepth,
+  DocumentError,
+  Literal,
+} from '../../../src/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../../src/text/json-fault.ts';
 import { type ConfigDocument, type ParseOptions, rejectDuplicate, SettingsError } from './tree.ts';
 
@@ -64,6 +70,15 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
     { allowTrailingComma: true },
   );
   return values.map(root => ({ line: 1, root }));
+}
+
+/** Parses a stored JSON text. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
+export function parseStoredJson(json: string): ConfigNode {
+  try {
+    return parse(json)[0]?.root ?? null;
+  } catch (error) {
+    throw error instanceof SettingsError ? new DocumentError(error.message) : error;
+  }
 }
 
 /** Replaces ranges with spaces, so that the rest of the text keeps its lines and columns. */

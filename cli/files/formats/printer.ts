@@ -2,15 +2,7 @@
 import { Scalar, type ScalarTag, visit, Document as YamlDocument } from 'yaml';
 import { type Member, type StoredValue, treeOfMembers } from '../../../src/config/read.ts';
 import { isTimeOfDay, withFloatTag } from '../../../src/document/plain-scalar.ts';
-import {
-  type ConfigMap,
-  type ConfigNode,
-  DocumentError,
-  Literal,
-  StrictLiteral,
-} from '../../../src/document/tree.ts';
-import { parse as parseJson } from './json.ts';
-import { SettingsError } from './tree.ts';
+import { type ConfigMap, type ConfigNode, Literal, StrictLiteral } from '../../../src/document/tree.ts';
 
 /** Replaces characters with escapes such as `\u00fc`, which both formats read in double quotes. */
 export type Escaper = (line: string) => string;
@@ -60,15 +52,6 @@ function spellOutTypes(node: ConfigNode): ConfigNode {
 /** YAML does not allow these two in a file (§5.1). */
 function escapeNoncharacters(line: string): string {
   return line.replaceAll('\ufffe', '\\ufffe').replaceAll('\uffff', '\\uffff');
-}
-
-/** Parses a stored JSON text. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
-export function parseStoredJson(json: string): ConfigNode {
-  try {
-    return parseJson(json)[0]?.root ?? null;
-  } catch (error) {
-    throw error instanceof SettingsError ? new DocumentError(error.message) : error;
-  }
 }
 
 /** `JSON.stringify` would lose the digits of numbers, and the order of names. */

@@ -116,16 +116,14 @@ export class Place {
   *members(sortsNames = false): Generator<[name: string, place: Place], void> {
     const objects = this.#sites.map(site => ({ ...site, subtree: subtreeOf(site) }));
     let order: string[] = [];
-    for (const [index, { layer, directory, subtree }] of objects.entries()) {
+    for (const { layer, directory, subtree } of objects) {
       const { members, outline } = subtree;
       if (members === undefined) continue;
-      const recorded = new Set(layer.orderOf(directory).filter(name => members.has(name)));
-      if (recorded.size > 0) order = mergeOrders(order, [...recorded]);
+      const recorded = layer.orderOf(directory).filter(name => members.has(name));
+      if (recorded.length > 0) order = mergeOrders(order, recorded);
       const names = [...members.keys()];
       if (sortsNames && outline !== undefined) names.sort(byCodePoint);
-      const lower = objects.slice(0, index);
-      for (const name of names)
-        if (!recorded.has(name) && !lower.some(object => object.subtree.members?.has(name))) order.push(name);
+      order = [...new Set([...order, ...names])];
     }
     for (const name of order) {
       const sites = objects.flatMap(({ layer, subtree: { members } }) => {

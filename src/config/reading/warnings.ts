@@ -7,6 +7,8 @@ export type ReadFinding =
   | { readonly code: 'not-decrypted'; readonly keys: readonly string[] }
   /** The plain texts of these keys were written to a new file that all users can read. No `file` is standard output. */
   | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
+  /** These texts are written as numbers without being known to be numbers, and would lose digits. */
+  | { readonly code: 'guessed-number'; readonly keys: readonly string[] }
   /** The output lacks the properties with these names, because a later layer has only other members of their items. */
   | { readonly code: 'replaced-item'; readonly keys: readonly string[] }
   /** A later layer spells these properties differently, and the file cannot tell Spring which spelling wins. */
@@ -27,6 +29,8 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
     const name = file === undefined ? 'the output file' : quoteKey(file);
     return `other users can read the decrypted ${listKeys(keys)} in ${name}; run chmod go-rwx on it, or set umask 077 first`;
   },
+  'guessed-number': ({ keys }) =>
+    `the value of ${listKeys(keys)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
   'replaced-item': ({ keys }) =>
     `the output lacks ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member, repeat all items with all their members in that layer`,
   'respelled-property': ({ keys }) =>

@@ -74,7 +74,7 @@ describe(
     it('a schema types every layer, also during an outage, and a risky guess is noted', async () => {
       const render = () => cluster.run(...RENDER, '--format', 'json', '--cache-file', cluster.path('cache'));
       await write({ '/canary/python': '3.10' });
-      expect((await render()).err).to.include('/canary/python is written as a number');
+      expect((await render()).err).to.include('"/canary/python" is written as a number');
       await client.setPolicy('/prod/', { schema: { properties: { python: { type: 'string' } } } });
       const out = '{\n  "python": "3.10"\n}\n';
       expect(await render()).to.deep.equal({ status: 0, out, err: '' });

@@ -157,6 +157,15 @@ describe('secrets in layers', function () {
     expect(JSON.parse(out)).to.deep.equal({ a: 'x', 'a/b': 'ours' });
   });
 
+  long.it('render fails if it cannot decrypt a secret that a schema brings into the document', async () => {
+    await write({ '/prod/a': 'x', '/prod/a/b': theirs });
+    await writer.setPolicy('/prod/', { schema: { properties: { 'a/b': { type: 'string' } } } });
+    const { out, err } = await cluster.run('render', '/prod/', '--format', 'json', '--identity', identity);
+    await writer.removePolicy('/prod/');
+    expect(out).to.equal('');
+    expect(err).to.include('"/prod/a/b" cannot be decrypted');
+  });
+
   long.it('render finds a secret in JSON that an exact document stores as a string', async () => {
     const file = join(directory, 'app.json');
     writeFileSync(file, JSON.stringify({ login: '{}' }));
