@@ -2,9 +2,9 @@
 import { layerOf, type Member, membersOf, READERS, read } from '../../../src/config/read.ts';
 import { jsonTextOf } from '../../../src/document/flatten.ts';
 import { isOutline } from '../../../src/document/outline.ts';
-import { isJson } from '../../../src/document/parse-value.ts';
 import { trimName } from '../../../src/document/shape.ts';
 import { type ConfigNode, type JsonParser, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
+import { parseJson as parseStrictJson } from '../../../src/wire/json.ts';
 import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
 
 /** The settings that the files decide. The others, such as `pinned`, stay as an administrator has set them. */
@@ -74,7 +74,11 @@ export function flatMembersOf(
   for (const [key, text] of values) {
     if (visible.has(key) || isOutline(key, text)) continue;
     const path = key.slice(prefix.length);
-    members.set(members.has(path) ? `${path} (hidden)` : path, { text, isString: !isJson(text), key });
+    members.set(members.has(path) ? `${path} (hidden)` : path, {
+      text,
+      isString: parseStrictJson(text) === undefined,
+      key,
+    });
   }
   return members;
 }
