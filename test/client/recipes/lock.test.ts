@@ -175,7 +175,7 @@ describe(
       expect(now() - startedAt).to.be.within(1_000, 1_001);
     });
 
-    it('a limited wait for a lock ends on time if the nodes have no leader', async () => {
+    long.it('a limited wait for a lock ends on time if the nodes have no leader', async () => {
       const connected = cluster.client();
       await connected.set('/a', '');
       cluster.partition(cluster.ids.map(id => [id]));

@@ -132,20 +132,23 @@ describe(
         expect(await logIn(id, 'first'), id).to.deep.equal({ ok: true, isHashed: false });
     });
 
-    it('no node accepts a replaced password or a removed user, even if it was down at the time', async () => {
-      await change({ op: 'set-user', password: 'first' });
-      await cluster.stop('n3');
-      await change({ op: 'set-user', password: 'second' });
-      await restart('n3');
-      for (const id of cluster.ids) {
-        expect(await logIn(id, 'first'), id).to.deep.equal({ ok: false, isHashed: true });
-        expect(await logIn(id, 'second'), id).to.deep.equal({ ok: true, isHashed: false });
-      }
-      await change({ op: 'remove-user' });
-      for (const id of cluster.ids) expect(await logIn(id, 'second'), id).to.include({ ok: false });
-    });
+    long.it(
+      'no node accepts a replaced password or a removed user, even if it was down at the time',
+      async () => {
+        await change({ op: 'set-user', password: 'first' });
+        await cluster.stop('n3');
+        await change({ op: 'set-user', password: 'second' });
+        await restart('n3');
+        for (const id of cluster.ids) {
+          expect(await logIn(id, 'first'), id).to.deep.equal({ ok: false, isHashed: true });
+          expect(await logIn(id, 'second'), id).to.deep.equal({ ok: true, isHashed: false });
+        }
+        await change({ op: 'remove-user' });
+        for (const id of cluster.ids) expect(await logIn(id, 'second'), id).to.include({ ok: false });
+      },
+    );
 
-    it('a fingerprint is no password, and is in no data directory or backup', async () => {
+    long.it('a fingerprint is no password, and is in no data directory or backup', async () => {
       const hash = cheapHash('first');
       const fingerprint = fingerprintOf('first', hash);
       await change({ op: 'set-user', hash });
