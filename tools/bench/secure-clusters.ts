@@ -67,8 +67,8 @@ export async function startSecureCluster(
 ): Promise<SecureCluster> {
   const path = (name: string) => join(directory, name);
   const addresses = await freeAddresses(2 * NODE_IDS.length);
-  const members = NODE_IDS.map((id): Member => {
-    const [address = '', etcdAddress = ''] = addresses.splice(0, 2);
+  const members = NODE_IDS.map((id, index): Member => {
+    const [address = '', etcdAddress = ''] = addresses.slice(2 * index);
     const paths = { data: path(id), cert: path(`${id}.crt`), key: path(`${id}.key`), ca: path('ca.crt') };
     return { id, address, etcdAddress, paths };
   });
