@@ -48,7 +48,7 @@ const QUICK_FLEET = {
   leaseSeconds: 10,
 };
 /** For the time estimate, summed over all subjects. */
-const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5, user: 0.65 };
+const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5, user: 1 };
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]

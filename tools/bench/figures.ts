@@ -101,7 +101,7 @@ const restart: Figure = {
   about:
     `Three nodes with TLS. Each of ${USER_COUNT} users (${QUICK_USER_COUNT} with --quick) holds a lock, and sends a request every second. ` +
     'The nodes restart one by one, and then the one with the most clients is killed.',
-  estimateMs: isQuick => (isQuick ? 35_000 : 60_000),
+  estimateMs: isQuick => (isQuick ? 35_000 : 90_000),
   async measure(directory, isQuick) {
     const userCount = isQuick ? QUICK_USER_COUNT : USER_COUNT;
     await using nodes = await startSecureCluster(

@@ -76,7 +76,7 @@ export async function startSecureCluster(
   const nodes = members.map(member => ({ ...member, process: server(member, members) }));
   try {
     await restartTogether(nodes);
-    await createUsers(nodes, userCount);
+    await createUsers(nodes[0] as Member, userCount);
   } catch (error) {
     await stopAll(nodes);
     throw error;
@@ -95,24 +95,19 @@ export async function restartTogether(nodes: readonly SecureNode[]): Promise<voi
   for (const node of nodes) await until(`${node.id} is ready`, () => send(node, '/health'));
 }
 
-/** Uses etcd's API, which both servers have. Each node hashes a third of the passwords. */
-async function createUsers(nodes: readonly SecureNode[], count: number): Promise<void> {
-  const [first] = nodes as [SecureNode];
-  const addUser = async (node: SecureNode, name: string, role: string): Promise<void> => {
+/** Uses etcd's API, which both servers have. Changes at several nodes at once would conflict, and be hashed again. */
+async function createUsers(node: Member, count: number): Promise<void> {
+  const addUser = async (name: string, role: string): Promise<void> => {
     await send(node, '/v3/auth/user/add', { name, password: name });
     await send(node, '/v3/auth/user/grant', { user: name, role });
   };
-  await until('the cluster accepts roles', () => send(first, '/v3/auth/role/add', { name: 'root' }));
-  await send(first, '/v3/auth/role/add', { name: 'app' });
+  await until('the cluster accepts roles', () => send(node, '/v3/auth/role/add', { name: 'root' }));
+  await send(node, '/v3/auth/role/add', { name: 'app' });
   const perm = { permType: 'READWRITE', key: btoa('/'), range_end: btoa('0') };
-  await send(first, '/v3/auth/role/grant', { name: 'app', perm });
-  await addUser(first, 'root', 'root');
-  await Promise.all(
-    nodes.map(async (node, index) => {
-      for (let n = index; n < count; n += nodes.length) await addUser(node, userName(n), 'app');
-    }),
-  );
-  await send(first, '/v3/auth/enable', {});
+  await send(node, '/v3/auth/role/grant', { name: 'app', perm });
+  await addUser('root', 'root');
+  for (let n = 0; n < count; n += 1) await addUser(userName(n), 'app');
+  await send(node, '/v3/auth/enable', {});
 }
 
 /** Resolves with the body of a successful response. `fetch` cannot be given a CA. */
