@@ -211,7 +211,8 @@ export class Headroom {
 
   /** How much data can still be added; negative above the limits. The history and watches yield, so they count as free. */
   get freeBytes(): number {
-    return Math.min(FULL_MEMORY_RATIO * this.#capacityBytes - this.#stateBytes, this.reservableBytes);
+    const maxStateBytes = FULL_MEMORY_RATIO * this.#capacityBytes + (this.#ledger.heap.extraStateBytes ?? 0);
+    return Math.min(maxStateBytes - this.#stateBytes, this.reservableBytes);
   }
 
   /** How much more memory can be set aside for the temporary cost of removing keys (the `removals` account). */

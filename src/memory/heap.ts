@@ -91,6 +91,9 @@ export const PROCESS_HEAP: Heap = {
     return heapCapacity();
   },
 
+  // Version 0.8.0 admitted this much more, which is 5% of the keys in a heap of 64 MiB. No heap may hold less than it did.
+  extraStateBytes: 2_000_000,
+
   observe(listener) {
     setRoom({ has: hasRoom, freeBytes: () => heapCapacity() - occupiedBytes(), codeBytes });
     const observer = new PerformanceObserver(list => {

@@ -1,6 +1,8 @@
 /** The memory that the runtime gives a node. Only a full garbage collection shows how much of it is in use. */
 export interface Heap {
   readonly capacityBytes: number;
+  /** What the state may take beyond `FULL_MEMORY_RATIO` of the capacity. */
+  readonly extraStateBytes?: number;
   /** Reports the bytes in use after each full garbage collection, until the returned function is called. */
   observe(listener: (usedBytes: number) => void): () => void;
   /** Starts a full garbage collection in the background, and reports the bytes in use after it. */

@@ -53,6 +53,14 @@ describe('the memory that a node has left', () => {
     expect(memory.isFull).to.equal(false);
   });
 
+  it('the extra bytes of a heap hold data, but no reserve for removals', () => {
+    Object.assign(heap, { extraStateBytes: 2 * MB });
+    heap.hold({ keys: 643 });
+    expect(memory.freeBytes).to.equal(MB);
+    heap.hold({ keys: 600, removals: 273 });
+    expect(memory.freeBytes).to.equal(-MB);
+  });
+
   it('a measurement discounts the strings that sessions share', () => {
     heap.hold({ sessions: 900 });
     heap.report(20);
