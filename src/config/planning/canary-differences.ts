@@ -2,7 +2,9 @@
  * A canary reads the source of a promotion as a layer over its target. These rules find the members that readers of
  * the target alone will see differently after the promotion. Copying keys cannot avoid that, so it causes a warning.
  */
+
 import { directoryOutlinedBy } from '../../document/outline.ts';
+import { OutlineChange } from '../../document/outline-changes.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf, rootKeyOf } from '../../document/paths.ts';
 import { type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
@@ -16,7 +18,11 @@ type Texts = ReadonlyMap<string, string>;
 export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChange): PlanFinding[] {
   const { base, keeps } = change;
   const prefix = base.endsWith('/') ? base : `${base}/`;
-  const written = [...writes.keys()].map(memberKeyOf);
+  const written = [...writes].flatMap(([key, after]) => {
+    // The outline of the prefix would stand for all its keys, which may be millions.
+    const outline = OutlineChange.of(key, { before: change.current.get(key) ?? null, after });
+    return outline?.directory === prefix ? outline.memberKeys : memberKeyOf(key);
+  });
   const [current, goal] = partsNear(written, change);
   const result = new Map<string, string>(current);
   for (const [key, text] of writes)
