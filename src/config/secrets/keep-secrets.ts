@@ -1,4 +1,5 @@
 /* With `import --keep-secrets`, a blank, null or missing value leaves a stored secret alone. */
+
 import type { ValuePart } from '../../document/encrypted.ts';
 import { jsonTextOf } from '../../document/flatten.ts';
 import { parentsOf } from '../../document/paths.ts';
@@ -10,13 +11,17 @@ import {
   Literal,
   unlessTooComplex,
 } from '../../document/tree.ts';
-import type { ImportGoal, Target, Version } from '../planning/goals.ts';
+import type { ImportGoal, Target } from '../planning/goals.ts';
 import { filledKeysOf, isBlankText, isContainer, isSecret, leavesOf, secretsOf } from '../secrets.ts';
-import { contentOf, type ListItem, matchItems, propertyListsOf } from './list-items.ts';
+import {
+  contentOf,
+  type ListItem,
+  matchItems,
+  type Properties,
+  propertiesOf,
+  propertyListsOf,
+} from './list-items.ts';
 import type { SecretFinding } from './warnings.ts';
-
-/** A document, or an item of a list in it. */
-type Properties = Pick<ListItem, 'key' | 'leaves'>;
 
 /** Makes a goal that has the stored secrets in the place of its blanks. */
 export class SecretKeeper {
@@ -42,7 +47,7 @@ export class SecretKeeper {
     const isFilled = filledKeysOf(goal.values);
     /** The keys that a secret leaves or arrives at. */
     const shifted = new Set<string>();
-    this.#followProperties(documentOf(base, entries), documentOf(base, goal.values));
+    this.#followProperties(propertiesOf(base, entries), propertiesOf(base, goal.values));
     for (const [oldKey, { value: stored, lease, ...origin }] of entries) {
       const secrets = lease === undefined ? [...secretsOf(policies, oldKey, stored)] : [];
       if (stored === null || secrets.length === 0) continue;
@@ -74,8 +79,8 @@ export class SecretKeeper {
   /** Finds the new keys for the lists of properties in a document or in an item. */
   #followProperties(stored: Properties, wanted: Properties): void {
     const { policies } = this.#target;
-    const storedLists = propertyListsOf(stored.key, stored.leaves);
-    for (const [name, items] of propertyListsOf(wanted.key, wanted.leaves)) {
+    const storedLists = propertyListsOf(stored);
+    for (const [name, items] of propertyListsOf(wanted)) {
       const oldItems = storedLists.get(name) ?? [];
       const positions = new Set(items.map(({ key }) => key));
       for (const { key, leaves } of oldItems)
@@ -121,7 +126,7 @@ export class SecretKeeper {
       if (match !== undefined) yield [match, item];
       // A secret that was set before the first import has no item yet.
       else if (!matched.has(old) && old?.leaves.every(leaf => isSecret(policies, leaf))) {
-        this.#report('secret-adopted', old.leaves);
+        this.#report('secret-misplaced', old.leaves);
         yield [old, item];
       }
     }
@@ -172,17 +177,10 @@ export class SecretKeeper {
     });
   }
 
-  #report(code: 'secret-unmatched' | 'secret-adopted', leaves: readonly ValuePart[]): void {
+  #report(code: 'secret-unmatched' | 'secret-misplaced', leaves: readonly ValuePart[]): void {
     const secrets = leaves.filter(leaf => isSecret(this.#target.policies, leaf) && !isBlankText(leaf.text));
     this.findings.push({ code, keys: secrets.map(({ key }) => key) });
   }
-}
-
-function documentOf(base: string, versions: ReadonlyMap<string, Version>): Properties {
-  const leaves = [...versions].flatMap(([key, { value }]) =>
-    key.includes('[', base.length) ? { key, text: value ?? '' } : [],
-  );
-  return { key: base, leaves };
 }
 
 /** Keys are stored sorted, so the file says which string of an item is the first. */

@@ -3,7 +3,7 @@
  * may get the secret of another.
  */
 import type { ValuePart } from '../../document/encrypted.ts';
-import type { PlanPolicy } from '../planning/goals.ts';
+import type { PlanPolicy, Version } from '../planning/goals.ts';
 import { isBlankText, isSecret } from '../secrets.ts';
 
 export interface ListItem {
@@ -67,8 +67,18 @@ function uniqueIndexesOf(ids: readonly string[]): Map<string, number | undefined
   return indexes;
 }
 
-/** The items of lists that have a key for each member, such as `db[0].name`, by list. Only paths after `base` count. */
-export function propertyListsOf(base: string, leaves: Iterable<ValuePart>): Map<string, ListItem[]> {
+/** A document, or an item of a list in it. */
+export type Properties = Pick<ListItem, 'key' | 'leaves'>;
+
+export function propertiesOf(base: string, versions: ReadonlyMap<string, Version>): Properties {
+  const leaves = [...versions].flatMap(([key, { value }]) =>
+    key.includes('[', base.length) ? { key, text: value ?? '' } : [],
+  );
+  return { key: base, leaves };
+}
+
+/** The items of lists that have a key for each member, such as `db[0].name`, by list. */
+export function propertyListsOf({ key: base, leaves }: Properties): Map<string, ListItem[]> {
   const items = new Map<string, ListItem & { leaves: ValuePart[]; strings: ValuePart[] }>();
   const lists = new Map<string, ListItem[]>();
   for (const leaf of leaves) {

@@ -2,6 +2,7 @@
  * The rules about secrets. They review the writes of every plan, whichever command it comes from. To add a rule, write
  * a function, list it in `RULES`, and give its finding a text in warnings.ts. A finding without keys is dropped.
  */
+
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
@@ -20,6 +21,7 @@ import {
   secretsOf,
 } from '../secrets.ts';
 import { exposedSecrets, secretsInInvalidJson } from './exposure.ts';
+import { matchItems, type Properties, propertiesOf, propertyListsOf } from './list-items.ts';
 import type { SecretFinding } from './warnings.ts';
 
 type Rule = (change: Change) => Iterable<SecretFinding>;
@@ -29,6 +31,7 @@ const RULES: readonly Rule[] = [
   replacedSecrets,
   emptySecrets,
   missingSecrets,
+  misplacedSecrets,
   // Only the first refusal is reported, and invalid JSON is the cause of the secrets that it exposes.
   secretsInInvalidJson,
   exposedSecrets,
@@ -129,6 +132,26 @@ function* missingSecrets({ goal, stored, draft }: Change): Iterable<SecretFindin
     return secrets.some(secret => !isBlankText(secret.text) && !isStored(secret));
   });
   yield { code: 'secret-missing', keys, by: goal.kind };
+}
+
+/** A secret such as `db[0].password` is left alone, while another item takes that position. */
+function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<SecretFinding> {
+  if (!draft.skipped?.size) return;
+  const result = new Map(stored);
+  for (const { key, after } of draft.writes) result.set(key, after ?? { value: null });
+  function* misplacedIn(before: Properties, after: Properties): Generator<ValuePart> {
+    const storedLists = propertyListsOf(before);
+    for (const [name, items] of propertyListsOf(after)) {
+      const oldItems = storedLists.get(name) ?? [];
+      const matches = matchItems(policies, oldItems, items);
+      for (const [index, item] of items.entries()) {
+        const old = oldItems[matches[index] ?? -1];
+        yield* old?.key === item.key ? misplacedIn(old, item) : item.leaves;
+      }
+    }
+  }
+  const keys = [...misplacedIn(propertiesOf(base, stored), propertiesOf(base, result))].map(({ key }) => key);
+  yield { code: 'secret-misplaced', keys: keys.filter(key => draft.skipped?.get(key) === 'encrypted') };
 }
 
 /** A value that looks like a secret stays plain, although its prefix encrypts others. */

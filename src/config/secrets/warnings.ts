@@ -3,7 +3,7 @@ import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 type Facts =
   | { readonly code: 'secret-unmatched' }
-  | { readonly code: 'secret-adopted' }
+  | { readonly code: 'secret-misplaced' }
   | { readonly code: 'secret-replaced' }
   | { readonly code: 'secret-empty' }
   | { readonly code: 'secret-missing'; readonly by: 'promote' | 'rollback' }
@@ -34,8 +34,8 @@ function listSecrets(keys: readonly string[]): string {
 export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'secret-unmatched': ({ keys }) =>
     `this drops the ${listSecrets(keys)}, because no list item in the file matches the stored item one to one; if the item still exists, set its secret again, and give each item a unique "name"`,
-  'secret-adopted': ({ keys }) =>
-    `the stored ${listSecrets(keys)} belonged to no list item, so the new item at that position takes over; if it needs another secret, set that with raftline set`,
+  'secret-misplaced': ({ keys }) =>
+    `this leaves the ${listSecrets(keys)} in place, but the list item there is not the one that was stored; if the item needs another secret, store that with raftline set`,
   'secret-replaced': ({ keys }) =>
     `the text of the file replaces the stored ${listSecrets(keys)}; leave a placeholder blank in the file, and restore a secret with ${RESTORE}`,
   'secret-empty': ({ keys }) =>

@@ -115,7 +115,7 @@ describe(
     it('a secret that was set before its item goes to the item at its position, with a warning', async () => {
       await cluster.client().set('/p/db[0]/password', 'p0');
       expect(await importText('properties', FORMATS.properties(withBlanks([A])))).to.include(
-        'belonged to no list item',
+        'is not the one that was stored',
       );
       expect(await stored('db[0]/password')).to.equal('p0');
     });

@@ -252,6 +252,18 @@ describe('the plan of a promotion', () => {
     expect(describeFindings(planned.findings, 'cli').join()).not.to.include('--include-encrypted');
   });
 
+  it('finds a secret that stays in a list of properties while its item is replaced', () => {
+    const stored = { 'db[0]/name': 'a', 'db[0]/password': SECRET };
+    const findingsWith = (name: string) => {
+      const values = versionsOf({ 'db[0]/name': name, 'db[0]/pool': '5', 'db[0]/password': OTHER_SECRET });
+      return findingsOf(
+        planOf(stored, { kind: 'promote', values, selects: () => true, exclusion: new PathPatterns() }),
+      );
+    };
+    expect(findingsWith('a')).to.deep.equal([]);
+    expect(findingsWith('b')).to.deep.equal(['secret-misplaced /p/db[0]/password']);
+  });
+
   it('finds the tail of a list of properties that the source has shortened', () => {
     expect(findingsAfter(hosts, { 'hosts[0]': 'x' })).to.deep.equal(['stale-properties /p/hosts[1]']);
     expect(findingsAfter(hosts, { 'hosts[0]': 'a' })).to.deep.equal(['stale-properties /p/hosts[1]']);
