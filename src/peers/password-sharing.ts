@@ -3,10 +3,17 @@ import type { Security } from '../net/security.ts';
 import type { VerifiedPassword, VerifiedPasswords } from '../net/verified-passwords.ts';
 import type { Frame } from '../ports/transport.ts';
 import { isLoopback, parseAddress } from '../wire/address.ts';
-import type { PeerLink } from './peers.ts';
 
 /** About 35 kB, or 50 kB when sealed. */
 const ENTRIES_PER_FRAME = 250;
+
+/** The part of a `PeerLink` that decides whether and how it carries passwords. */
+export interface PasswordLink {
+  readonly isEncrypted?: boolean;
+  /** Whether the link is up, and the peer knows the `passwords` message. Versions before 0.9.0 would disconnect. */
+  readonly acceptsPasswords?: boolean;
+  send(frame: Frame): boolean;
+}
 
 /**
  * Exchanges `VerifiedPasswords` with the other nodes. A node sends all of them when a link comes up, and each new one at
@@ -26,7 +33,7 @@ export class PasswordSharing {
 
   /** Sends these entries, by default all, to the peer at `address`. A lost one only costs that peer a hash. */
   send(
-    link: PeerLink,
+    link: PasswordLink,
     address: string,
     entries: Iterable<VerifiedPassword> = this.#passwords.current(),
   ): void {

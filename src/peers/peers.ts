@@ -25,7 +25,7 @@ import {
   storeAnnouncedHold,
   targetMismatch,
 } from './handshake.ts';
-import type { PasswordSharing } from './password-sharing.ts';
+import type { PasswordLink, PasswordSharing } from './password-sharing.ts';
 import { StallDetector } from './stall-detector.ts';
 
 /** How long connections to a removed node stay open, so that pending requests can complete. */
@@ -34,13 +34,10 @@ const LINGER_MS = 1_000;
 const log = logger('peers');
 
 /** An outbound connection to a peer, which reconnects whenever it breaks. */
-export interface PeerLink {
+export interface PeerLink extends PasswordLink {
   readonly isUp: boolean;
   /** The last attempt reached the peer, but one side rejected the other. */
   readonly isRejected?: boolean;
-  readonly isEncrypted?: boolean;
-  /** Whether the link is up, and the peer knows the `passwords` message. Versions before 0.9.0 would disconnect. */
-  readonly acceptsPasswords?: boolean;
   /** Sends a frame. Returns false if it is known to have been dropped. */
   send(frame: Frame): boolean;
   /**

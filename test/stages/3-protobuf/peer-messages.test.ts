@@ -14,7 +14,15 @@ import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts'
 import { checkRequest } from '../../../src/wire/request.ts';
 
 /** The peer messages besides those of the Raft core: the handshake, forwarding, and those of stage 2. */
-const OTHER_MESSAGE_TYPES = ['greeting', 'welcome', 'forward', 'forwarded', 'replicate', 'replicated'];
+const OTHER_MESSAGE_TYPES = [
+  'greeting',
+  'welcome',
+  'passwords',
+  'forward',
+  'forwarded',
+  'replicate',
+  'replicated',
+];
 
 /** The fields that the codec translates, by their names in a frame. */
 const TRANSLATED_SAMPLES: Record<string, [string, unknown]> = {
