@@ -63,7 +63,7 @@ describe(
 
     for (const [format, print] of Object.entries(FORMATS))
       for (const [title, before, after, expected] of CASES)
-        it(`${format}: ${title}`, async () => {
+        long.it(`${format}: ${title}`, async () => {
           await importText(format, print(withPasswords(before)));
           const err = await importText(format, print(withBlanks(after)), '--prune');
           const passwordOf = async (_: Item, index: number) =>
@@ -78,7 +78,7 @@ describe(
           if (dropped.length === 0 && !expected.includes('')) expect(err).to.equal('');
         });
 
-    it('without --prune, a shifted property keeps its secret, also beside its stale copy', async () => {
+    long.it('without --prune, a shifted property keeps its secret, also beside its stale copy', async () => {
       await importText('properties', FORMATS.properties(withPasswords([A, B])));
       for (const run of ['first', 'second']) {
         await importText('properties', FORMATS.properties([B]));
@@ -95,33 +95,42 @@ describe(
       });
     });
 
-    it('secrets follow the items of nested lists of properties, and stay if a file changes one member', async () => {
-      const user = (db: number, index: number, name: string, password = '') =>
-        `db[${db}].users[${index}].name=${name}\ndb[${db}].users[${index}].password=${password}\n`;
-      await importText('properties', `db[0].name=main\n${user(0, 0, 'ann', 'p0')}${user(0, 1, 'bob', 'p1')}`);
-      await importText(
-        'properties',
-        `db[0].name=new\ndb[1].name=main\n${user(1, 0, 'bob')}${user(1, 1, 'ann')}`,
-        '--prune',
-      );
-      expect(await importText('properties', 'db[1].users[0].role=admin')).to.equal('');
-      expect({
-        bob: await stored('db[1]/users[0]/password'),
-        ann: await stored('db[1]/users[1]/password'),
-        old: await stored('db[0]/users[0]/password'),
-      }).to.deep.equal({ bob: 'p1', ann: 'p0', old: null });
-    });
+    long.it(
+      'secrets follow the items of nested lists of properties, and stay if a file changes one member',
+      async () => {
+        const user = (db: number, index: number, name: string, password = '') =>
+          `db[${db}].users[${index}].name=${name}\ndb[${db}].users[${index}].password=${password}\n`;
+        await importText(
+          'properties',
+          `db[0].name=main\n${user(0, 0, 'ann', 'p0')}${user(0, 1, 'bob', 'p1')}`,
+        );
+        await importText(
+          'properties',
+          `db[0].name=new\ndb[1].name=main\n${user(1, 0, 'bob')}${user(1, 1, 'ann')}`,
+          '--prune',
+        );
+        expect(await importText('properties', 'db[1].users[0].role=admin')).to.equal('');
+        expect({
+          bob: await stored('db[1]/users[0]/password'),
+          ann: await stored('db[1]/users[1]/password'),
+          old: await stored('db[0]/users[0]/password'),
+        }).to.deep.equal({ bob: 'p1', ann: 'p0', old: null });
+      },
+    );
 
-    it('a secret that was set before its item goes to the item at its position, with a warning', async () => {
-      await cluster.client().set('/p/db[0]/password', 'p0');
-      expect(await importText('properties', FORMATS.properties(withBlanks([A])))).to.include(
-        'is not the one that was stored',
-      );
-      expect(await stored('db[0]/password')).to.equal('p0');
-    });
+    long.it(
+      'a secret that was set before its item goes to the item at its position, with a warning',
+      async () => {
+        await cluster.client().set('/p/db[0]/password', 'p0');
+        expect(await importText('properties', FORMATS.properties(withBlanks([A])))).to.include(
+          'is not the one that was stored',
+        );
+        expect(await stored('db[0]/password')).to.equal('p0');
+      },
+    );
 
     for (const blank of ['""', 'null'])
-      it(`warns once that ${blank} creates an empty secret`, async () => {
+      long.it(`warns once that ${blank} creates an empty secret`, async () => {
         const run = () => importText('yaml', `password: ${blank}`, '--exact');
         expect(await run()).to.include('creates the empty secret "/p/password"');
         expect(await run()).to.equal('');
