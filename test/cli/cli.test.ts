@@ -18,7 +18,7 @@ import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import {
   InProcessProgram,
@@ -101,7 +101,7 @@ describe(
       expect((await run(['set', '/new', 'b', '--if-changed'])).status).to.equal(0);
     });
 
-    it('remove --prefix requires --yes if the prefix matches all keys', async () => {
+    slow.it('remove --prefix requires --yes if the prefix matches all keys', async () => {
       for (let n = 0; n < 12; n += 1) await run(['set', `/many/${n}`, '']);
       for (const prefix of ['', '/', '//']) {
         const { status, err } = await run(['remove', prefix, '--prefix']);
@@ -271,7 +271,7 @@ describe(
         expect(await run([word])).to.deep.equal({ status: 0, out: `${VERSION}\n`, err: '' });
     });
 
-    it('the help text of a shared flag is specific to each command', async () => {
+    slow.it('the help text of a shared flag is specific to each command', async () => {
       const commands = await loadClientCommands();
       const flagOf = (name: string, flag: string) =>
         commands.find(command => command.name === name)?.flags[flag]?.about;

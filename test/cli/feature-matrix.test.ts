@@ -16,7 +16,7 @@ import {
   startHeldAt,
   waitForLatestLevel,
 } from '../shared/features.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { Program, runInProcess } from '../shared/program.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -217,11 +217,14 @@ const auth: Feature = {
       expect(status).to.equal(0);
     });
 
-    it('env and export --as accept a permitted prefix even if its trailing slash is omitted', async () => {
-      await admin.set('/app/slash', '1');
-      expect(await cluster.run('env', '/app')).to.include({ status: 0 });
-      expect(await cluster.run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
-    });
+    slow.it(
+      'env and export --as accept a permitted prefix even if its trailing slash is omitted',
+      async () => {
+        await admin.set('/app/slash', '1');
+        expect(await cluster.run('env', '/app')).to.include({ status: 0 });
+        expect(await cluster.run('export', '/app', '--as', '/copy')).to.include({ status: 0 });
+      },
+    );
 
     long.it('when a permission is revoked, watching commands exit with 4', async () => {
       await admin.request('set-role', {
@@ -276,20 +279,23 @@ function quotas(): Feature {
       'set {p}b 3 --ttl 600': [0, 'for 600 s'],
     },
     tests() {
-      it('render --watch reports a key that it cannot watch, and catches up when the quota is raised', async () => {
-        await seed(admin, '/watched/', '1');
-        const template = cluster.write('two.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
-        const out = cluster.path('two');
-        const program = cluster.launch('render', template, '--out', out, '--watch');
-        await waitForFile(out, '12');
-        await eventually('it warns', () => program.errors.includes('watch quota is exhausted'));
-        await admin.request('set-role', { role: 'app', limits: { watches: 2 } });
-        await admin.set('/watched/a', '3');
-        await admin.set('/watched/b', '4');
-        await waitForFile(out, '34');
-        await program.terminate();
-        await admin.request('set-role', { role: 'app', limits: { watches: 1 } });
-      });
+      slow.it(
+        'render --watch reports a key that it cannot watch, and catches up when the quota is raised',
+        async () => {
+          await seed(admin, '/watched/', '1');
+          const template = cluster.write('two.liquid', '{{ "/watched/a" | key }}{{ "/watched/b" | key }}');
+          const out = cluster.path('two');
+          const program = cluster.launch('render', template, '--out', out, '--watch');
+          await waitForFile(out, '12');
+          await eventually('it warns', () => program.errors.includes('watch quota is exhausted'));
+          await admin.request('set-role', { role: 'app', limits: { watches: 2 } });
+          await admin.set('/watched/a', '3');
+          await admin.set('/watched/b', '4');
+          await waitForFile(out, '34');
+          await program.terminate();
+          await admin.request('set-role', { role: 'app', limits: { watches: 1 } });
+        },
+      );
     },
   };
 }
@@ -303,7 +309,7 @@ const leasedKeys: Feature = {
     ...outcomesOf(/^(diff|rollback|promote)/, [0, 'left out because of a lease']),
   },
   tests() {
-    it('edit --keep-lease, add and move keep the lease of a key', async () => {
+    slow.it('edit --keep-lease, add and move keep the lease of a key', async () => {
       const { lease } = await admin.grant(3_600);
       await admin.set('/leased/a', '1', { lease });
       cluster.env.VISUAL = `sh ${cluster.write('editor.sh', FILES['editor.sh'])}`;
@@ -401,19 +407,22 @@ const binaryValues: Feature = {
 const namespaces: Feature = {
   seed: prefix => seed(admin.namespace(prefix), '/', 'one'),
   tests() {
-    it('lock, elect and services do not see the locks, elections and services of a namespace', async () => {
-      const shop = admin.namespace('/shop/');
-      await shop.lock('job', { ttl: 600 });
-      await shop.elect('job', 'shop', { ttl: 600 });
-      await shop.register('job', { id: 'one', address: '127.0.0.1:80' }, { ttl: 600 });
-      expect(await cluster.run('lock', 'job', '--ttl', '600', '--', 'true')).to.include({ status: 0 });
-      expect(await cluster.run('elect', 'job')).to.include({ status: 1 });
-      expect(await cluster.run('services', 'job')).to.include({ status: 1 });
-      expect(await cluster.run('export', '/shop/'), 'their keys have leases').to.include({
-        status: 0,
-        out: '',
-      });
-    });
+    slow.it(
+      'lock, elect and services do not see the locks, elections and services of a namespace',
+      async () => {
+        const shop = admin.namespace('/shop/');
+        await shop.lock('job', { ttl: 600 });
+        await shop.elect('job', 'shop', { ttl: 600 });
+        await shop.register('job', { id: 'one', address: '127.0.0.1:80' }, { ttl: 600 });
+        expect(await cluster.run('lock', 'job', '--ttl', '600', '--', 'true')).to.include({ status: 0 });
+        expect(await cluster.run('elect', 'job')).to.include({ status: 1 });
+        expect(await cluster.run('services', 'job')).to.include({ status: 1 });
+        expect(await cluster.run('export', '/shop/'), 'their keys have leases').to.include({
+          status: 0,
+          out: '',
+        });
+      },
+    );
   },
 };
 
@@ -432,14 +441,19 @@ function restoredCluster(): Feature {
     },
     seed: async prefix => NEW_CLUSTER_OFFSET + (revisions.get(prefix) ?? 0),
     tests() {
-      it('get --rev and export --rev read the revisions that history lists from before the restore', async () => {
-        const listed = (await cluster.run('history', '/past/a')).out.trimEnd().split('\n');
-        expect(listed).to.have.length(3);
-        for (const [rev = '', , value] of listed.map(line => line.split('\t'))) {
-          expect((await cluster.run('get', '/past/a', '--rev', rev)).out).to.equal(`${value}\n`);
-          expect((await cluster.run('export', '/past/', '--rev', rev)).out).to.include(`"value":"${value}"`);
-        }
-      });
+      slow.it(
+        'get --rev and export --rev read the revisions that history lists from before the restore',
+        async () => {
+          const listed = (await cluster.run('history', '/past/a')).out.trimEnd().split('\n');
+          expect(listed).to.have.length(3);
+          for (const [rev = '', , value] of listed.map(line => line.split('\t'))) {
+            expect((await cluster.run('get', '/past/a', '--rev', rev)).out).to.equal(`${value}\n`);
+            expect((await cluster.run('export', '/past/', '--rev', rev)).out).to.include(
+              `"value":"${value}"`,
+            );
+          }
+        },
+      );
 
       it('a read at a revision from before the restore fails if the key was overwritten later, and succeeds otherwise', async () => {
         const [first, , last] = overwrites.map(String);

@@ -4,7 +4,7 @@ import { type Client, type ClientError, connect, type WatchUpdate } from '../../
 import { restore } from '../../src/disk/restore.ts';
 import { snapshotPath } from '../../src/disk/snapshot-files.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -79,8 +79,9 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    it('locks, leases and caches of the old cluster are reported as lost', () =>
-      expectOldStateIsLost(cluster, () => cluster.client()));
+    slow.it('locks, leases and caches of the old cluster are reported as lost', () =>
+      expectOldStateIsLost(cluster, () => cluster.client()),
+    );
 
     long.it(
       'after a restore from a backup, a watch resets to the restored keys, and fencing tokens keep increasing',
@@ -135,7 +136,7 @@ describe(
       expect((await client.get('/app/stock')).value).to.equal('2');
     });
 
-    it('locks, leases and watches survive a restart of the node', async () => {
+    slow.it('locks, leases and watches survive a restart of the node', async () => {
       const client = cluster.client();
       const lease = await client.lease(60);
       const lock = await client.lock('job');

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import type { Client, Lock } from '../../client/client.ts';
-import { long } from '../shared/long.ts';
+import { slow } from '../shared/long.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -48,7 +48,7 @@ describe(
       lead: (client, onAcquired) => client.lead('racing', '', async () => onAcquired()),
     };
     for (const [name, acquire] of Object.entries(acquisitions)) {
-      long.unless(name === 'withLock')(
+      slow.orLong(name !== 'withLock')(
         `${name} acquires nothing once the client is closing, at whichever step it is`,
         async () => {
           for (let delayMs = 0; delayMs < ACQUISITION_MS; delayMs += 0.5) {

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { EncryptedPrefixes } from '../../client/encryption/encrypted-prefixes.ts';
 import type { Reply } from '../../client/link.ts';
 import { eventually } from '../shared/cluster.ts';
+import { slow } from '../shared/long.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -75,13 +76,13 @@ describe(
       await eventually('the leader steps down', async () => (await cluster.status(leader)).leader === null);
     });
 
-    it('validates a value with a stale read', async () => {
+    slow.it('validates a value with a stale read', async () => {
       const request = { key: '/app/port', value: 'x', read: 'stale' } as const;
       const { violations } = await cluster.client([survivor]).request('validate', request);
       expect(violations).to.have.nested.property('[0].rule', 'type');
     });
 
-    it('gets NOT_LEADER for a write that must not be forwarded', async () => {
+    slow.it('gets NOT_LEADER for a write that must not be forwarded', async () => {
       const write = { key: '/app/port', value: '1', forward: false };
       const reply = cluster.client([survivor], { session: false }).request('set', write);
       expect(await reply.catch(error => error)).to.include({ code: 'NOT_LEADER' });

@@ -8,7 +8,7 @@ import { Rng } from '../../sim/core/rng.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { cheapHash } from '../shared/passwords.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
@@ -95,7 +95,7 @@ describe('a client with encrypted values', function () {
       .and.not.include('hunter2');
   });
 
-  it('sends no plain text, even in its first request, and no extra request for other keys', async () => {
+  slow.it('sends no plain text, even in its first request, and no extra request for other keys', async () => {
     const opsOf = async (session: boolean) =>
       (await sentBy({ session }, client => client.set('/other', 'x'))).match(/"op":"\w+"/g);
     const before = [await opsOf(true), await opsOf(false)];
@@ -112,26 +112,29 @@ describe('a client with encrypted values', function () {
     }
   });
 
-  it('sends each request as it was when it was made, although the caller reuses its objects', async () => {
-    await encrypt();
-    const values = { '/a': 'first', '/app/password': 'hunter2', '/b': 'last' };
-    for (const session of [true, false]) {
-      const sent = await sentBy({ session, identity }, async client => {
-        await client.remove({ prefix: '/' });
-        const step = { op: 'set' as const, key: '', value: '' };
-        const write = ([key, value]: [string, string]) =>
-          client.txn({
-            else: [Object.assign(step, { key, value })],
-            if: [{ key: '/none', exists: true }],
-            then: [],
-          });
-        await Promise.all(Object.entries(values).map(write));
-        for (const [key, value] of Object.entries(values))
-          expect(await client.get(key)).to.include({ value });
-      });
-      expect(sent).to.not.include('hunter2');
-    }
-  });
+  slow.it(
+    'sends each request as it was when it was made, although the caller reuses its objects',
+    async () => {
+      await encrypt();
+      const values = { '/a': 'first', '/app/password': 'hunter2', '/b': 'last' };
+      for (const session of [true, false]) {
+        const sent = await sentBy({ session, identity }, async client => {
+          await client.remove({ prefix: '/' });
+          const step = { op: 'set' as const, key: '', value: '' };
+          const write = ([key, value]: [string, string]) =>
+            client.txn({
+              else: [Object.assign(step, { key, value })],
+              if: [{ key: '/none', exists: true }],
+              then: [],
+            });
+          await Promise.all(Object.entries(values).map(write));
+          for (const [key, value] of Object.entries(values))
+            expect(await client.get(key)).to.include({ value });
+        });
+        expect(sent).to.not.include('hunter2');
+      }
+    },
+  );
 
   it('keeps a condition that has a toJSON method when it encrypts', async () => {
     await encrypt();
@@ -149,7 +152,7 @@ describe('a client with encrypted values', function () {
     });
   });
 
-  it('lets the node reject a lease that is an object, also behind a secret', async () => {
+  slow.it('lets the node reject a lease that is an object, also behind a secret', async () => {
     await encrypt();
     await using(reader(), async client => {
       const secret = client.set('/app/password', 'hunter2');
@@ -188,16 +191,19 @@ describe('a client with encrypted values', function () {
     },
   );
 
-  it('rejects a secret with TOO_LARGE, whether it exceeds the line before or only after its encryption', async () => {
-    await encrypt();
-    await using(reader(), async client => {
-      await client.policies();
-      for (const length of [450_000, 700_000])
-        expect(await failureOf(client.set('/app/password', 'я'.repeat(length)))).to.include({
-          code: 'TOO_LARGE',
-        });
-    });
-  });
+  slow.it(
+    'rejects a secret with TOO_LARGE, whether it exceeds the line before or only after its encryption',
+    async () => {
+      await encrypt();
+      await using(reader(), async client => {
+        await client.policies();
+        for (const length of [450_000, 700_000])
+          expect(await failureOf(client.set('/app/password', 'я'.repeat(length)))).to.include({
+            code: 'TOO_LARGE',
+          });
+      });
+    },
+  );
 
   describe('beside large schemas', () => {
     const schema = { description: 'x'.repeat(20_000), properties: { password: { maxLength: 9 } } };
@@ -209,7 +215,7 @@ describe('a client with encrypted values', function () {
       await encrypt();
     });
 
-    it('a write that needs no encryption reads no schema', async () => {
+    slow.it('a write that needs no encryption reads no schema', async () => {
       const { sent, received } = await trafficOf({}, client => client.set('/app/size', '1'));
       expect(sent.length + received.length).to.be.below(5_000);
     });

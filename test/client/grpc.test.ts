@@ -7,7 +7,7 @@ import { ClientError, connect } from '../../client/client.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { type RunResult, raftline } from '../shared/program.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -29,7 +29,7 @@ describe('the client over gRPC', () => {
   const run = (...args: string[]): Promise<RunResult> =>
     raftline([...args, '--address', address, ...LONG_TIMEOUT]);
 
-  it('a timeout may exceed the Node.js timer limit', async () => {
+  slow.it('a timeout may exceed the Node.js timer limit', async () => {
     const client = connect(address, { timeout: 60_000 });
     try {
       expect((await client.get('/none', { timeout: 9_000_000_000 })).value).to.equal(null);

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect } from '../../client/client.ts';
 import { eventually } from '../shared/cluster.ts';
+import { slow } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -22,7 +23,7 @@ describe(
       expect(await failureOf<ClientError>(withTtlAndLease)).to.include({ code: 'BAD_REQUEST' });
     });
 
-    it('only one of several concurrent creates of a key succeeds', async () => {
+    slow.it('only one of several concurrent creates of a key succeeds', async () => {
       const clients = Array.from({ length: 5 }, () => cluster.client());
       const created = await Promise.all(
         clients.map((client, index) => client.create('/short/new', String(index))),
@@ -71,7 +72,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forSuite();
 
-    it('a namespace stores its keys under its prefix, with or without a leading slash', async () => {
+    slow.it('a namespace stores its keys under its prefix, with or without a leading slash', async () => {
       const client = cluster.client();
       const app = client.namespace('/app/');
       await client.set('/other', '1');
@@ -101,36 +102,39 @@ describe(
       );
     });
 
-    it('conditions, transactions, watches, caches and settings are scoped to the namespace', async () => {
-      const client = cluster.client();
-      const app = client.namespace('/full/');
-      const cache = app.cached('');
-      const settings = app.settings('', { size: 1 });
-      await Promise.all([cache.ready, settings.$ready]);
-      const updates = app.watch('/', { initial: true });
-      expect((await updates.next()).value).to.deep.include({ type: 'reset', entries: [] });
-      await app.transaction(async tx => {
-        tx.set('size', String(Number(await tx.get('size')) + 5));
-      });
-      const { value } = await updates.next();
-      expect(value?.type === 'events' && value.events[0]).to.include({ key: '/size', value: '5' });
-      await updates.return();
-      await eventually(
-        'the cache and the settings have the value',
-        () => cache.get('size') === '5' && settings.size === 5,
-      );
-      const condition = { key: 'size', value: '5' };
-      const { results } = await app.txn({
-        if: condition,
-        then: [
-          { op: 'get', key: '/size' },
-          { op: 'list', values: true },
-        ],
-      });
-      expect(results[0]).to.include({ key: '/size', value: '5' });
-      expect(results[1]?.entries).to.have.length(1);
-      expect((await app.set('other', '1', { if: condition })).ok).to.equal(true);
-    });
+    slow.it(
+      'conditions, transactions, watches, caches and settings are scoped to the namespace',
+      async () => {
+        const client = cluster.client();
+        const app = client.namespace('/full/');
+        const cache = app.cached('');
+        const settings = app.settings('', { size: 1 });
+        await Promise.all([cache.ready, settings.$ready]);
+        const updates = app.watch('/', { initial: true });
+        expect((await updates.next()).value).to.deep.include({ type: 'reset', entries: [] });
+        await app.transaction(async tx => {
+          tx.set('size', String(Number(await tx.get('size')) + 5));
+        });
+        const { value } = await updates.next();
+        expect(value?.type === 'events' && value.events[0]).to.include({ key: '/size', value: '5' });
+        await updates.return();
+        await eventually(
+          'the cache and the settings have the value',
+          () => cache.get('size') === '5' && settings.size === 5,
+        );
+        const condition = { key: 'size', value: '5' };
+        const { results } = await app.txn({
+          if: condition,
+          then: [
+            { op: 'get', key: '/size' },
+            { op: 'list', values: true },
+          ],
+        });
+        expect(results[0]).to.include({ key: '/size', value: '5' });
+        expect(results[1]?.entries).to.have.length(1);
+        expect((await app.set('other', '1', { if: condition })).ok).to.equal(true);
+      },
+    );
 
     it('a transaction in a namespace reads what it has written, with or without a slash before the key', async () => {
       const app = cluster.client().namespace('/spelt/');
@@ -146,7 +150,7 @@ describe(
       expect((await app.get('a')).value).to.equal(null);
     });
 
-    it('locks, elections and services in a namespace are separate from those outside it', async () => {
+    slow.it('locks, elections and services in a namespace are separate from those outside it', async () => {
       const client = cluster.client();
       const app = client.namespace('/apart/');
       const outer = await client.lock('job');

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -15,27 +15,30 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forSuite();
 
-    it('connected and disconnected events report the node address and the reason for a disconnect', async () => {
-      const [first = '', ...others] = cluster.ids;
-      const addressOf = (id: string) => cluster.address(id);
-      const client = cluster.client();
-      const events: string[] = [];
-      client.on('connected', ({ address }) => events.push(`connected ${address}`));
-      client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
-      await client.set('/a', '1');
-      await eventually('the first connection is reported', () => events.length > 0);
-      expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
-      cluster.node(first).kill();
-      await client.set('/a', '2');
-      await eventually('the next connection is reported', () => events.length > 2);
-      expect(events[1]).to.match(
-        new RegExp(`^disconnected ${addressOf(first)} (closed|reset) the connection`),
-      );
-      expect(others.map(id => `connected ${addressOf(id)}`)).to.include(events[2]);
-      const { length } = events;
-      await client.close();
-      expect(events, 'closing it is no news').to.have.length(length);
-    });
+    slow.it(
+      'connected and disconnected events report the node address and the reason for a disconnect',
+      async () => {
+        const [first = '', ...others] = cluster.ids;
+        const addressOf = (id: string) => cluster.address(id);
+        const client = cluster.client();
+        const events: string[] = [];
+        client.on('connected', ({ address }) => events.push(`connected ${address}`));
+        client.on('disconnected', ({ address, reason }) => events.push(`disconnected ${address} ${reason}`));
+        await client.set('/a', '1');
+        await eventually('the first connection is reported', () => events.length > 0);
+        expect(events).to.deep.equal([`connected ${addressOf(first)}`]);
+        cluster.node(first).kill();
+        await client.set('/a', '2');
+        await eventually('the next connection is reported', () => events.length > 2);
+        expect(events[1]).to.match(
+          new RegExp(`^disconnected ${addressOf(first)} (closed|reset) the connection`),
+        );
+        expect(others.map(id => `connected ${addressOf(id)}`)).to.include(events[2]);
+        const { length } = events;
+        await client.close();
+        expect(events, 'closing it is no news').to.have.length(length);
+      },
+    );
 
     it('an unreachable cluster is reported once', async () => {
       const addresses = [await freeAddress(), await freeAddress()];
@@ -47,7 +50,7 @@ describe(
       await client.close();
     });
 
-    it('a listener is notified of each new leader until it is removed', async () => {
+    slow.it('a listener is notified of each new leader until it is removed', async () => {
       const [leader = ''] = await cluster.idsFromLeader();
       const client = cluster.client(cluster.ids.filter(id => id !== leader));
       const leaders: (string | null)[] = [];

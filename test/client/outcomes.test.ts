@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { ClientError } from '../../client/client.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -10,15 +10,18 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forSuite();
 
-    it('a write at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome', async () => {
-      const [leader = '', ...others] = await cluster.idsFromLeader();
-      const client = cluster.client([leader], { session: false });
-      await client.set('/cut/a', '1');
-      cluster.partition([[leader], others]);
-      const lost = await failureOf<ClientError>(client.set('/cut/a', '2'));
-      expect(lost).to.include({ code: 'LEADER_LOST', definite: false });
-      expect(lost.failure.leader).to.equal(null);
-    });
+    slow.it(
+      'a write at a leader that becomes isolated fails with LEADER_LOST and an unknown outcome',
+      async () => {
+        const [leader = '', ...others] = await cluster.idsFromLeader();
+        const client = cluster.client([leader], { session: false });
+        await client.set('/cut/a', '1');
+        cluster.partition([[leader], others]);
+        const lost = await failureOf<ClientError>(client.set('/cut/a', '2'));
+        expect(lost).to.include({ code: 'LEADER_LOST', definite: false });
+        expect(lost.failure.leader).to.equal(null);
+      },
+    );
 
     long.it('the outcome of a write is unknown if it was sent, and definite if it was not', async () => {
       const client = cluster.client();

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { Client } from '../../client/client.ts';
+import { slow } from '../shared/long.ts';
 import { advance, now, simulated, simulation } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -22,7 +23,7 @@ describe(
       'a lock with a limited wait': client => client.withLock('free', () => {}, { wait: 1 }),
     };
     for (const [name, call] of Object.entries(calls)) {
-      it(`${name} succeeds on the same connection, at whichever step the pause begins`, async () => {
+      slow.it(`${name} succeeds on the same connection, at whichever step the pause begins`, async () => {
         for (let delayMs = 0; delayMs < 8; delayMs += 1) {
           const client = cluster.client();
           client.on('disconnected', ({ reason }) => expect.fail(reason));

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { expect } from 'chai';
 import type { Client } from '../../client/client.ts';
 import { countReferences } from '../../sim/applications/application.ts';
+import { slow } from '../shared/long.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -28,7 +29,7 @@ describe(
       });
     }
 
-    it('any number of waiters share one listener, and are all aborted', async () => {
+    slow.it('any number of waiters share one listener, and are all aborted', async () => {
       const client = cluster.client();
       const controller = new AbortController();
       const { signal } = controller;

@@ -9,7 +9,7 @@ import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import { startStore, type TestStore } from '../../client/testing.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
@@ -56,7 +56,7 @@ describe('startStore: a store for application tests', function () {
     return client;
   }
 
-  it('a new store accepts writes at once, and several stores have separate data', async () => {
+  slow.it('a new store accepts writes at once, and several stores have separate data', async () => {
     const stores = await Promise.all([start(), start()]);
     for (const [index, store] of stores.entries()) await clientOf(store).set('/which', String(index));
     const values = stores.map(async store => (await clientOf(store).get('/which')).value);

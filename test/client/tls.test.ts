@@ -5,11 +5,11 @@ import { RawLineConnection } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { TestCertificates } from '../shared/certificates.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { raftline, runInProcess } from '../shared/program.ts';
 
-describe('a client over TLS', () => {
+slow.describe('a client over TLS', () => {
   let certificates: TestCertificates;
   let untrustedCertificates: TestCertificates;
   let node: RunningNode;

@@ -10,7 +10,7 @@ import { Security } from '../../src/net/security.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { runInProcess } from '../shared/program.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { advance, simulated, simulation } from '../shared/simulated.ts';
@@ -111,7 +111,7 @@ describe(
       expect(existsSync(file)).to.equal(false);
     });
 
-    it('a joining node rejects seed addresses that belong to two clusters', async () => {
+    slow.it('a joining node rejects seed addresses that belong to two clusters', async () => {
       const secretFile = join(cluster.temporaryDirectory, 'secret');
       writeFileSync(secretFile, 'a secret that is long enough');
       const security = new Security('c', { secretFile, isInsecure: true });

@@ -12,7 +12,7 @@ import { addEventsListener } from '../../src/ports/events.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { forkNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
 import { type RunOptions, runInProcess } from '../shared/program.ts';
@@ -68,30 +68,33 @@ describe(
         .and.not.include('wrong password');
     });
 
-    it('a client and its watches log in again with the new password after the password file changes', async () => {
-      const file = join(cluster.temporaryDirectory, 'password');
-      writeFileSync(file, 'first\n', { mode: 0o600 });
-      process.env.RAFTLINE_PASSWORD_FILE = file;
-      try {
-        const app = clientOf({ user: 'app' });
-        const stop = new AbortController();
-        const updates = app.watch('/jobs/', { signal: stop.signal });
-        const seenUpdates: WatchUpdate[] = [];
-        const listening = (async () => {
-          for await (const update of updates) seenUpdates.push(update);
-        })().catch(error => error);
-        await app.set('/jobs/a', 'before');
-        await eventually('the watch receives an event', () => seenUpdates.length > 0);
-        writeFileSync(file, 'second\n');
-        await root.request('set-user', { user: 'app', hash: cheapHash('second') });
-        await app.set('/jobs/a', 'after');
-        await eventually('the watch continues', () => seenUpdates.length > 1);
-        stop.abort();
-        expect((await listening).name).to.equal('AbortError');
-      } finally {
-        delete process.env.RAFTLINE_PASSWORD_FILE;
-      }
-    });
+    slow.it(
+      'a client and its watches log in again with the new password after the password file changes',
+      async () => {
+        const file = join(cluster.temporaryDirectory, 'password');
+        writeFileSync(file, 'first\n', { mode: 0o600 });
+        process.env.RAFTLINE_PASSWORD_FILE = file;
+        try {
+          const app = clientOf({ user: 'app' });
+          const stop = new AbortController();
+          const updates = app.watch('/jobs/', { signal: stop.signal });
+          const seenUpdates: WatchUpdate[] = [];
+          const listening = (async () => {
+            for await (const update of updates) seenUpdates.push(update);
+          })().catch(error => error);
+          await app.set('/jobs/a', 'before');
+          await eventually('the watch receives an event', () => seenUpdates.length > 0);
+          writeFileSync(file, 'second\n');
+          await root.request('set-user', { user: 'app', hash: cheapHash('second') });
+          await app.set('/jobs/a', 'after');
+          await eventually('the watch continues', () => seenUpdates.length > 1);
+          stop.abort();
+          expect((await listening).name).to.equal('AbortError');
+        } finally {
+          delete process.env.RAFTLINE_PASSWORD_FILE;
+        }
+      },
+    );
 
     it('a request that was rejected under the old password is retried after the client logs in again', async () => {
       const file = join(cluster.temporaryDirectory, 'next-password');
@@ -153,7 +156,7 @@ describe(
       expect([listed, denied, whoami, wrongPassword].map(({ err }) => err).join()).not.to.include('typed');
     });
 
-    it('whoami reports a rejected login', async () => {
+    slow.it('whoami reports a rejected login', async () => {
       const env = { RAFTLINE_ADDRESS: cluster.address('n1'), RAFTLINE_PASSWORD: 'wrong' };
       const wrongPassword = await run(['whoami', '--user', 'app'], { env });
       expect(wrongPassword.out).to.equal(
@@ -232,7 +235,7 @@ describe(
   }),
 );
 
-describe('the client with a user and password, on real sockets', () => {
+slow.describe('the client with a user and password, on real sockets', () => {
   const closeLater = closeAfterEach();
   const cluster = new TestCluster();
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { ClientError } from '../../client/client.ts';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -64,7 +64,7 @@ describe(
       },
     );
 
-    it('a call that waits for the cluster ends when it is aborted or the client is closed', async () => {
+    slow.it('a call that waits for the cluster ends when it is aborted or the client is closed', async () => {
       for (const node of cluster.nodes) node.kill();
       const client = cluster.client();
       const stop = new AbortController();

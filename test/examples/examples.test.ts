@@ -4,7 +4,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { long, RUNS_LONG_TESTS } from '../shared/long.ts';
+import { long, RUNS_LONG_TESTS, slow } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -129,7 +129,7 @@ describe('the examples', function () {
   });
 
   for (const [index, [file, lines]] of Object.entries(EXAMPLES).entries()) {
-    long.unless(index === 0)(`${file} prints what is expected, also when it is run again`, async () => {
+    slow.orLong(index !== 0)(`${file} prints what is expected, also when it is run again`, async () => {
       for (let n = 0; n < 2; n += 1) {
         const { lines: found, ...end } = await outputOf(process.execPath, [join(directory, file)]);
         expect(end, found.join('\n')).to.deep.equal({ status: 0, errors: '' });

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { sep } from 'node:path';
 import { expect } from 'chai';
+import { slow } from '../shared/long.ts';
 
 const SOURCE = new URL('../../../src/', import.meta.url);
 /** A file that measures the heap, makes it collect garbage, or consults a guard. */
@@ -14,7 +15,7 @@ function filesWith(pattern: RegExp): string[] {
 }
 
 describe('the code that knows about the heap (see docs/design/memory.md)', () => {
-  it('at most 12 files outside the memory modules ask for room', () => {
+  slow.it('at most 12 files outside the memory modules ask for room', () => {
     const files = filesWith(ASKS_THE_HEAP).filter(path => !/^(replica\/)?memory\//.test(path));
     expect(files.length, files.join(', ')).to.be.within(1, 12);
   });

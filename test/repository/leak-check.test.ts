@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 /** The simulation comes first, since its time stands still while a child process lives. */
@@ -22,7 +22,7 @@ function runSamples(flags: readonly string[]): Promise<Report> {
 }
 
 for (const [mode, flags, declare] of [
-  ['serial', [], describe],
+  ['serial', [], slow.describe],
   ['parallel', ['--parallel', '--jobs', '2'], long.describe],
 ] as const) {
   declare(`the leak check in a ${mode} run`, () => {

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { ERRORS } from '../../src/wire/errors.ts';
 import * as limits from '../../src/wire/limits.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { slow } from '../shared/long.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -22,7 +23,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    it('a node answers the example requests as PROTOCOL.md shows', async () => {
+    slow.it('a node answers the example requests as PROTOCOL.md shows', async () => {
       expect(conversation.filter(line => line.startsWith('> '))).to.have.length.of.at.least(20);
       const client = await LineClient.connect(cluster.address('n1'));
       for (const line of conversation) {

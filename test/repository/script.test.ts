@@ -18,7 +18,7 @@ import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { expect } from 'chai';
 import { eventually } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
@@ -62,7 +62,7 @@ describe('a fresh clone', () => {
 });
 
 describe('flags that npm consumes', () => {
-  it('the error for a flag consumed by npm shows the command with --', () => {
+  slow.it('the error for a flag consumed by npm shows the command with --', () => {
     const script = join(root, 'tools', 'build', 'raftline.mjs');
     const env = { ...process.env, npm_config_secure: 'true' };
     const { status, stderr } = spawnSync(process.execPath, [script, 'start', '0'], { encoding: 'utf8', env });
@@ -72,7 +72,7 @@ describe('flags that npm consumes', () => {
 });
 
 describe('npm run client', () => {
-  it('a request as its arguments is answered with the command that sends it', () => {
+  slow.it('a request as its arguments is answered with the command that sends it', () => {
     const args = [join(root, 'tools', 'build', 'raftline.mjs'), 'client', 'set', '/app/db', 'two words'];
     const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
     expect(status).to.equal(2);
@@ -321,7 +321,7 @@ long.describe('tools/build/raftline.mjs', function () {
       write('test/quick/a.test.ts', "const title: string = 'is quick';\nit(title, () => {});\n");
       write(
         'test/slow/b.test.ts',
-        "import { long } from '../shared/long.ts';\nlong.it('is slow', () => {});\n",
+        "import { long, slow } from '../shared/long.ts';\nlong.it('is slow', () => {});\n",
       );
     });
 
@@ -338,9 +338,9 @@ long.describe('tools/build/raftline.mjs', function () {
 
     it('a stage or a file shows its titles and runs its slow tests, and the whole suite does neither', async () => {
       const rule = (declare: string, title: string) =>
-        `import { long } from '../../shared/long.ts';\ndescribe('votes', () => { ${declare}('${title}', () => {}); });\n`;
+        `import { slow } from '../../shared/long.ts';\ndescribe('votes', () => { ${declare}('${title}', () => {}); });\n`;
       write('test/stages/6-six/a.test.ts', rule('it', 'one per term'));
-      write('test/stages/6-six/b.test.ts', rule('long.ofStage.it', 'survive a crash'));
+      write('test/stages/6-six/b.test.ts', rule('slow.it', 'survive a crash'));
       const outputOf = async (...selectors: string[]) => {
         const script = new Script(project, ['test', ...selectors], env);
         expect(await script.exit, script.output).to.equal(0);

@@ -4,6 +4,7 @@ import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from './cluster.ts';
+import { slow } from './long.ts';
 import type { TestCluster } from './test-cluster.ts';
 import type { TestNode } from './test-node.ts';
 
@@ -42,7 +43,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     }
   }
 
-  it('a write at any node reaches every node', async () => {
+  slow.it('a write at any node reaches every node', async () => {
     expect(await request('n4', { op: 'set', key: '/brought/a', value: '1' })).to.include({ ok: true });
     for (const id of cluster.ids) {
       await eventually(`${id} has the value`, async () => (await valueAt(id, '/brought/a')) === '1');
@@ -51,7 +52,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     await eventually('n2 has removed the key', async () => (await valueAt('n2', '/brought/a')) === null);
   });
 
-  it('a node accepts writes at once after a long outage', async () => {
+  slow.it('a node accepts writes at once after a long outage', async () => {
     for (const id of ['n1', 'n4']) {
       await cluster.node(id).kill();
       // Long enough for the reconnect backoff of the other nodes to grow.
@@ -64,7 +65,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     }
   });
 
-  it('writes and reads work with two of five nodes down', async () => {
+  slow.it('writes and reads work with two of five nodes down', async () => {
     await cluster.node('n2').kill();
     await cluster.node('n4').kill();
     expect(await request('n5', { op: 'set', key: '/two-away', value: '1' })).to.include({ ok: true });
@@ -104,7 +105,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     expect((await reply).error).to.include({ code: 'LEADER_LOST', definite: false });
   });
 
-  it('known flaw: a failed write stays on the nodes that have applied it', async () => {
+  slow.it('known flaw: a failed write stays on the nodes that have applied it', async () => {
     await request('n1', { op: 'set', key: '/failed', value: 'old' });
     for (const id of ['n3', 'n4', 'n5']) await cluster.node(id).kill();
     const { error } = await request('n1', { op: 'set', key: '/failed', value: 'failed' });
@@ -114,7 +115,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     await eventually('n2 keeps the failed write', async () => (await valueAt('n2', '/failed')) === 'failed');
   });
 
-  it('known flaw: a restarted follower loses all its data, and never catches up', async () => {
+  slow.it('known flaw: a restarted follower loses all its data, and never catches up', async () => {
     await request('n1', { op: 'set', key: '/forgotten', value: '1' });
     await eventually('n5 has the value', async () => (await valueAt('n5', '/forgotten')) === '1');
     await cluster.node('n5').kill();
@@ -125,7 +126,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     expect(await valueAt('n5', '/forgotten')).to.equal(null);
   });
 
-  it('known flaw: nodes that diverge during a partition never converge', async () => {
+  slow.it('known flaw: nodes that diverge during a partition never converge', async () => {
     const revs = async () =>
       Promise.all(['n1', 'n5'].map(async id => (await request(id, { op: 'status' })).rev));
     const [leaderRev = 0, followerRev = 0] = await revs();
@@ -143,7 +144,7 @@ export function naiveReplication(start: () => Promise<NaiveCluster>): void {
     expect(await revs(), reason).to.deep.equal([leaderRev + 11, followerRev + 10]);
   });
 
-  it('known flaw: two updates with the same condition both succeed, and one is lost', async () => {
+  slow.it('known flaw: two updates with the same condition both succeed, and one is lost', async () => {
     const { mod } = await request('n1', { op: 'set', key: '/counter', value: '7' });
     for (const id of ['n2', 'n3', 'n4', 'n5']) cluster.delay(id, 150);
     const condition = { mod };

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { deriveClusterId } from '../../src/disk/data-directory.ts';
 import type { RunningNode } from '../../src/node/options.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { slow } from './long.ts';
 import { startNode } from './nodes.ts';
 import { simulated } from './simulated.ts';
 
@@ -39,7 +40,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
       to: 'n1',
     };
 
-    it('a handshake with a long or deeply nested field is rejected with a short error', async () => {
+    slow.it('a handshake with a long or deeply nested field is rejected with a short error', async () => {
       const deeplyNested = '['.repeat(200_000) + ']'.repeat(200_000);
       const longString = JSON.stringify('x'.repeat(500_000));
       for (const field of ['protocol', 'cluster', 'from', 'to']) {
@@ -102,7 +103,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
       await client.close();
     });
 
-    it('a peer cannot send a message of unlimited length', async () => {
+    slow.it('a peer cannot send a message of unlimited length', async () => {
       const client = await connectAndSend(handshake);
       expect(JSON.parse(await client.readLine())).to.include({ ok: true });
       client.send('{"type":"replicate","lines":60000}');

@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { simulateApplications } from '../../sim/applications/simulate.ts';
 import { DIST_DIR, makeVariant } from '../../sim/mutants/variants.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 
 const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).href;
 
@@ -25,7 +25,7 @@ async function traceOf(seed: number, options: { duration?: number } = {}): Promi
 
 /** seeds.test.ts runs the applications of many more seeds. */
 describe('simulated applications', () => {
-  it('a short run with faults keeps every promise, and recovers', async () => {
+  slow.it('a short run with faults keeps every promise, and recovers', async () => {
     // Which seeds have a fault of a node this early changes with every change of timing.
     let trace = '';
     for (let seed = 1; seed <= 30 && !trace.includes('is repaired'); seed += 1)

@@ -6,7 +6,7 @@ import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { checkRequest } from '../../src/wire/request.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 import { generateLog, LEVELS, startLog } from './generated-log.ts';
 
 type Content = Readonly<Record<string, unknown>>;
@@ -38,7 +38,7 @@ function choicesIn(owner: string, fields: Fields): string[] {
 }
 
 describe('the generator of commands', () => {
-  it('every operation, field and condition that can enter the log is generated', () => {
+  slow.it('every operation, field and condition that can enter the log is generated', () => {
     const writes = Object.entries(OPS).filter(([, { kind }]) => kind === 'change');
     // A leader adds these to any write, and one code path handles each of them for all operations.
     const envelope = /^(\S+) (at|epoch|who|session|seq|answered)$/;

@@ -8,7 +8,7 @@ import { MS } from '../../sim/world/event-loop.ts';
 import type { SimNode } from '../../sim/world/sim-node.ts';
 import type { NodeStatus } from '../../src/api/lines/status.ts';
 import { addEventsListener } from '../../src/ports/events.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 
 /** A stall must be reported within this time. */
 const REPORT_WITHIN_MS = 8_000;
@@ -143,7 +143,7 @@ describe('health is derived from progress', () => {
     },
   );
 
-  it('a single node whose disk stalls cannot commit', () => {
+  slow.it('a single node whose disk stalls cannot commit', () => {
     simulate(
       (cluster, n1) => {
         stallDisk(n1);

@@ -12,7 +12,7 @@ import {
 import { ImageReader, serializeStore } from '../../src/state/image.ts';
 import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
 import { Store } from '../../src/state/store.ts';
-import { IS_MUTATION_RUN, long } from '../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../shared/long.ts';
 import { applyLikeNode, generateLog, LEVELS, type Workload } from './generated-log.ts';
 
 const HISTORY_SETTINGS: readonly HistoryBounds[] = [
@@ -87,7 +87,7 @@ function trimmed(store: Store): Store {
 
 describe('replaying a log across snapshots', () => {
   for (const level of LEVELS) {
-    long.unless(level === LEVELS.at(-1) || IS_MUTATION_RUN)(
+    slow.orLong(level !== LEVELS.at(-1) && !IS_MUTATION_RUN)(
       `replies and state do not depend on snapshots or local settings at feature level ${level}`,
       () => {
         compareReplays({ seed: 30 + level, length: 700, level });

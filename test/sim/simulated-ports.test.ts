@@ -4,7 +4,7 @@ import { Timeline } from '../../sim/core/timeline.ts';
 import { SimDisk } from '../../sim/disk/sim-disk.ts';
 import { EventLoop, MS } from '../../sim/world/event-loop.ts';
 import type { FileSystem } from '../../src/disk/file-system.ts';
-import { long } from '../shared/long.ts';
+import { long, slow } from '../shared/long.ts';
 
 interface Machine {
   readonly disk: SimDisk;
@@ -50,19 +50,22 @@ function contentAfterCrash(path: string, prepare: (machine: Machine) => void): S
 }
 
 describe('the simulated disk', () => {
-  it('a crash keeps synced bytes and an arbitrary part of the unsynced bytes, sometimes followed by NUL bytes', () => {
-    const contents = contentAfterCrash('/a', ({ files }) => {
-      const fd = files.open('/a', 'a');
-      write(files, fd, 'kept', 0);
-      files.fsyncNow(fd);
-      files.fsyncNow(files.open('/', 'r'));
-      write(files, fd, 'new', 4);
-    });
-    expect([...contents]).to.have.members([
-      ...['kept', 'keptn', 'keptne', 'keptnew'],
-      ...['kept\0', 'kept\0\0', 'kept\0\0\0', 'keptn\0', 'keptn\0\0', 'keptne\0'],
-    ]);
-  });
+  slow.it(
+    'a crash keeps synced bytes and an arbitrary part of the unsynced bytes, sometimes followed by NUL bytes',
+    () => {
+      const contents = contentAfterCrash('/a', ({ files }) => {
+        const fd = files.open('/a', 'a');
+        write(files, fd, 'kept', 0);
+        files.fsyncNow(fd);
+        files.fsyncNow(files.open('/', 'r'));
+        write(files, fd, 'new', 4);
+      });
+      expect([...contents]).to.have.members([
+        ...['kept', 'keptn', 'keptne', 'keptnew'],
+        ...['kept\0', 'kept\0\0', 'kept\0\0\0', 'keptn\0', 'keptn\0\0', 'keptne\0'],
+      ]);
+    },
+  );
 
   long.it('a crash may lose a synced file whose directory was not synced', () => {
     const contents = contentAfterCrash('/a', ({ files }) => {

@@ -6,6 +6,7 @@ import * as limits from '../../src/wire/limits.ts';
 import { clientApiPage } from '../../tools/docs/client-api.ts';
 import { limitsPage } from '../../tools/docs/limits.ts';
 import { helpBlocks, table } from '../../tools/docs/markdown.ts';
+import { slow } from '../shared/long.ts';
 
 describe('the reference generator', () => {
   let page: string[];
@@ -24,7 +25,7 @@ describe('the reference generator', () => {
     expect(page.join('\n')).not.to.match(/#private|constructor\(|ClientContext/);
   });
 
-  it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
+  slow.it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
     const source = readFileSync(new URL('../../../src/wire/limits.ts', import.meta.url), 'utf8');
     const text = limitsPage(source).join('\n');
     const names = Object.entries(limits).flatMap(([name, value]) =>

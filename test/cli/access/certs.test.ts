@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 
@@ -110,7 +110,7 @@ describe('raftline certs', () => {
       );
     });
 
-    it('a CA key that is password-protected or belongs to another CA is rejected', async () => {
+    slow.it('a CA key that is password-protected or belongs to another CA is rejected', async () => {
       const key = createPrivateKey(files('ca.key'));
       writeFileSync(join(dir, 'ca.key'), files('n1.key'));
       expect(await generate().catch(error => error.message)).to.match(
@@ -125,7 +125,7 @@ describe('raftline certs', () => {
       );
     });
 
-    it('an existing private key is never overwritten, even if its certificate is missing', async () => {
+    slow.it('an existing private key is never overwritten, even if its certificate is missing', async () => {
       const key = files('ca.key');
       unlinkSync(join(dir, 'ca.crt'));
       expect(await generate({ nodes }).catch(error => error.message)).to.include('has ca.key, but no ca.crt');

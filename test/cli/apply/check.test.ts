@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { parse } from 'yaml';
 import { LAYER_SETTINGS, SHARED_SETTINGS } from '../../../cli/apply/manifest.ts';
 import { readProjectFile } from '../../examples/runbooks/runbook.ts';
+import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { FORMATS, Repository } from './repository.ts';
 
@@ -19,7 +20,7 @@ describe(
     const writePassword = (text: string) =>
       repo.write({ 'prod.yaml': `db:\n  host: pg\n  password: ${text}\n` });
 
-    it('accepts a token or null at a secret path, and a token at any other', async () => {
+    slow.it('accepts a token or null at a secret path, and a token at any other', async () => {
       const token = await repo.token('hunter2');
       repo.write({ 'canary.yaml': `password: null\nlicence: ${token}\nnote: "encrypted: no"` });
       writePassword(token);
@@ -38,12 +39,15 @@ describe(
         await expectProblem('prod.yaml:3: /prod/db/password is a blank secret');
       });
 
-      it(`accepts "password: ${text}" in a base without recipients only if it is overridden`, async () => {
-        repo.write({ 'common.yaml': `size: 1\npassword: ${text}` });
-        await expectProblem('prod.yaml: /prod/password inherits a blank secret from common.yaml:2');
-        repo.write({ 'prod.yaml': `password: ${await repo.token('hunter2')}` });
-        await repo.apply('--check');
-      });
+      slow.it(
+        `accepts "password: ${text}" in a base without recipients only if it is overridden`,
+        async () => {
+          repo.write({ 'common.yaml': `size: 1\npassword: ${text}` });
+          await expectProblem('prod.yaml: /prod/password inherits a blank secret from common.yaml:2');
+          repo.write({ 'prod.yaml': `password: ${await repo.token('hunter2')}` });
+          await repo.apply('--check');
+        },
+      );
     }
 
     it('stops at a secret in a layer without recipients', async () => {
@@ -68,7 +72,7 @@ describe(
       await expectProblem('app.toml:5: /canary/users/1/password');
     });
 
-    it('stops at a token that is cut off or inside other text, at any path', async () => {
+    slow.it('stops at a token that is cut off or inside other text, at any path', async () => {
       const token = await repo.token('hunter2');
       for (const text of [token.slice(0, 14), token.slice(0, 60), token.slice(3), `pg://u:${token}@host`]) {
         repo.write({ 'canary.yaml': `licence: ${text}` });
@@ -81,7 +85,7 @@ describe(
       await expectProblem('prod.yaml:3: /prod/db/password has a token for other recipients');
     });
 
-    it('stops if the token of 1234 moves into or out of a list', async () => {
+    slow.it('stops if the token of 1234 moves into or out of a list', async () => {
       repo.write({
         'canary.yaml': `users: [{name: a, password: ${await repo.encrypt('/prod/db/password', '1234')}}]`,
       });
@@ -90,7 +94,7 @@ describe(
       await expectProblem('prod.yaml:3: /prod/db/password has a token that cannot move');
     });
 
-    it('advises a pattern if the schema would be applied to ciphertext', async () => {
+    slow.it('advises a pattern if the schema would be applied to ciphertext', async () => {
       repo.write({ 'canary.yaml': `db: {url: ${await repo.token('pg:hunter2')}}` });
       await expectProblem(
         'canary.yaml:1: /canary/db/url must match pattern "^pg:" (rule "pattern"); add its path to "encrypt"',
@@ -187,7 +191,7 @@ describe(
       await repo.apply('--check');
     });
 
-    it('has the same settings as the JSON Schema for editors', () => {
+    slow.it('has the same settings as the JSON Schema for editors', () => {
       const schema = JSON.parse(readProjectFile('raftline.schema.json'));
       expect(schema.properties).to.have.keys('layers', ...Object.keys(SHARED_SETTINGS));
       expect(schema.definitions.layer.properties).to.have.keys(Object.keys(LAYER_SETTINGS));

@@ -1,5 +1,6 @@
 import { Decrypter } from 'age-encryption';
 import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { FORMATS, Repository } from './repository.ts';
 
@@ -22,11 +23,11 @@ describe(
       ['\ufeffword\r\n', 'word'],
       ['two\nlines\n', 'two\nlines\n'],
     ] as const)
-      it(`encrypt reads ${JSON.stringify(input)} as ${JSON.stringify(secret)}`, async () => {
+      slow.it(`encrypt reads ${JSON.stringify(input)} as ${JSON.stringify(secret)}`, async () => {
         expect(await decrypt(await repo.encrypt('/canary/db/password', input))).to.equal(secret);
       });
 
-    it('encrypt does not take a numeric name of an object for an index', async () => {
+    slow.it('encrypt does not take a numeric name of an object for an index', async () => {
       repo.write({ 'prod.yaml': 'shards:\n  1: {}' });
       expect(await decrypt(await repo.encrypt('/prod/shards/1/password', '1234'))).to.equal('1234');
     });
@@ -49,7 +50,7 @@ describe(
       ['app.json', 'utf16le', '\ufeff'],
       ['app.properties', 'latin1', ''],
     ] as const)
-      it(`rotate changes only the token of ${name} in ${encoding}`, async () => {
+      slow.it(`rotate changes only the token of ${name} in ${encoding}`, async () => {
         const bytesWith = (token = '') =>
           Buffer.from(start + FORMATS[name]?.(token).replaceAll('\n', '\r\n'), encoding);
         repo.write({ [name]: bytesWith(await repo.token('1234')) });
@@ -63,7 +64,7 @@ describe(
         await repo.apply('--check');
       });
 
-    it('rotate changes no file if the identity cannot read one token', async () => {
+    slow.it('rotate changes no file if the identity cannot read one token', async () => {
       const readable = `password: ${await repo.token('a')}`;
       repo.write({
         'prod.yaml': readable,

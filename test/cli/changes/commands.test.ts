@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { excerptStart } from '../../../cli/watching/changes.ts';
 import type { Client } from '../../../client/client.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -51,7 +51,7 @@ describe(
       ]);
     });
 
-    it('diff exits with 0 for equal keys, and with 2 after any error', async () => {
+    slow.it('diff exits with 0 for equal keys, and with 2 after any error', async () => {
       const rev = await setAll({ '/s/a': '1', '/p/a': '1' });
       expect(await run('diff', '/s', '/p')).to.deep.equal({ status: 0, out: '', err: '' });
       expect(await run('diff', '/p/', '--at', 'now')).to.include({ status: 0 });
@@ -63,7 +63,7 @@ describe(
       expect(await run('diff', '/p/')).to.include({ status: 2 });
     });
 
-    it('promote shows the diff, writes nothing in a dry run, and records its message', async () => {
+    slow.it('promote shows the diff, writes nothing in a dry run, and records its message', async () => {
       const rev = await setAll({ '/s/size': '50', '/s/db/host': 's', '/p/db/host': 'p', '/p/old': '1' });
       const args = ['promote', '/s/', '/p/', '--exclude', 'db/*', '--prune'];
       const diff = '--- /p/\n+++ /s/\n- old: 1\n+ size: 50\n/p/: 1 key added, 1 key removed';
@@ -77,7 +77,7 @@ describe(
       expect((await run(...args)).out).to.equal('/p/ is up to date, and nothing was written\n');
     });
 
-    it('rollback restores one key, or a directory named without its slash', async () => {
+    slow.it('rollback restores one key, or a directory named without its slash', async () => {
       const rev = String(await setAll({ '/p/a': '1', '/p/b': '1', '/pp': '1' }));
       await setAll({ '/p/a': '2', '/p/b': '2', '/pp': '2' });
       await client.remove('/p/a');
@@ -87,7 +87,7 @@ describe(
       expect([await read('/p/b'), await read('/pp')]).to.deep.equal(['1', '2']);
     });
 
-    it('rollback and diff report a name that has no keys in either state', async () => {
+    slow.it('rollback and diff report a name that has no keys in either state', async () => {
       const rev = String(await setAll({ '/p/size': '1' }));
       for (const name of ['/p/szie', '/typo/']) {
         const err = `there is no such key or prefix as ${name}, now or at revision ${rev}\n`;
@@ -104,7 +104,7 @@ describe(
         expect((await run('rollback', name, '--rev', rev)).out).to.include('is up to date');
     });
 
-    it('history of a prefix points to changes, and policy get does not suggest a write', async () => {
+    slow.it('history of a prefix points to changes, and policy get does not suggest a write', async () => {
       expect((await run('history', '/p/')).err).to.include('use raftline changes /p/');
       expect((await run('policy', 'get', '/p/')).err).to.include('policy list');
     });
@@ -166,28 +166,31 @@ describe(
       expect(await read('/a')).to.equal('1');
     });
 
-    it('sensitive values are masked in diffs and history listings unless they are asked for', async () => {
-      await client.setPolicy('/prod/', { sensitive: ['db/password'] });
-      const rev = String(await setAll({ '/prod/db/password': 'secret1', '/stage/db/password': 'secret2' }));
-      await setAll({ '/prod/db/password': 'secret3' });
-      for (const args of [
-        ['diff', '/prod/', '/stage/'],
-        ['promote', '/stage/', '/prod/', '--dry-run'],
-        ['rollback', '/prod/db/password', '--rev', rev, '--dry-run'],
-        ['history', '/prod/db/password'],
-        ['changes', '/prod/'],
-      ]) {
-        expect((await run(...args)).out, args[0])
-          .to.include('(sensitive)')
-          .and.not.include('secret');
-        expect((await run(...args, '--json')).out, args[0])
-          .to.include('"masked":true')
-          .and.not.include('secret');
-        expect((await run(...args, '--reveal')).out, args[0]).to.include('secret3');
-      }
-    });
+    slow.it(
+      'sensitive values are masked in diffs and history listings unless they are asked for',
+      async () => {
+        await client.setPolicy('/prod/', { sensitive: ['db/password'] });
+        const rev = String(await setAll({ '/prod/db/password': 'secret1', '/stage/db/password': 'secret2' }));
+        await setAll({ '/prod/db/password': 'secret3' });
+        for (const args of [
+          ['diff', '/prod/', '/stage/'],
+          ['promote', '/stage/', '/prod/', '--dry-run'],
+          ['rollback', '/prod/db/password', '--rev', rev, '--dry-run'],
+          ['history', '/prod/db/password'],
+          ['changes', '/prod/'],
+        ]) {
+          expect((await run(...args)).out, args[0])
+            .to.include('(sensitive)')
+            .and.not.include('secret');
+          expect((await run(...args, '--json')).out, args[0])
+            .to.include('"masked":true')
+            .and.not.include('secret');
+          expect((await run(...args, '--reveal')).out, args[0]).to.include('secret3');
+        }
+      },
+    );
 
-    it('a JSON value with a sensitive member is masked as a whole', async () => {
+    slow.it('a JSON value with a sensitive member is masked as a whole', async () => {
       await client.setPolicy('/prod/', { sensitive: ['*/password'] });
       const rev = String(await setAll({ '/prod/db': '{"password":"secret"}' }));
       await setAll({ '/prod/db': '{"host":"h"}' });

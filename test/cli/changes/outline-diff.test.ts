@@ -3,7 +3,7 @@ import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { describeOutlines } from '../../../cli/changes/outline-diff.ts';
 import { createBackend } from '../../../cli/console/backend.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -89,22 +89,25 @@ describe('a changed outline', () => {
       }
     });
 
-    it('the console shows it as members in comparisons, plans and the history, and does not list its key', async () => {
-      const client = cluster.client();
-      const backend = createBackend(() => client);
-      const { changes: compared } = await backend.compare({ from: '/a/', fromRev: 0, to: '/b/', toRev: 0 });
-      const { changes: planned } = await backend.planPromote({
-        source: '/b/',
-        target: '/a/',
-        exclude: '',
-        prune: false,
-      });
-      const { entries } = await backend.history({ path: '/b/', isPrefix: true, limit: 1 });
-      for (const [change] of [compared, planned, entries])
-        expect(change?.members).to.deep.equal(['port: 80 → "80"']);
-      const { children } = await backend.children({ prefix: '/a/web/' });
-      expect(children.map(({ path }) => path)).to.deep.equal(['/a/web/port']);
-    });
+    slow.it(
+      'the console shows it as members in comparisons, plans and the history, and does not list its key',
+      async () => {
+        const client = cluster.client();
+        const backend = createBackend(() => client);
+        const { changes: compared } = await backend.compare({ from: '/a/', fromRev: 0, to: '/b/', toRev: 0 });
+        const { changes: planned } = await backend.planPromote({
+          source: '/b/',
+          target: '/a/',
+          exclude: '',
+          prune: false,
+        });
+        const { entries } = await backend.history({ path: '/b/', isPrefix: true, limit: 1 });
+        for (const [change] of [compared, planned, entries])
+          expect(change?.members).to.deep.equal(['port: 80 → "80"']);
+        const { children } = await backend.children({ prefix: '/a/web/' });
+        expect(children.map(({ path }) => path)).to.deep.equal(['/a/web/port']);
+      },
+    );
 
     long.it('diff shows it as members on a terminal, and as a key in a pipe', async function () {
       expect((await cluster.run('diff', '/a/', '/b/')).out).to.include(

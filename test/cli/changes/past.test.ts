@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { backUpAndRestore, clientAs, logIn } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -33,14 +33,17 @@ describe(
       return lines.map(line => JSON.parse(line)).flatMap(({ type, time }) => (type === 'set' ? [time] : []));
     }
 
-    it('a time in whole seconds means the start of that second, with a warning that names its revision', async () => {
-      const rev = await setSlowly('/p/a', 'good', 'bad');
-      const [time = ''] =
-        (await cluster.run('changes', '/p/')).out.trim().split('\n').at(-1)?.split('\t') ?? [];
-      expect(time).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
-      expect((await cluster.run('rollback', '/p/', '--at', time)).err).to.include(`use --rev ${rev}\n`);
-      expect(await read('/p/a')).to.equal('good');
-    });
+    slow.it(
+      'a time in whole seconds means the start of that second, with a warning that names its revision',
+      async () => {
+        const rev = await setSlowly('/p/a', 'good', 'bad');
+        const [time = ''] =
+          (await cluster.run('changes', '/p/')).out.trim().split('\n').at(-1)?.split('\t') ?? [];
+        expect(time).to.match(/^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d$/);
+        expect((await cluster.run('rollback', '/p/', '--at', time)).err).to.include(`use --rev ${rev}\n`);
+        expect(await read('/p/a')).to.equal('good');
+      },
+    );
 
     long.it('each time that changes shows selects its version', async () => {
       await setSlowly('/p/a', '0', '1', '2');
@@ -95,15 +98,18 @@ describe(
       },
     );
 
-    it('a time finds its revision although that is the dropped change of one key, next to an excluded one', async () => {
-      await setSlowly('/p/a', 'good');
-      const when = new Date((await client.history('/p/a')).events[0]?.time ?? '');
-      await setSlowly('/p/a', '1', '2', '3');
-      await setSlowly('/p/busy', '1', '2', '3', '4');
-      await compact();
-      const plan = await client.namespace('/p/').planRollback('', when, { exclude: ['busy'] });
-      expect(plan.differences).to.deep.equal([{ type: 'changed', path: 'a', before: '3', after: 'good' }]);
-    });
+    slow.it(
+      'a time finds its revision although that is the dropped change of one key, next to an excluded one',
+      async () => {
+        await setSlowly('/p/a', 'good');
+        const when = new Date((await client.history('/p/a')).events[0]?.time ?? '');
+        await setSlowly('/p/a', '1', '2', '3');
+        await setSlowly('/p/busy', '1', '2', '3', '4');
+        await compact();
+        const plan = await client.namespace('/p/').planRollback('', when, { exclude: ['busy'] });
+        expect(plan.differences).to.deep.equal([{ type: 'changed', path: 'a', before: '3', after: 'good' }]);
+      },
+    );
 
     long.it(
       'a rate limiter does not stop a rollback, even on a key that once had no lease, or after a restore',

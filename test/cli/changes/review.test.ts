@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { backUpAndRestore, clientAs, logIn, startFromBackup } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -35,33 +35,36 @@ describe(
       expect(await client.ping()).to.include({ rev });
     });
 
-    it('move warns when a document that is stored as one value leaves its schema', async () => {
+    slow.it('move warns when a document that is stored as one value leaves its schema', async () => {
       await client.setPolicy('/app/', { schema: { properties: { port: { type: 'integer' } } } });
       await client.set('/app', '{"port":1}');
       expect((await cluster.run('move', '/app', '/shop')).err).to.include('no schema checks the values');
       expect(await cluster.run('move', '/shop', '/app')).to.include({ status: 0, err: '' });
     });
 
-    it('--diff-id applies the reviewed diff, and none that an edit on either side has altered', async () => {
-      const logo = encodeBinaryValue(Buffer.of(0xff));
-      await client.set('/s/лого', logo);
-      await client.set('/p/лого', 'old');
-      const id = await idOf(...PROMOTE);
-      for (const [key, original] of [
-        ['/s/лого', logo],
-        ['/p/лого', 'old'],
-        ['/s/new', null],
-      ] as const) {
-        const { rev } = await client.set(key, 'edited');
-        expect(await cluster.run(...PROMOTE, '--diff-id', id), key).to.include({ status: 1 });
-        expect(await client.get(key)).to.include({ rev });
-        await (original === null ? client.remove(key) : client.set(key, original));
-      }
-      expect(await cluster.run('promote', '/s/', '/q/', '--diff-id', id)).to.include({ status: 1 });
-      await client.set('/s/lock', 'me', { ttl: 600 });
-      expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });
-      expect(await read('/p/лого')).to.equal(logo);
-    });
+    slow.it(
+      '--diff-id applies the reviewed diff, and none that an edit on either side has altered',
+      async () => {
+        const logo = encodeBinaryValue(Buffer.of(0xff));
+        await client.set('/s/лого', logo);
+        await client.set('/p/лого', 'old');
+        const id = await idOf(...PROMOTE);
+        for (const [key, original] of [
+          ['/s/лого', logo],
+          ['/p/лого', 'old'],
+          ['/s/new', null],
+        ] as const) {
+          const { rev } = await client.set(key, 'edited');
+          expect(await cluster.run(...PROMOTE, '--diff-id', id), key).to.include({ status: 1 });
+          expect(await client.get(key)).to.include({ rev });
+          await (original === null ? client.remove(key) : client.set(key, original));
+        }
+        expect(await cluster.run('promote', '/s/', '/q/', '--diff-id', id)).to.include({ status: 1 });
+        await client.set('/s/lock', 'me', { ttl: 600 });
+        expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });
+        expect(await read('/p/лого')).to.equal(logo);
+      },
+    );
 
     it('the id of a rollback holds until the prefix changes', async () => {
       const rollback = ['rollback', '/p/', '--rev', String((await client.set('/p/a', '1')).rev)];
@@ -88,20 +91,23 @@ describe(
       expect(await idOf(...PROMOTE)).not.to.equal(ids[0]);
     });
 
-    it('an id with a sensitive value that is not stored cannot be reproduced in another cluster', async () => {
-      await client.setPolicy('/p/', { sensitive: ['password'] });
-      const idFor = async (path: string, value: string) =>
-        (await client.planUpdate('/p/', new Map([[path, value]]))).diffId();
-      const [secret, plain] = [await idFor('password', 'a'), await idFor('size', 'a')];
-      expect(await idFor('password', 'a'))
-        .to.equal(secret)
-        .and.not.equal(await idFor('password', 'b'));
-      client = await backUpAndRestore(cluster);
-      expect(await idFor('password', 'a')).not.to.equal(secret);
-      expect(await idFor('size', 'a')).to.equal(plain);
-    });
+    slow.it(
+      'an id with a sensitive value that is not stored cannot be reproduced in another cluster',
+      async () => {
+        await client.setPolicy('/p/', { sensitive: ['password'] });
+        const idFor = async (path: string, value: string) =>
+          (await client.planUpdate('/p/', new Map([[path, value]]))).diffId();
+        const [secret, plain] = [await idFor('password', 'a'), await idFor('size', 'a')];
+        expect(await idFor('password', 'a'))
+          .to.equal(secret)
+          .and.not.equal(await idFor('password', 'b'));
+        client = await backUpAndRestore(cluster);
+        expect(await idFor('password', 'a')).not.to.equal(secret);
+        expect(await idFor('size', 'a')).to.equal(plain);
+      },
+    );
 
-    it('a user who may only read gets the id that a writer applies', async () => {
+    slow.it('a user who may only read gets the id that a writer applies', async () => {
       await client.set('/s/a', '1');
       client = await logIn(cluster, { read: ['/s/', '/p/'] });
       const id = await idOf('promote', '/s', '/p');
@@ -110,23 +116,26 @@ describe(
       expect(await cluster.run(...PROMOTE, '--diff-id', id)).to.include({ status: 0 });
     });
 
-    it('a dry run fails on the quota that would stop a rollback, and names the way forward', async () => {
-      await client.setPolicy('/p/', { keepVersions: 5 });
-      const root = await logIn(cluster, { write: ['/p/'], limits: { bytes: 230 } });
-      client = clientAs(cluster, 'app');
-      await client.set('/p/big', 'a'.repeat(100));
-      const rollback = ['rollback', '/p', '--rev', String((await client.set('/p/a', '1')).rev)];
-      await client.set('/p/big', 'b'.repeat(100));
-      await client.set('/p/a', '2');
-      for (const flag of ['--dry-run', '--yes']) {
-        const { status, err } = await cluster.run(...rollback, flag);
-        expect(status, flag).to.equal(4);
-        expect(err).to.include('exclude keys such as /p/big').and.not.include('purge');
-      }
-      await idOf(...rollback, '--exclude', 'big');
-      expect(await read('/p/a')).to.equal('2');
-      await root.request('set-role', { role: 'app', limits: { bytes: 400 } });
-      expect(await cluster.run(...rollback)).to.include({ status: 0 });
-    });
+    slow.it(
+      'a dry run fails on the quota that would stop a rollback, and names the way forward',
+      async () => {
+        await client.setPolicy('/p/', { keepVersions: 5 });
+        const root = await logIn(cluster, { write: ['/p/'], limits: { bytes: 230 } });
+        client = clientAs(cluster, 'app');
+        await client.set('/p/big', 'a'.repeat(100));
+        const rollback = ['rollback', '/p', '--rev', String((await client.set('/p/a', '1')).rev)];
+        await client.set('/p/big', 'b'.repeat(100));
+        await client.set('/p/a', '2');
+        for (const flag of ['--dry-run', '--yes']) {
+          const { status, err } = await cluster.run(...rollback, flag);
+          expect(status, flag).to.equal(4);
+          expect(err).to.include('exclude keys such as /p/big').and.not.include('purge');
+        }
+        await idOf(...rollback, '--exclude', 'big');
+        expect(await read('/p/a')).to.equal('2');
+        await root.request('set-role', { role: 'app', limits: { bytes: 400 } });
+        expect(await cluster.run(...rollback)).to.include({ status: 0 });
+      },
+    );
   }),
 );

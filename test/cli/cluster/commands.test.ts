@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { runInProcess as run } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
@@ -14,7 +14,7 @@ describe(
       for (const id of ['a', 'b']) await cluster.start(id, { stage: 6 });
     });
 
-    it('the commands init, members and transfer-leader manage a cluster', async () => {
+    slow.it('the commands init, members and transfer-leader manage a cluster', async () => {
       const list = `a=${address(0)},b=http://${address(1)}`;
       const result = await run(['init', '--address', address(1), '--nodes', list]);
       expect(result).to.include({ status: 0, out: `a\t${address(0)}\tvoter\nb\t${address(1)}\tvoter\n` });

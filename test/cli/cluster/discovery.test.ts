@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { formCluster, parseDiscoveryTarget } from '../../../cli/cluster/discovery.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { Program, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -59,7 +59,7 @@ describe(
       return Object.fromEntries(members.map(({ id, role }) => [id, role]));
     }
 
-    it('a node that has lost its data is not accepted again under its id', async () => {
+    slow.it('a node that has lost its data is not accepted again under its id', async () => {
       const founders = [await discover('a'), await discover('b'), await discover('c')];
       for (const founder of founders) await founder.logs('bootstraps a cluster of');
       kill('a');
@@ -74,7 +74,7 @@ describe(
       expect(error.message).to.contain('a cluster of 3 nodes, not 5');
     });
 
-    it('raftline discover lists the registered nodes, and shows which are up', async () => {
+    slow.it('raftline discover lists the registered nodes, and shows which are up', async () => {
       const a = await discover('a');
       await a.logs('1 of 3');
       for (const node of [a, await discover('b')]) await node.logs('2 of 3');

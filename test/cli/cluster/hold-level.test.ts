@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { rejection, reply, type ScriptedServer, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -23,14 +24,14 @@ describe(
     }
 
     for (const code of ['BAD_REQUEST', 'UNKNOWN_OP'])
-      it(`an upgraded member holds the level after ${code}`, async () => {
+      slow.it(`an upgraded member holds the level after ${code}`, async () => {
         const result = await holdThroughOldNode(code, [{ id: 'n1', address: cluster.address('n1') }]);
         expect(result).to.include({ status: 0, err: '' });
         expect(result.out).to.include(`is held at ${OLD_LEVEL}`);
         expect(await cluster.status('n2')).to.have.property('hold');
       });
 
-    it('--json prints only the reply of the upgraded member', async () => {
+    slow.it('--json prints only the reply of the upgraded member', async () => {
       const members = [{ id: 'n1', address: cluster.address('n1') }];
       const { out } = await holdThroughOldNode('BAD_REQUEST', members, '--json');
       expect(JSON.parse(out)).to.include({ ok: true, level: OLD_LEVEL });
@@ -42,7 +43,7 @@ describe(
       expect(err).to.include('upgrade one first').and.include('needs no restore');
     });
 
-    it('a warning names the members that could not be asked', async () => {
+    slow.it('a warning names the members that could not be asked', async () => {
       const address = cluster.address('n1');
       await cluster.stop('n1');
       const { status, err } = await holdThroughOldNode('BAD_REQUEST', [{ id: 'n1', address }]);

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -26,7 +26,7 @@ describe(
       for (const id of cluster.ids) cluster.node(id).kill();
     }
 
-    it('without --yes, recover lists what may be lost, and changes nothing', async () => {
+    slow.it('without --yes, recover lists what may be lost, and changes nothing', async () => {
       await writeThenKillAll();
       const { status, out } = await recover('--survivor');
       expect(status).to.equal(0);

@@ -8,7 +8,7 @@ import type { Client } from '../../../client/client.ts';
 import { CIPHERTEXT } from '../../../sim/generator/secrets.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -105,7 +105,7 @@ describe(
       expect(linesOf(diff)).to.deep.equal([`added ${'x'.repeat(10_000)}`]);
     });
 
-    it('the history of a prefix has its kept versions, however many revisions came later', async () => {
+    slow.it('the history of a prefix has its kept versions, however many revisions came later', async () => {
       await admin.setPolicy('/kept/', { keepVersions: 5 });
       const first = await set('/kept/a', '1');
       const second = await set('/kept/a', '2');
@@ -120,7 +120,7 @@ describe(
       expect(linesOf(changes[0]?.diff)).to.deep.equal(['removed 3', 'added 1']);
     });
 
-    it('a review and a rollback plan name the key and the rule that a value violates', async () => {
+    slow.it('a review and a rollback plan name the key and the rule that a value violates', async () => {
       const rev = await set('/checked/size', '900');
       const mod = await set('/checked/size', '50');
       await admin.setPolicy('/checked/', {
@@ -133,7 +133,7 @@ describe(
       expect((await call('review', edit('/checked/size', '500', mod))).rejections).to.deep.equal([]);
     });
 
-    it('a rollback applies the plan that was shown, or nothing if a key has changed since', async () => {
+    slow.it('a rollback applies the plan that was shown, or nothing if a key has changed since', async () => {
       const rev = await set('/undo/a', 'good');
       await set('/undo/a', 'bad');
       const target = { path: '/undo/', isPrefix: true, rev };

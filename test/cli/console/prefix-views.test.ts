@@ -5,7 +5,7 @@ import { policyTextsOf } from '../../../cli/console/policy-texts.ts';
 import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { backUpAndRestore, clientAs, logIn, waitForLatestLevel } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -201,7 +201,7 @@ describe(
         },
       );
 
-      it('a masked value can be replaced, and its mask is never stored', async () => {
+      slow.it('a masked value can be replaced, and its mask is never stored', async () => {
         await admin.setPolicy('/masks/', { sensitive: ['token'] });
         await setAll('/masks/', { token: 'secret 1' });
         for (const text of [`renamed: ${KEPT_VALUE}`, `token: ${KEPT_VALUE}x`, `token: ["${KEPT_VALUE}"]`])
@@ -296,31 +296,34 @@ describe(
     });
 
     describe('policy', () => {
-      it('a policy is created, changed and removed, and a review shows what changes and what is lost', async () => {
-        await setAll('/pol/', { size: '900' });
-        const schema = '{\n"properties": {"size": {"maximum": 500, "x-order": 1}}}';
-        const creation = await policyEdit('/pol/', { keepVersions: '5', sensitive: 'a, b\n\nc/*', schema });
-        expect((await call('reviewPolicy', creation)).warnings).to.deep.equal([
-          'These keywords have no effect: "x-order" (line 2).',
-        ]);
-        expect(await policyOf('/pol/')).to.equal(undefined);
-        await call('savePolicy', creation);
-        expect(await policyOf('/pol/')).to.deep.include({ keepVersions: 5, sensitive: ['a', 'b', 'c/*'] });
-        expect((await call('violations', { prefix: '/pol/' })).violations).to.deep.equal([
-          '/pol/size must be <= 500 (rule "maximum")',
-        ]);
+      slow.it(
+        'a policy is created, changed and removed, and a review shows what changes and what is lost',
+        async () => {
+          await setAll('/pol/', { size: '900' });
+          const schema = '{\n"properties": {"size": {"maximum": 500, "x-order": 1}}}';
+          const creation = await policyEdit('/pol/', { keepVersions: '5', sensitive: 'a, b\n\nc/*', schema });
+          expect((await call('reviewPolicy', creation)).warnings).to.deep.equal([
+            'These keywords have no effect: "x-order" (line 2).',
+          ]);
+          expect(await policyOf('/pol/')).to.equal(undefined);
+          await call('savePolicy', creation);
+          expect(await policyOf('/pol/')).to.deep.include({ keepVersions: 5, sensitive: ['a', 'b', 'c/*'] });
+          expect((await call('violations', { prefix: '/pol/' })).violations).to.deep.equal([
+            '/pol/size must be <= 500 (rule "maximum")',
+          ]);
 
-        const change = await policyEdit('/pol/', { keepVersions: '2' });
-        const { changes, warnings } = await call('reviewPolicy', change);
-        expect(changes.map(({ setting, diff }) => [setting, linesOf(diff)])).to.deep.equal([
-          ['keepVersions', ['removed 5', 'added 2']],
-        ]);
-        expect(warnings.join()).to.contain('discarded');
-        await call('savePolicy', await policyEdit('/pol/', { sensitive: '' }));
-        expect(await policyOf('/pol/')).to.have.keys('prefix', 'keepVersions', 'schema');
-        await call('savePolicy', await policyEdit('/pol/', policyTextsOf()));
-        expect(await policyOf('/pol/')).to.equal(undefined);
-      });
+          const change = await policyEdit('/pol/', { keepVersions: '2' });
+          const { changes, warnings } = await call('reviewPolicy', change);
+          expect(changes.map(({ setting, diff }) => [setting, linesOf(diff)])).to.deep.equal([
+            ['keepVersions', ['removed 5', 'added 2']],
+          ]);
+          expect(warnings.join()).to.contain('discarded');
+          await call('savePolicy', await policyEdit('/pol/', { sensitive: '' }));
+          expect(await policyOf('/pol/')).to.have.keys('prefix', 'keepVersions', 'schema');
+          await call('savePolicy', await policyEdit('/pol/', policyTextsOf()));
+          expect(await policyOf('/pol/')).to.equal(undefined);
+        },
+      );
 
       it('an empty form keeps the settings that it has no field for, and says so', async () => {
         for (const other of [{ keepLeased: false }, { partial: true }, { pinned: ['a'] }]) {
@@ -380,7 +383,7 @@ describe(
         expect(sentences).to.deep.equal(['/strict/', '/strict/', '/members/'].map(hidden));
       });
 
-      it('a key has the description, range and choices of all its schemas', async () => {
+      slow.it('a key has the description, range and choices of all its schemas', async () => {
         const properties = {
           size: { $ref: '#/$defs/count', description: 'Rows per page', maximum: 500 },
           ratio: { type: 'number', minimum: 0, exclusiveMinimum: true },
@@ -445,16 +448,19 @@ describe(
         expect((await call('rules', { key: '/other/db' })).descriptions).to.deep.equal([]);
       });
 
-      it('a review names a missing permission or an exceeded quota, and the change is then rejected', async () => {
-        const denied = await planEdit('/shared/', () => 'a: 9');
-        expect(denied.rejections).to.have.length(1);
-        expect(await failureOf(apply(denied))).to.include({ code: 'DENIED' });
-        const tooMany = await planPromote('/shared/', '/own/');
-        expect(tooMany.rejections.join()).to.contain('quota of user app');
-        expect(await failureOf(apply(tooMany))).to.include({ code: 'LIMIT_REACHED' });
-        await apply(await planPromote('/shared/', '/own/', 'c'));
-        expect(await storedIn('/own/')).to.deep.equal({ a: '1', b: '2' });
-      });
+      slow.it(
+        'a review names a missing permission or an exceeded quota, and the change is then rejected',
+        async () => {
+          const denied = await planEdit('/shared/', () => 'a: 9');
+          expect(denied.rejections).to.have.length(1);
+          expect(await failureOf(apply(denied))).to.include({ code: 'DENIED' });
+          const tooMany = await planPromote('/shared/', '/own/');
+          expect(tooMany.rejections.join()).to.contain('quota of user app');
+          expect(await failureOf(apply(tooMany))).to.include({ code: 'LIMIT_REACHED' });
+          await apply(await planPromote('/shared/', '/own/', 'c'));
+          expect(await storedIn('/own/')).to.deep.equal({ a: '1', b: '2' });
+        },
+      );
     });
   }),
 );

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { ConsoleServer } from '../../../cli/console/server.ts';
 import type { Client } from '../../../client/client.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { failureOfCall, urlOf } from './console-requests.ts';
 
@@ -42,7 +42,7 @@ describe('the HTTP server of the console', () => {
     expect(url).to.match(/^http:\/\/127\.0\.0\.1:\d+\/\?token=[0-9a-f]{32}$/);
   });
 
-  it('every request needs the token', async () => {
+  slow.it('every request needs the token', async () => {
     for (const query of ['', 'token=', `token=${'0'.repeat(32)}`, `token=${'é'.repeat(32)}`]) {
       const wrongUrl = url.replace(/token=.*/, query);
       for (const path of ['/', '/console.js', '/api/keys'])

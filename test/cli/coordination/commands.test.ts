@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { isAlive, PROGRAM, Program, type RunOptions } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { now, simulated, simulation } from '../../shared/simulated.ts';
@@ -24,7 +24,7 @@ describe(
     const startCommand = (...args: string[]) => cluster.launch(...args);
 
     describe('add', () => {
-      it('add prints the new number, and rejects text that is not a number', async () => {
+      slow.it('add prints the new number, and rejects text that is not a number', async () => {
         expect(await run(['add', '/add/a'])).to.deep.equal({ status: 0, out: '1\n', err: '' });
         expect((await run(['add', '/add/a', '-3', '--quiet'])).out).to.equal('-2\n');
         expect(JSON.parse((await run(['add', '/add/a', '10', '--json'])).out)).to.include({ value: '8' });
@@ -41,29 +41,32 @@ describe(
     });
 
     describe('txn', () => {
-      it('txn prints the results of a transaction, and exits with 1 if its conditions fail', async () => {
-        await run(['set', '/txn/a', '1']);
-        const input = JSON.stringify({
-          if: { key: '/txn/a', value: '1' },
-          then: [
-            { op: 'set', key: '/txn/a', value: '2' },
-            { op: 'get', key: '/txn/a' },
-          ],
-          else: [{ op: 'get', key: '/txn/a' }],
-        });
-        const done = await run(['txn'], { input });
-        expect(done, done.err).to.include({ status: 0, err: '' });
-        const [set, get] = done.out.split('\n').map(line => (line === '' ? {} : JSON.parse(line)));
-        expect(set).to.have.property('mod');
-        expect(get).to.include({ key: '/txn/a', value: '2' });
-        expect((await run(['txn', '-'], { input: '{"then":[]}' })).status).to.equal(0);
-        const failed = await run(['txn', input]);
-        expect(failed.status).to.equal(1);
-        expect(JSON.parse(failed.out)).to.include({ value: '2' });
-        expect(failed.err).to.include('the conditions do not hold; "else" was done');
-        const line = JSON.parse((await run(['txn', input, '--json'])).out);
-        expect(line).to.include({ ok: true, succeeded: false });
-      });
+      slow.it(
+        'txn prints the results of a transaction, and exits with 1 if its conditions fail',
+        async () => {
+          await run(['set', '/txn/a', '1']);
+          const input = JSON.stringify({
+            if: { key: '/txn/a', value: '1' },
+            then: [
+              { op: 'set', key: '/txn/a', value: '2' },
+              { op: 'get', key: '/txn/a' },
+            ],
+            else: [{ op: 'get', key: '/txn/a' }],
+          });
+          const done = await run(['txn'], { input });
+          expect(done, done.err).to.include({ status: 0, err: '' });
+          const [set, get] = done.out.split('\n').map(line => (line === '' ? {} : JSON.parse(line)));
+          expect(set).to.have.property('mod');
+          expect(get).to.include({ key: '/txn/a', value: '2' });
+          expect((await run(['txn', '-'], { input: '{"then":[]}' })).status).to.equal(0);
+          const failed = await run(['txn', input]);
+          expect(failed.status).to.equal(1);
+          expect(JSON.parse(failed.out)).to.include({ value: '2' });
+          expect(failed.err).to.include('the conditions do not hold; "else" was done');
+          const line = JSON.parse((await run(['txn', input, '--json'])).out);
+          expect(line).to.include({ ok: true, succeeded: false });
+        },
+      );
 
       it('txn reads UTF-8 and UTF-16 files with Windows line ends', async () => {
         const text = '\ufeff{\r\n"then":[{"op":"set","key":"/txn/saved","value":"ä"}]\r\n}';
@@ -90,7 +93,7 @@ describe(
     });
 
     describe('watch', () => {
-      it('watch prints one line per event, starting at a given revision, until Ctrl-C', async () => {
+      slow.it('watch prints one line per event, starting at a given revision, until Ctrl-C', async () => {
         const { mod } = JSON.parse((await run(['set', '/w/a', 'x\ny', '--json'])).out);
         const watch = startCommand('watch', '/w/', '--from', String(mod));
         await eventually('the past event is printed', () => linesOf(watch.output).length === 1);
@@ -110,7 +113,7 @@ describe(
         expect(linesOf(watch.errors)).to.deep.equal([]);
       });
 
-      it('watch --json prints events as JSON, and continues when the leader is killed', async () => {
+      slow.it('watch --json prints events as JSON, and continues when the leader is killed', async () => {
         const [leader = '', ...others] = await cluster.idsFromLeader();
         const addresses = [leader, ...others].map(id => cluster.node(id).address).join(',');
         const { mod } = JSON.parse((await run(['set', '/wj/a', '1', '--json'])).out);
@@ -164,7 +167,7 @@ describe(
     });
 
     describe('lease', () => {
-      it('the commands lease grant, renew, list and revoke manage a lease', async () => {
+      slow.it('the commands lease grant, renew, list and revoke manage a lease', async () => {
         const granted = await run(['lease', 'grant', '60']);
         expect(granted.out).to.match(/^lease \d+, 60 s\n$/);
         const [, id = ''] = /^lease (\d+)/.exec(granted.out) ?? [];
@@ -277,7 +280,7 @@ describe(
     });
 
     describe('elect', () => {
-      it('elect leads until Ctrl-C, and then the next candidate leads', async () => {
+      slow.it('elect leads until Ctrl-C, and then the next candidate leads', async () => {
         const first = startCommand('elect', 'cli', 'one');
         await eventually('it leads', () => linesOf(first.output).length === 1);
         expect(linesOf(first.output)[0]).to.match(/^one leads cli, fence \d+$/);
@@ -310,7 +313,7 @@ describe(
         expect(await leader.exit).to.deep.equal({ status: 3, signal: null });
       });
 
-      it('elect exits with 3 when the leadership is lost', async () => {
+      slow.it('elect exits with 3 when the leadership is lost', async () => {
         const leader = startCommand('elect', 'lost', 'one', '--ttl', '60');
         await eventually('it leads', () => linesOf(leader.output).length === 1);
         const client = cluster.client();
@@ -382,19 +385,24 @@ describe(
     });
 
     describe('the prompt', () => {
-      it('the prompt offers the coordination commands, except those that need the terminal', async () => {
-        const input = [
-          `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
-          'txn',
-          'lock a -- ls',
-          'get /prompt/a',
-          '',
-        ].join('\n');
-        const { status, out, err } = await run(['repl'], { input });
-        expect(status).to.equal(0);
-        expect(out.split('\n').at(-2)).to.equal('1');
-        expect(err).to.include('txn: at the prompt, pass the transaction').and.include('run it from a shell');
-      });
+      slow.it(
+        'the prompt offers the coordination commands, except those that need the terminal',
+        async () => {
+          const input = [
+            `txn '{"then":[{"op":"set","key":"/prompt/a","value":"1"}]}'`,
+            'txn',
+            'lock a -- ls',
+            'get /prompt/a',
+            '',
+          ].join('\n');
+          const { status, out, err } = await run(['repl'], { input });
+          expect(status).to.equal(0);
+          expect(out.split('\n').at(-2)).to.equal('1');
+          expect(err)
+            .to.include('txn: at the prompt, pass the transaction')
+            .and.include('run it from a shell');
+        },
+      );
     });
   }),
 );

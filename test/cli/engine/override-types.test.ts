@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -31,7 +31,7 @@ describe(
     }
 
     for (const [index, { images, tag }] of CASES.entries())
-      long.unless(index === 0)(
+      slow.orLong(index !== 0)(
         `has the nearest type in ${JSON.stringify(images)}, also once promoted`,
         async () => {
           for (const [layer, image] of images.entries()) {

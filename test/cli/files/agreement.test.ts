@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { parse as parseYaml, stringify as stringifyYaml } from 'yaml';
 import { Rng } from '../../../sim/core/rng.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -125,7 +125,7 @@ describe(
       await client.close();
     }
 
-    it('is the same for import, validation, settings and export', () => checkSeed(3));
+    slow.it('is the same for import, validation, settings and export', () => checkSeed(3));
 
     long.it('is the same for them with a strict schema, a loose one and none', async function () {
       this.timeout(120_000);

@@ -19,7 +19,7 @@ import { stageIfChanged } from '../../../cli/files/atomic-file.ts';
 import type { Client } from '../../../client/client.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { PROGRAM, Program, raftline, runInProcess } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -66,32 +66,35 @@ describe(
         'crlf.properties': 'a=b\r\n',
       };
 
-      it('a directory round-trips through import and export, and unchanged files are not rewritten', async () => {
-        for (const [path, text] of Object.entries(FILES)) write(`one/${path}`, text);
-        write('one/.git/config', 'not for anybody');
-        write('one/..data/db.yaml', 'where Kubernetes keeps it');
-        const first = await run('import', pathOf('one'), '--prefix', '/one');
-        expect(first).to.deep.equal({ status: 0, out: '4 keys imported\n', err: '' });
-        for (const [path, text] of Object.entries(FILES))
-          expect((await client.get(`/one/${path}`)).value).to.equal(text);
+      slow.it(
+        'a directory round-trips through import and export, and unchanged files are not rewritten',
+        async () => {
+          for (const [path, text] of Object.entries(FILES)) write(`one/${path}`, text);
+          write('one/.git/config', 'not for anybody');
+          write('one/..data/db.yaml', 'where Kubernetes keeps it');
+          const first = await run('import', pathOf('one'), '--prefix', '/one');
+          expect(first).to.deep.equal({ status: 0, out: '4 keys imported\n', err: '' });
+          for (const [path, text] of Object.entries(FILES))
+            expect((await client.get(`/one/${path}`)).value).to.equal(text);
 
-        const rev = await revision();
-        expect((await run('import', pathOf('one'), '--prefix', '/one')).out).to.equal(
-          '0 keys imported, 4 keys unchanged\n',
-        );
-        expect(await revision()).to.equal(rev);
+          const rev = await revision();
+          expect((await run('import', pathOf('one'), '--prefix', '/one')).out).to.equal(
+            '0 keys imported, 4 keys unchanged\n',
+          );
+          expect(await revision()).to.equal(rev);
 
-        const out = await run('export', '/one/', '--to', pathOf('two'));
-        expect(out).to.deep.equal({ status: 0, out: '4 files written\n', err: '' });
-        for (const [path, text] of Object.entries(FILES))
-          expect(readFileSync(pathOf('two', path), 'utf8')).to.equal(text);
-        const { mtimeNs } = statSync(pathOf('two', 'db.yaml'), { bigint: true });
-        await client.set('/one/empty', 'no more');
-        expect((await run('export', '/one', '--to', pathOf('two'))).out).to.equal(
-          '1 file written, 3 files unchanged\n',
-        );
-        expect(statSync(pathOf('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
-      });
+          const out = await run('export', '/one/', '--to', pathOf('two'));
+          expect(out).to.deep.equal({ status: 0, out: '4 files written\n', err: '' });
+          for (const [path, text] of Object.entries(FILES))
+            expect(readFileSync(pathOf('two', path), 'utf8')).to.equal(text);
+          const { mtimeNs } = statSync(pathOf('two', 'db.yaml'), { bigint: true });
+          await client.set('/one/empty', 'no more');
+          expect((await run('export', '/one', '--to', pathOf('two'))).out).to.equal(
+            '1 file written, 3 files unchanged\n',
+          );
+          expect(statSync(pathOf('two', 'db.yaml'), { bigint: true }).mtimeNs).to.equal(mtimeNs);
+        },
+      );
 
       it('import keeps a UTF-8 byte-order mark and converts UTF-16, and export rewrites neither file', async () => {
         write('saved/a', Buffer.from('\ufeffgrün\r\n'));
@@ -110,27 +113,30 @@ describe(
         expect(readdirSync(pathOf('saved'))).to.have.length(4);
       });
 
-      it('--prune removes keys and files that are absent from the source, but never keys with a lease', async () => {
-        write('sync/a', '1');
-        await client.set('/sync/old', '');
-        await client.set('/sync/alive', '', { lease: (await client.grant(600)).lease });
-        await run('import', pathOf('sync'), '--prefix', '/sync/');
-        expect(await collect(client.list('/sync/'))).to.have.length(3);
-        const pruned = await run('import', pathOf('sync'), '--prefix', '/sync/', '--prune');
-        expect(pruned.out).to.equal('0 keys imported, 1 key unchanged, 1 key removed\n');
-        expect(await collect(client.list('/sync/'))).to.deep.equal(['/sync/a', '/sync/alive']);
+      slow.it(
+        '--prune removes keys and files that are absent from the source, but never keys with a lease',
+        async () => {
+          write('sync/a', '1');
+          await client.set('/sync/old', '');
+          await client.set('/sync/alive', '', { lease: (await client.grant(600)).lease });
+          await run('import', pathOf('sync'), '--prefix', '/sync/');
+          expect(await collect(client.list('/sync/'))).to.have.length(3);
+          const pruned = await run('import', pathOf('sync'), '--prefix', '/sync/', '--prune');
+          expect(pruned.out).to.equal('0 keys imported, 1 key unchanged, 1 key removed\n');
+          expect(await collect(client.list('/sync/'))).to.deep.equal(['/sync/a', '/sync/alive']);
 
-        write('sync/deep/stale', '');
-        const exported = await run('export', '/sync/', '--to', pathOf('sync'));
-        expect(exported.err)
-          .to.include('1 key left out')
-          .and.include('1 file in')
-          .and.include('--prune removes them');
-        expect((await run('export', '/sync/', '--to', pathOf('sync'), '--prune')).out).to.include(
-          '1 file removed',
-        );
-        expect(readdirSync(pathOf('sync'))).to.deep.equal(['a']);
-      });
+          write('sync/deep/stale', '');
+          const exported = await run('export', '/sync/', '--to', pathOf('sync'));
+          expect(exported.err)
+            .to.include('1 key left out')
+            .and.include('1 file in')
+            .and.include('--prune removes them');
+          expect((await run('export', '/sync/', '--to', pathOf('sync'), '--prune')).out).to.include(
+            '1 file removed',
+          );
+          expect(readdirSync(pathOf('sync'))).to.deep.equal(['a']);
+        },
+      );
 
       it('--prune is rejected if it would delete a whole store or directory', async () => {
         mkdirSync(pathOf('nothing'));
@@ -517,7 +523,7 @@ describe(
       expect(String(spawnSync('sh', ['-c', script]).stdout)).to.equal(`'"$${texts.D}${texts.C}`);
     });
 
-    it('env /app reads the keys under /app/, but not those under /application/', async () => {
+    slow.it('env /app reads the keys under /app/, but not those under /application/', async () => {
       await client.set('/names/app/db', 'mine');
       await client.set('/names/app/web_port', '80');
       await client.set('/names/application/db', 'theirs');
@@ -667,7 +673,7 @@ describe(
         },
       );
 
-      it('render prints nil as an empty string, and concatenates a list of strings', async () => {
+      slow.it('render prints nil as an empty string, and concatenates a list of strings', async () => {
         const template = write(
           'nil.liquid',
           '[{{ "/render/none" | key: nil }}{{ blank }}][{{ "a,b" | split: "," }}]',

@@ -8,7 +8,7 @@ import { Rng } from '../../../sim/core/rng.ts';
 import { ANY_SHAPE } from '../../../src/document/shape.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import type { RaftlineError } from '../../../src/wire/errors.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -83,8 +83,9 @@ describe('the text of a document', () => {
     }
   }
 
-  it('gives back any keys and values, and means the same in YAML 1.1, YAML 1.2 and JSON', () =>
-    checkSeeds(1, 8));
+  slow.it('gives back any keys and values, and means the same in YAML 1.1, YAML 1.2 and JSON', () =>
+    checkSeeds(1, 8),
+  );
   long.it('gives back the keys and values of many more seeds', () => checkSeeds(9, 400));
 });
 
@@ -109,7 +110,7 @@ describe(
       await client.set('/p//odd', '1');
     });
 
-    it('export --format prints it with masks, and says which keys it leaves out', async () => {
+    slow.it('export --format prints it with masks, and says which keys it leaves out', async () => {
       await client.set('/p2/other', '1');
       const { status, out, err } = await cluster.run('export', '/p', '--format', 'yaml');
       expect([status, out]).to.deep.equal([
@@ -121,7 +122,7 @@ describe(
       expect(revealed).to.include({ out: '{\n  "password": "hunter2",\n  "port": 5432\n}\n', err: '' });
     });
 
-    it('export --format reads an earlier revision or a backup like the present', async () => {
+    slow.it('export --format reads an earlier revision or a backup like the present', async () => {
       const args = ['export', '/p/', '--format', 'json'];
       const expected = await cluster.run(...args);
       await cluster.run('backup', cluster.path('all.ndjson'));
@@ -137,7 +138,7 @@ describe(
       expect((await cluster.run('export', '/q/', '--format', 'json')).err).to.include('with --format json');
     });
 
-    it('the plan of an edited text leaves masked, leased and unnamed keys alone', async () => {
+    slow.it('the plan of an edited text leaves masked, leased and unnamed keys alone', async () => {
       const document = await readDocument(client, '/p', { format: 'yaml' });
       await client.set('/p/lock', 'you', { ttl: 600 });
       const { plan } = await planDocument(client, document, document.text.replace('port:', 'size:'));
@@ -147,19 +148,22 @@ describe(
       ]);
     });
 
-    it('a text is rejected if it is invalid or empty, moves a mask, sets a leased key, or is outdated', async () => {
-      const document = await readDocument(client, '/p/', { format: 'yaml' });
-      const failureFor = (text: string) => failureOf<RaftlineError>(planDocument(client, document, text));
-      for (const [text, reason] of [
-        ['a: [', 'cannot be read as yaml'],
-        [document.text.replace('shown)', 'shown)x'), 'contains a mask'],
-        ['# nothing', 'is empty'],
-        [document.text.replace('password:', 'secret:'), '"/p/db/secret" is masked'],
-        [`${document.text}lock: mine`, '"/p/lock" has a lease'],
-      ] as const)
-        expect((await failureFor(text)).message).to.include(reason);
-      await client.remove('/p/logo');
-      expect(await failureFor(document.text)).to.include({ code: 'CONFLICT' });
-    });
+    slow.it(
+      'a text is rejected if it is invalid or empty, moves a mask, sets a leased key, or is outdated',
+      async () => {
+        const document = await readDocument(client, '/p/', { format: 'yaml' });
+        const failureFor = (text: string) => failureOf<RaftlineError>(planDocument(client, document, text));
+        for (const [text, reason] of [
+          ['a: [', 'cannot be read as yaml'],
+          [document.text.replace('shown)', 'shown)x'), 'contains a mask'],
+          ['# nothing', 'is empty'],
+          [document.text.replace('password:', 'secret:'), '"/p/db/secret" is masked'],
+          [`${document.text}lock: mine`, '"/p/lock" has a lease'],
+        ] as const)
+          expect((await failureFor(text)).message).to.include(reason);
+        await client.remove('/p/logo');
+        expect(await failureFor(document.text)).to.include({ code: 'CONFLICT' });
+      },
+    );
   }),
 );

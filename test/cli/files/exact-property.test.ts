@@ -6,7 +6,7 @@ import type { Client } from '../../../client/client.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -305,7 +305,7 @@ describe(
       ['agree after an import, promotion or rollback that gave no warning', checkPlainChanges, 30],
     ] as const;
     for (const [title, check, seeds] of properties) {
-      it(title, () => check(1));
+      slow.it(title, () => check(1));
       long.it(`${title}, for ${seeds} seeds`, async function () {
         this.timeout(600_000);
         for (let seed = 2; seed <= seeds; seed += 1) await check(seed);

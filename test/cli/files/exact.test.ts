@@ -5,7 +5,7 @@ import { readDocument } from '../../../cli/files/prefix-document.ts';
 import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { Importer } from '../../../client/config/import.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -67,7 +67,7 @@ describe(
         },
       );
 
-      it('is validated with its own types and names, as are later writes', async () => {
+      slow.it('is validated with its own types and names, as are later writes', async () => {
         const properties = {
           port: { type: 'integer' },
           size: { maximum: 5 },
@@ -220,7 +220,7 @@ describe(
     });
 
     describe('an ordinary import', () => {
-      it('writes no outline, and names the values that an export would change', async () => {
+      slow.it('writes no outline, and names the values that an export would change', async () => {
         const { err } = await importText(VALUES.replace(/routes:.*/s, ''));
         expect(err).to.contain(
           'would change 4 values, which --exact prevents: python, user, labels, annotations/example.com/scrape\n',
@@ -288,7 +288,7 @@ describe(
           },
         );
 
-      it('is reported with the key that hides it, by commands, plans and settings', async () => {
+      slow.it('is reported with the key that hides it, by commands, plans and settings', async () => {
         await client.set('/p/db', '{"pool":5}');
         await client.set('/canary/db/pool', '9');
         const warning = '"/p/db" hides "/p/db/pool"';

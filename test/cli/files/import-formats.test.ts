@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Format } from '../../../cli/files/input-layout.ts';
 import { openSource } from '../../../cli/files/key-sources.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 describe('detecting and reading the input of import', () => {
   let directory: string;
@@ -81,7 +81,7 @@ describe('detecting and reading the input of import', () => {
       expect(await keysOf(name, text), name).to.deep.equal(keys);
   });
 
-  it('a valid .env file is read as one, whatever format its suffix names', async () => {
+  slow.it('a valid .env file is read as one, whatever format its suffix names', async () => {
     for (const [name, text, keys] of [
       ['.env.toml', 'db.host="a"\nPORTS=[1, 2]', { 'db.host': 'a', PORTS: '[1, 2]' }],
       ['.env.yaml', 'A: null\nPORTS: [1, 2]', { A: 'null', PORTS: '[1, 2]' }],
@@ -159,7 +159,7 @@ describe('detecting and reading the input of import', () => {
     );
   });
 
-  it('a value that is not valid base64 is rejected in Consul and etcd exports', async () => {
+  slow.it('a value that is not valid base64 is rejected in Consul and etcd exports', async () => {
     for (const value of ['redis://cache', 'two words', 'localhost', 'prodsvc', 'a=b=', 8080, {}]) {
       const message = 'line 1 has a "value" that is not base64';
       expect(await rejectionOf('a.json', [{ key: 'a', flags: 0, value }]), String(value)).to.include(message);

@@ -3,7 +3,7 @@ import type { Client } from '../../../client/client.ts';
 import { Importer } from '../../../client/config/import.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { backUpAndRestore, logIn, startHeldAt } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -32,7 +32,7 @@ describe(
       return id;
     }
 
-    it('sets and removes more keys than one batch has in one revision', async () => {
+    slow.it('sets and removes more keys than one batch has in one revision', async () => {
       const { rev } = await client.set('/p/old', '');
       expect(await importText(lines(130, 'a'))).to.include({ out: '130 keys imported, 1 key removed\n' });
       expect(await revision()).to.equal(rev + 1);
@@ -59,18 +59,21 @@ describe(
       expect(await revision()).to.equal(before + 2);
     });
 
-    it('--diff-id applies the reviewed diff, and none that an edit of the file or the prefix has altered', async () => {
-      await client.set('/p/лого', 'old');
-      const text = 'лого: !!binary /w==\n';
-      const id = await idOf(text);
-      expect(await importText(`${text}more: 1`, '--diff-id', id)).to.include({ status: 1 });
-      await client.set('/p/extra', '1');
-      expect(await importText(text, '--diff-id', id)).to.include({ status: 1 });
-      expect(await client.get('/p/лого')).to.include({ value: 'old' });
-      await client.set('/p/extra', '1', { ttl: 600 });
-      expect(await importText(text, '--diff-id', id)).to.include({ status: 0, out: '1 key imported\n' });
-      expect(await client.get('/p/лого')).to.include({ value: encodeBinaryValue(Buffer.of(0xff)) });
-    });
+    slow.it(
+      '--diff-id applies the reviewed diff, and none that an edit of the file or the prefix has altered',
+      async () => {
+        await client.set('/p/лого', 'old');
+        const text = 'лого: !!binary /w==\n';
+        const id = await idOf(text);
+        expect(await importText(`${text}more: 1`, '--diff-id', id)).to.include({ status: 1 });
+        await client.set('/p/extra', '1');
+        expect(await importText(text, '--diff-id', id)).to.include({ status: 1 });
+        expect(await client.get('/p/лого')).to.include({ value: 'old' });
+        await client.set('/p/extra', '1', { ttl: 600 });
+        expect(await importText(text, '--diff-id', id)).to.include({ status: 0, out: '1 key imported\n' });
+        expect(await client.get('/p/лого')).to.include({ value: encodeBinaryValue(Buffer.of(0xff)) });
+      },
+    );
 
     it('a write between reading and committing fails only an import that was reviewed', async () => {
       async function applyAfterWrite(isReviewed: boolean): Promise<unknown> {
@@ -119,7 +122,7 @@ describe(
       };
     }
 
-    it('concurrent exact imports of different members all succeed', async () => {
+    slow.it('concurrent exact imports of different members all succeed', async () => {
       planTogether(3);
       expect(await importConcurrently([{ a: '1' }, { b: '2' }, { c: null }])).to.deep.equal({
         a: '1',
@@ -219,7 +222,7 @@ describe(
       },
     );
 
-    it('a masked value keeps the stored one, and is rejected if there is none', async () => {
+    slow.it('a masked value keeps the stored one, and is rejected if there is none', async () => {
       const text = 'password: (sensitive, not shown)\nsize: 1\n';
       expect((await importText(text)).err).to.include('"/p/password" is masked');
       await client.set('/p/password', 'hunter2');

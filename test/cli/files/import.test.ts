@@ -6,7 +6,7 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { PACKAGE } from '../../../src/wire/version.ts';
 import { startFromBackup } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { raftline, runInProcess } from '../../shared/program.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -44,7 +44,7 @@ describe(
       before(() => start());
       after(stop);
 
-      it('--document selects documents from a multi-document file', async () => {
+      slow.it('--document selects documents from a multi-document file', async () => {
         const args = ['import', write('app.yml', 'port: 1\nname: a\n---\nport: 2\n'), '--prefix', '/docs/'];
         for (const [flags, message] of [
           [[], 'it has 2 documents, at lines 1, 3; choose one with --document'],
@@ -60,7 +60,7 @@ describe(
         expect(await valuesOf('/docs/')).to.deep.equal({ name: 'a', port: '2' });
       });
 
-      it('a null setting is reported, and its key is removed only with --prune', async () => {
+      slow.it('a null setting is reported, and its key is removed only with --prune', async () => {
         await client.set('/helm/port', '80');
         const file = write('values.yaml', 'name: a\nport: null\n');
         const { err } = await run('import', file, '--prefix', '/helm/');
@@ -151,7 +151,7 @@ describe(
           );
       }
 
-      it('import needs only write access to the prefix, and --compare only read access', async () => {
+      slow.it('import needs only write access to the prefix, and --compare only read access', async () => {
         const importAsAnn = await importerFor('ann', { write: ['/ann/'], read: ['/shared/'] });
         await client.set('/ann/old', '');
         expect(await importAsAnn('A=1', '--prefix', '/ann', '--prune')).to.include({ status: 0, err: '' });
@@ -242,13 +242,13 @@ describe(
       for (const release of ['0.2.0', '0.3.0']) {
         const recording = join(PACKAGE.directory, 'test', 'released', release);
 
-        it(`import works after restoring a backup of ${release}`, async () => {
+        slow.it(`import works after restoring a backup of ${release}`, async () => {
           const backup = join(recording, 'backup.ndjson');
           client = await startFromBackup(cluster, backup);
           await expectImportWorks();
         });
 
-        it(`import works while an upgrade from ${release} is held`, async () => {
+        slow.it(`import works while an upgrade from ${release} is held`, async () => {
           cpSync(join(recording, 'data'), cluster.node('n1').directory, { recursive: true });
           await cluster.start('n1', { holdsLevel: true });
           await cluster.leader();

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -86,7 +86,7 @@ describe(
       }
     });
 
-    it('a new item without a password line does not inherit the key at its position', async () => {
+    slow.it('a new item without a password line does not inherit the key at its position', async () => {
       await importText('properties', FORMATS.properties(withPasswords([A])));
       await importText('properties', FORMATS.properties([B, A]));
       expect({ b: await stored('db[0]/password'), a: await stored('db[1]/password') }).to.deep.equal({
@@ -136,7 +136,7 @@ describe(
         expect(await run()).to.equal('');
       });
 
-    it('warns that a text in the file replaces a stored secret, and prints neither', async () => {
+    slow.it('warns that a text in the file replaces a stored secret, and prints neither', async () => {
       expect(await importText('yaml', 'password: hunter2')).to.equal('');
       expect(await importText('yaml', 'password: changeme'))
         .to.include('replaces the stored secret "/p/password"')

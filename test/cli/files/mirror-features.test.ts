@@ -7,7 +7,7 @@ import { currentPlatform } from '../../../client/platform.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -77,12 +77,15 @@ describe(
         await mirror.stop();
       });
 
-      it('a maximum-size transaction on the source is applied to the target in one revision', async () => {
-        await mirrorUntil(await set('/app/first'));
-        const { rev } = await target.client.status();
-        await mirrorUntil(await writeAtomically(source.client, setsOf('/app/', LIMITS.operations, '1')));
-        expect(await revisionSizes(target.client, rev)).to.deep.equal([LIMITS.operations]);
-      });
+      slow.it(
+        'a maximum-size transaction on the source is applied to the target in one revision',
+        async () => {
+          await mirrorUntil(await set('/app/first'));
+          const { rev } = await target.client.status();
+          await mirrorUntil(await writeAtomically(source.client, setsOf('/app/', LIMITS.operations, '1')));
+          expect(await revisionSizes(target.client, rev)).to.deep.equal([LIMITS.operations]);
+        },
+      );
 
       it('a resync reads the source revision before it opens the watch', async () => {
         const rev = await set('/app/a');
@@ -168,7 +171,7 @@ describe(
     describe('overlapping targets', () => {
       for (const isLegacy of [false, true]) {
         const version = isLegacy ? 'version 0.3.0' : 'this version';
-        it(`targets overlap by key prefix, with a checkpoint of ${version}`, async () => {
+        slow.it(`targets overlap by key prefix, with a checkpoint of ${version}`, async () => {
           await set('/a/1');
           const rev = await set('/b/1');
           const mappings = [
@@ -200,22 +203,25 @@ describe(
     });
 
     describe('values and names', () => {
-      it('binary values written through the etcd API reach etcd clients of the target unchanged', async () => {
-        const call = async ({ cluster }: Store, method: string, body: object) => {
-          const createConnection = () =>
-            currentPlatform().network.connect(parseAddress(cluster.etcdAddress('n1')));
-          const sent = request({ path: `/v3/kv/${method}`, method: 'POST', createConnection });
-          const [reply] = await once(sent.end(JSON.stringify(body)), 'response');
-          return (await json(reply)) as { readonly kvs?: readonly { readonly value: string }[] };
-        };
-        const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)).toString('base64');
-        for (const name of ['/app/resynced', '/app/streamed']) {
-          const key = Buffer.from(name).toString('base64');
-          await call(source, 'put', { key, value });
-          await mirrorUntil((await source.client.get(name)).mod);
-          expect((await call(target, 'range', { key })).kvs?.[0]?.value).to.equal(value);
-        }
-      });
+      slow.it(
+        'binary values written through the etcd API reach etcd clients of the target unchanged',
+        async () => {
+          const call = async ({ cluster }: Store, method: string, body: object) => {
+            const createConnection = () =>
+              currentPlatform().network.connect(parseAddress(cluster.etcdAddress('n1')));
+            const sent = request({ path: `/v3/kv/${method}`, method: 'POST', createConnection });
+            const [reply] = await once(sent.end(JSON.stringify(body)), 'response');
+            return (await json(reply)) as { readonly kvs?: readonly { readonly value: string }[] };
+          };
+          const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte)).toString('base64');
+          for (const name of ['/app/resynced', '/app/streamed']) {
+            const key = Buffer.from(name).toString('base64');
+            await call(source, 'put', { key, value });
+            await mirrorUntil((await source.client.get(name)).mod);
+            expect((await call(target, 'range', { key })).kvs?.[0]?.value).to.equal(value);
+          }
+        },
+      );
 
       long.it('values of the maximum size are copied', async () => {
         await mirrorUntil(await set('/app/plain', 'x'.repeat(LIMITS.value)));
@@ -229,16 +235,19 @@ describe(
         expect((await target.client.namespace('/tenants/b/').get('db/host')).value).to.equal('pg');
       });
 
-      it('a key that would be too long on the target blocks the mirror only until the key is removed', async () => {
-        const options = { to: '/a/longer/prefix/' };
-        await mirrorUntil(await set('/app/a'), options);
-        const key = '/app/'.padEnd(LIMITS.key, 'k');
-        await set(key);
-        await startMirror(source, target, options).expectRejection('would exceed 1024 bytes');
-        await source.client.remove(key);
-        await mirrorUntil(await set('/app/a', '2'), options);
-        expect(await contentOf(target.client)).to.deep.equal({ '/a/longer/prefix/a': '2' });
-      });
+      slow.it(
+        'a key that would be too long on the target blocks the mirror only until the key is removed',
+        async () => {
+          const options = { to: '/a/longer/prefix/' };
+          await mirrorUntil(await set('/app/a'), options);
+          const key = '/app/'.padEnd(LIMITS.key, 'k');
+          await set(key);
+          await startMirror(source, target, options).expectRejection('would exceed 1024 bytes');
+          await source.client.remove(key);
+          await mirrorUntil(await set('/app/a', '2'), options);
+          expect(await contentOf(target.client)).to.deep.equal({ '/a/longer/prefix/a': '2' });
+        },
+      );
 
       it('a checkpoint key that was not written by a mirror is reported', async () => {
         await target.client.set('/mirrors/app/position', 'null');
@@ -354,15 +363,20 @@ describe(
       });
       beforeEach(() => root.remove({ prefix: '' }));
 
-      it('a mirror whose user may write only under /prod- still detects an overlapping mirror into /prod-eu-', async () => {
-        await root.request('set-role', { role: 'copier', write: ['/prod-', '/mirrors/prod-'] });
-        const inner = startMirror(source, asCopier(), { to: '/prod-eu-' });
-        await inner.reach(await set('/app/a'));
-        await startMirror(source, asCopier(), { to: '/prod-', overwrites: true }).expectRejection(
-          'overlaps /prod-eu-',
-        );
-        await startMirror(source, asCopier(), { to: '/prod-eu-west-' }).expectRejection('overlaps /prod-eu-');
-      });
+      slow.it(
+        'a mirror whose user may write only under /prod- still detects an overlapping mirror into /prod-eu-',
+        async () => {
+          await root.request('set-role', { role: 'copier', write: ['/prod-', '/mirrors/prod-'] });
+          const inner = startMirror(source, asCopier(), { to: '/prod-eu-' });
+          await inner.reach(await set('/app/a'));
+          await startMirror(source, asCopier(), { to: '/prod-', overwrites: true }).expectRejection(
+            'overlaps /prod-eu-',
+          );
+          await startMirror(source, asCopier(), { to: '/prod-eu-west-' }).expectRejection(
+            'overlaps /prod-eu-',
+          );
+        },
+      );
 
       long.it(
         'a quota on the target blocks the mirror only while the source data exceeds that quota',

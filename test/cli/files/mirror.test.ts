@@ -3,7 +3,7 @@ import { connect } from '../../../client/client.ts';
 import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { startFromBackup } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { InProcessProgram, runInProcess } from '../../shared/program.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -46,46 +46,49 @@ describe(
       expect(JSON.parse(await exported())).to.deep.equal(document);
     });
 
-    it('a mirror copies all unleased keys, and then applies each source revision atomically', async () => {
-      const { client } = source;
-      for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
-      await client.set('/app/leased', 'x', { ttl: 600 });
-      const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
-      await waitForCopy({ '/copy/a': '1', '/copy/b': '1' });
-      const { rev } = await target.client.get('/copy/a');
-      // The position is a stored format that later versions must be able to read.
-      const { cluster, origin, rev: last } = await source.client.status();
-      await eventually('the position says up to which revision the copy is complete', async () => {
-        const { at, ...position } = JSON.parse(
-          (await target.client.get('/mirrors/copy/position')).value ?? '{}',
-        );
-        return (
-          JSON.stringify(position) ===
-            JSON.stringify({ from: '/app/', to: '/copy/', cluster, origin, rev: last }) &&
-          !Number.isNaN(Date.parse(at))
-        );
-      });
-      await client.transaction(tx => {
-        tx.set('/app/a', '2');
-        tx.remove('/app/b');
-        tx.set('/app/c', '2');
-      });
-      await waitForCopy({ '/copy/a': '2', '/copy/c': '2' });
-      for await (const update of target.client.watch('/copy/', { from: rev + 1 })) {
-        expect(update.type === 'events' && update.events).to.have.length(3);
-        break;
-      }
-      // A key that gets a lease is removed from the target. Otherwise it would stay if it expired with the mirror down.
-      await client.set('/app/a', '3', { ttl: 600 });
-      await waitForCopy({ '/copy/c': '2' });
-      await client.set('/app/a', '4');
-      await waitForCopy({ '/copy/a': '4', '/copy/c': '2' });
-      await client.remove({ prefix: '/app/' });
-      await waitForCopy({});
-      await eventually('only keys of the copy count as removed', () => done.removed === 4);
-    });
+    slow.it(
+      'a mirror copies all unleased keys, and then applies each source revision atomically',
+      async () => {
+        const { client } = source;
+        for (const key of ['/app/a', '/app/b', '/other']) await client.set(key, '1');
+        await client.set('/app/leased', 'x', { ttl: 600 });
+        const { progress: done } = mirror(source, target, { to: '/copy/' }).mirror;
+        await waitForCopy({ '/copy/a': '1', '/copy/b': '1' });
+        const { rev } = await target.client.get('/copy/a');
+        // The position is a stored format that later versions must be able to read.
+        const { cluster, origin, rev: last } = await source.client.status();
+        await eventually('the position says up to which revision the copy is complete', async () => {
+          const { at, ...position } = JSON.parse(
+            (await target.client.get('/mirrors/copy/position')).value ?? '{}',
+          );
+          return (
+            JSON.stringify(position) ===
+              JSON.stringify({ from: '/app/', to: '/copy/', cluster, origin, rev: last }) &&
+            !Number.isNaN(Date.parse(at))
+          );
+        });
+        await client.transaction(tx => {
+          tx.set('/app/a', '2');
+          tx.remove('/app/b');
+          tx.set('/app/c', '2');
+        });
+        await waitForCopy({ '/copy/a': '2', '/copy/c': '2' });
+        for await (const update of target.client.watch('/copy/', { from: rev + 1 })) {
+          expect(update.type === 'events' && update.events).to.have.length(3);
+          break;
+        }
+        // A key that gets a lease is removed from the target. Otherwise it would stay if it expired with the mirror down.
+        await client.set('/app/a', '3', { ttl: 600 });
+        await waitForCopy({ '/copy/c': '2' });
+        await client.set('/app/a', '4');
+        await waitForCopy({ '/copy/a': '4', '/copy/c': '2' });
+        await client.remove({ prefix: '/app/' });
+        await waitForCopy({});
+        await eventually('only keys of the copy count as removed', () => done.removed === 4);
+      },
+    );
 
-    it('a restarted mirror resumes from its checkpoint, and applies no change twice', async () => {
+    slow.it('a restarted mirror resumes from its checkpoint, and applies no change twice', async () => {
       const { client } = source;
       await client.set('/app/a', '0');
       const first = mirror(source, target);
@@ -128,7 +131,7 @@ describe(
       },
     );
 
-    it('a second mirror for the same target waits as a standby, and then takes over', async () => {
+    slow.it('a second mirror for the same target waits as a standby, and then takes over', async () => {
       const first = mirror(source, target);
       await source.client.set('/app/a', '1');
       await waitForCopy({ '/app/a': '1' });
@@ -165,24 +168,27 @@ describe(
       },
     );
 
-    it('a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys', async () => {
-      const { client } = source;
-      for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
-      const outer = mirror(source, target);
-      await waitForCopy({ '/app/a': '1' });
-      await mirror(source, target, { from: '/web/', to: '/app/web/' }).expectRejection(
-        'remove /mirrors/app/position from',
-      );
-      await outer.stop();
-      await target.client.remove({ prefix: '' });
-      const nestedMirror = mirror(source, target, { from: '/web/', to: '/app/web/' });
-      await waitForCopy({ '/app/web/b': '1' });
-      await mirror(source, target, { overwrites: true }).expectRejection(
-        'remove /mirrors/app/web/position from',
-      );
-      await nestedMirror.stop();
-      expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
-    });
+    slow.it(
+      'a mirror target cannot lie inside the target of another source, since each mirror would remove the other’s keys',
+      async () => {
+        const { client } = source;
+        for (const key of ['/app/a', '/web/b']) await client.set(key, '1');
+        const outer = mirror(source, target);
+        await waitForCopy({ '/app/a': '1' });
+        await mirror(source, target, { from: '/web/', to: '/app/web/' }).expectRejection(
+          'remove /mirrors/app/position from',
+        );
+        await outer.stop();
+        await target.client.remove({ prefix: '' });
+        const nestedMirror = mirror(source, target, { from: '/web/', to: '/app/web/' });
+        await waitForCopy({ '/app/web/b': '1' });
+        await mirror(source, target, { overwrites: true }).expectRejection(
+          'remove /mirrors/app/web/position from',
+        );
+        await nestedMirror.stop();
+        expect(await contentOf(target.client)).to.deep.equal({ '/app/web/b': '1' });
+      },
+    );
 
     it('mirrors with nested prefixes may run together if they map the same source keys to the same target keys', async () => {
       for (const key of ['/app/a', '/app/web/b']) await source.client.set(key, '1');

@@ -20,7 +20,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { type RunResult, raftline, runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -130,33 +130,36 @@ describe(
       },
     );
 
-    it('files restored by root are owned by the owner of the data directory or its nearest existing ancestor', async function () {
-      if (process.getuid?.() !== 0) skip(this, 'needs root');
-      const owned = join(directory, 'owned');
-      mkdirSync(join(owned, 'empty'), { recursive: true });
-      chownSync(owned, 12_345, 12_345);
-      chownSync(join(owned, 'empty'), 23_456, 23_456);
-      for (const [name, user] of [
-        ['empty', 23_456],
-        ['new', 12_345],
-        ['deep/below', 12_345],
-      ] as const) {
-        const data = join(owned, name);
-        const result = await runInProcess([
-          'restore',
-          backup,
-          '--data',
-          `${data}/`,
-          '--nodes',
-          'a=127.0.0.1:1',
-        ]);
-        expect(result, result.err).to.include({ status: 0 });
-        const files = ['', ...(readdirSync(data, { recursive: true }) as string[])];
-        expect(files).to.include('node.json');
-        for (const file of files) expect(statSync(join(data, file)).uid, `${name}/${file}`).to.equal(user);
-      }
-      expect(statSync(join(owned, 'deep')).uid).to.equal(12_345);
-    });
+    slow.it(
+      'files restored by root are owned by the owner of the data directory or its nearest existing ancestor',
+      async function () {
+        if (process.getuid?.() !== 0) skip(this, 'needs root');
+        const owned = join(directory, 'owned');
+        mkdirSync(join(owned, 'empty'), { recursive: true });
+        chownSync(owned, 12_345, 12_345);
+        chownSync(join(owned, 'empty'), 23_456, 23_456);
+        for (const [name, user] of [
+          ['empty', 23_456],
+          ['new', 12_345],
+          ['deep/below', 12_345],
+        ] as const) {
+          const data = join(owned, name);
+          const result = await runInProcess([
+            'restore',
+            backup,
+            '--data',
+            `${data}/`,
+            '--nodes',
+            'a=127.0.0.1:1',
+          ]);
+          expect(result, result.err).to.include({ status: 0 });
+          const files = ['', ...(readdirSync(data, { recursive: true }) as string[])];
+          expect(files).to.include('node.json');
+          for (const file of files) expect(statSync(join(data, file)).uid, `${name}/${file}`).to.equal(user);
+        }
+        expect(statSync(join(owned, 'deep')).uid).to.equal(12_345);
+      },
+    );
 
     long.it('restore works on a mount point that contains leftovers of an interrupted restore', async () => {
       const data = join(directory, 'volume');

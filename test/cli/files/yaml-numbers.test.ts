@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { expect } from 'chai';
 import { parse as parseYaml } from 'yaml';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -70,7 +70,7 @@ describe(
       expect(await exportOf('a.yaml', YAML)).to.equal(YAML);
     });
 
-    it('an import of the JSON export changes no tag', async () => {
+    slow.it('an import of the JSON export changes no tag', async () => {
       const text = YAML.replace('mode: 0o17\n', '');
       await exportOf('a.yaml', text);
       const { out } = await cluster.run('export', '/a.yaml/', '--format', 'json');
@@ -78,19 +78,19 @@ describe(
       expect(await cluster.run('import', cluster.write('a.json', out), ...flags)).to.include({ status: 0 });
     });
 
-    it('the same numbers from JSON and from YAML have no difference', async () => {
+    slow.it('the same numbers from JSON and from YAML have no difference', async () => {
       await exportOf('a.json', '{"rate":1e-05,"list":[1e3]}');
       await exportOf('a.yaml', 'rate: 1e-05\nlist: [1e3]\n');
       expect(await cluster.run('diff', '/a.json/', '/a.yaml/')).to.include({ status: 0 });
       expect(await cluster.run('diff', '/a.yaml/', '/a.json/')).to.include({ status: 0 });
     });
 
-    it('quotes a time from TOML, but not the same text from YAML', async () => {
+    slow.it('quotes a time from TOML, but not the same text from YAML', async () => {
       expect(await exportOf('a.toml', 'at = 17:45:00')).to.equal('at: "17:45:00"\n');
       expect(await exportOf('a.yaml', 'at: 17:45:00')).to.equal('at: 17:45:00\n');
     });
 
-    it('a TOML time that 0.7.0 stored does not differ from its file', async () => {
+    slow.it('a TOML time that 0.7.0 stored does not differ from its file', async () => {
       await cluster.client().set('/old/at', '17:45:00');
       await cluster.client().set('/old/.raftline-outline', '{"at":"yaml"}');
       const flags = ['--prefix', '/old/', '--exact', '--compare'];
@@ -105,7 +105,7 @@ describe(
       expect(json.err).to.include(/--diff-id \w+/.exec(yaml.err)?.[0] ?? 'an id');
     });
 
-    it('a promotion and a move keep the tag', async () => {
+    slow.it('a promotion and a move keep the tag', async () => {
       await exportOf('a.json', '{"rate":1e-05}');
       await cluster.run('promote', '/a.json/', '/b/', '--yes');
       await cluster.run('move', '/b/rate', '/b/speed');

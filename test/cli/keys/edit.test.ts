@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { logIn } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -18,17 +18,20 @@ describe(
       cluster.env.VISUAL = `sh ${cluster.write('editor.sh', 'echo edited > "$1"')}`;
     });
 
-    it('edit detaches a key from the lease of another user, and warns that it will not expire', async () => {
-      const { lease } = await admin.grant(3_600);
-      await admin.set('/app/a', 'original', { lease });
-      const { status, err } = await cluster.run('edit', '/app/a');
-      expect(status, err).to.equal(0);
-      expect(err).to.include(`detached from lease ${lease}`);
-      const entry = await admin.get('/app/a');
-      expect([entry.value, entry.lease]).to.deep.equal(['edited', undefined]);
-    });
+    slow.it(
+      'edit detaches a key from the lease of another user, and warns that it will not expire',
+      async () => {
+        const { lease } = await admin.grant(3_600);
+        await admin.set('/app/a', 'original', { lease });
+        const { status, err } = await cluster.run('edit', '/app/a');
+        expect(status, err).to.equal(0);
+        expect(err).to.include(`detached from lease ${lease}`);
+        const entry = await admin.get('/app/a');
+        expect([entry.value, entry.lease]).to.deep.equal(['edited', undefined]);
+      },
+    );
 
-    it('edit --keep-lease keeps a lease of the same user', async () => {
+    slow.it('edit --keep-lease keeps a lease of the same user', async () => {
       await cluster.run('set', '/app/b', 'original', '--ttl', '3600');
       const { lease } = await admin.get('/app/b');
       expect(lease).to.be.a('number');
@@ -67,7 +70,7 @@ describe(
       );
     });
 
-    it('edit --format commits all changes in one revision, and keeps a masked value', async () => {
+    slow.it('edit --format commits all changes in one revision, and keeps a masked value', async () => {
       const { rev } = await admin.set('/app/lock', 'me', { ttl: 600 });
       const { out } = await edit(`sed -i.bak 's/old:/new:/; s/size: 1/size: 2/' "$1"`, '-m', 'tidy');
       expect(out).to.equal(`/app/: 1 key added, 1 key removed, 1 key changed in revision ${rev + 1}\n`);

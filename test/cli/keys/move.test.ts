@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -89,7 +89,7 @@ describe(
       },
     );
 
-    it('a move warns if the keys leave the protection of their policy', async () => {
+    slow.it('a move warns if the keys leave the protection of their policy', async () => {
       await client.setPolicy('/a/', { keepVersions: 2, sensitive: ['db/password'] });
       for (const key of ['/a/db/password', '/a/size']) await client.set(key, '1');
       expect((await move('/a/size', '/a/length')).err).to.equal('');

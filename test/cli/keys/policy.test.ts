@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type Client, connect } from '../../../client/client.ts';
 import { RECIPIENT } from '../../../sim/generator/secrets.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -88,16 +88,19 @@ describe(
       expect(await noteOf('remove', '/app/')).to.include('under /app/ are discarded (up to 2 of each key)');
     });
 
-    it('policy purge says where the values remain, and its advice removes them from the history', async () => {
-      await admin.setPolicy('/app/', { keepVersions: 5 });
-      for (const value of ['leaked', 'new']) await admin.set('/app/token', value);
-      const { out, err } = await cluster.run('policy', 'purge', '/app/token');
-      expect(out).to.equal('2 kept versions discarded\n');
-      expect(err).to.include('"compact" request').and.include('backups');
-      expect(await run('history', '/app/token')).to.include('leaked');
-      await admin.request('compact', { rev: (await admin.get('/app/token')).rev });
-      expect((await cluster.run('history', '/app/token')).out).to.equal('');
-    });
+    slow.it(
+      'policy purge says where the values remain, and its advice removes them from the history',
+      async () => {
+        await admin.setPolicy('/app/', { keepVersions: 5 });
+        for (const value of ['leaked', 'new']) await admin.set('/app/token', value);
+        const { out, err } = await cluster.run('policy', 'purge', '/app/token');
+        expect(out).to.equal('2 kept versions discarded\n');
+        expect(err).to.include('"compact" request').and.include('backups');
+        expect(await run('history', '/app/token')).to.include('leaked');
+        await admin.request('compact', { rev: (await admin.get('/app/token')).rev });
+        expect((await cluster.run('history', '/app/token')).out).to.equal('');
+      },
+    );
 
     it('a wrong invocation is rejected with its cause', async () => {
       for (const [args, message] of [
@@ -128,7 +131,7 @@ describe(
       expect(await admin.policies()).to.have.length(2);
     });
 
-    it('every writing command records its message, and a lone -m is a value', async () => {
+    slow.it('every writing command records its message, and a lone -m is a value', async () => {
       await run('set', '/m/a', '1', '-m', 'set it');
       await run('add', '/m/a', '--message', 'add to it');
       await run('txn', '{"then":[{"op":"set","key":"/m/a","value":"3"}]}', '-m', 'txn');

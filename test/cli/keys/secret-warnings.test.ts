@@ -2,7 +2,7 @@ import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
 import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { generateKeyPair } from '../../../client/encryption/age.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 // On real time, since a simulation does not wait for Web Crypto.
@@ -24,7 +24,7 @@ describe('the warnings about secrets of get, set and policy set', function () {
     [first, second] = [(await generateKeyPair()).recipient, (await generateKeyPair()).recipient];
   });
 
-  it('policy set names a recipient that it drops, and is quiet about one that it adds', async () => {
+  slow.it('policy set names a recipient that it drops, and is quiet about one that it adds', async () => {
     expect(await setRecipients('/dropped/', first)).to.equal('');
     expect(await setRecipients('/dropped/', first, second)).to.equal('');
     expect(await setRecipients('/dropped/', second)).to.include(
@@ -42,7 +42,7 @@ describe('the warnings about secrets of get, set and policy set', function () {
     },
   );
 
-  it('set, txn and the console warn of a value that looks like a secret but stays plain', async () => {
+  slow.it('set, txn and the console warn of a value that looks like a secret but stays plain', async () => {
     await setRecipients('/plain/', first);
     const warning = '"/plain/DB_PASSWORD" looks like a secret';
     const write = { key: '/plain/DB_PASSWORD', value: 'hunter2' };
@@ -61,14 +61,14 @@ describe('the warnings about secrets of get, set and policy set', function () {
     expect(await errorsOf('set', '/canary/db/password', 'hunter2')).to.include('looks like a secret');
   });
 
-  it('policy set names the other prefixes in which a dropped recipient remains', async () => {
+  slow.it('policy set names the other prefixes in which a dropped recipient remains', async () => {
     const { recipient } = await generateKeyPair();
     for (const prefix of ['/main/', '/trial/']) await setRecipients(prefix, recipient);
     expect(await setRecipients('/main/', first)).to.include('can still read new secrets in "/trial/";');
     expect(await setRecipients('/trial/', first)).not.to.include('can still read');
   });
 
-  it('set warns of ciphertext, unless the key has it already', async () => {
+  slow.it('set warns of ciphertext, unless the key has it already', async () => {
     await setRecipients('/pasted/', first);
     await errorsOf('set', '/pasted/db', '{"password":"hunter2","pool":1}');
     const value = `${(await cluster.client().get('/pasted/db')).value}`.replace('"pool":1', '"pool":2');
@@ -78,7 +78,7 @@ describe('the warnings about secrets of get, set and policy set', function () {
     );
   });
 
-  it('the console names the command that rolls a secret back', async () => {
+  slow.it('the console names the command that rolls a secret back', async () => {
     await setRecipients('/undone/', first);
     const { rev } = await cluster.client().set('/undone/db/password', 'old');
     await errorsOf('set', '/undone/db/password', 'new');

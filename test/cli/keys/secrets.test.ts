@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { Identity } from '../../../client/encryption/identity.ts';
 import { isCiphertext } from '../../../src/document/encrypted.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -58,7 +58,7 @@ describe('encrypted values in commands', function () {
     expect(readFileSync(key, 'utf8')).to.equal(text);
   });
 
-  it('get decrypts with the identity, and names the key with a wrong one', async () => {
+  slow.it('get decrypts with the identity, and names the key with a wrong one', async () => {
     await run('set', '/prod/db/password', 'hunter2');
     expect(await run('get', '/prod/db/password', '--identity', key)).to.equal('hunter2\n');
     expect(JSON.parse(await run('get', '/prod/db/password', '--identity', key, '--json'))).to.include({

@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs';
 import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { TempJournals } from '../../src/disk/journal-helpers.ts';
@@ -55,7 +56,7 @@ describe('raftline log after a compaction', () => {
     expect(out.split('\n')[2]).to.match(/^ +10 {2}term 1/);
   });
 
-  it('the output shows where the log restarts after an installed snapshot', async () => {
+  slow.it('the output shows where the log restarts after an installed snapshot', async () => {
     const path = await createRestartedLog();
     const fullLog = await runInProcess(['log', '--data', path, '--from', '1']);
     expect(fullLog.out).to.include(
@@ -66,7 +67,7 @@ describe('raftline log after a compaction', () => {
     expect(remaining.out).not.to.match(/^ +5 /m);
   });
 
-  it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
+  slow.it('a corrupt snapshot is skipped with a warning if the log does not need it', async () => {
     const path = await createCompactedLog();
     const [name = ''] = snapshotsIn(path);
     corruptByte(`${path}/snapshots/${name}`, 20);
@@ -76,15 +77,18 @@ describe('raftline log after a compaction', () => {
     expect(out).to.match(/^ +1 {2}term 1/m);
   });
 
-  it('a corrupt snapshot that the log needs is reported with the error that serve would give', async () => {
-    const path = await createRestartedLog();
-    const [name = ''] = snapshotsIn(path);
-    const file = `${path}/snapshots/${name}`;
-    corruptByte(file, statSync(file).size - 20);
-    const { message } = await failureOf(journals.open(path));
-    expect(message).to.include(name).and.include('the log does not reach back to entry 1');
-    const { status, out, err } = await runInProcess(['log', '--data', path]);
-    expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
-    expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
-  });
+  slow.it(
+    'a corrupt snapshot that the log needs is reported with the error that serve would give',
+    async () => {
+      const path = await createRestartedLog();
+      const [name = ''] = snapshotsIn(path);
+      const file = `${path}/snapshots/${name}`;
+      corruptByte(file, statSync(file).size - 20);
+      const { message } = await failureOf(journals.open(path));
+      expect(message).to.include(name).and.include('the log does not reach back to entry 1');
+      const { status, out, err } = await runInProcess(['log', '--data', path]);
+      expect({ status, err }).to.deep.equal({ status: 1, err: `raftline: log: ${message}\n` });
+      expect(out).to.include('a snapshot replaces the log up to entry 70 of term 2');
+    },
+  );
 });

@@ -11,7 +11,7 @@ import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { STAGES } from '../../../stages/stages.ts';
 import { freePorts } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 
 /** Kills the process group that a child leads, if it still exists. */
@@ -51,7 +51,7 @@ describe('raftline serve', () => {
   });
 
   for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-    long.unless(signal === 'SIGTERM')(`${signal} shuts a node down, with exit status 0`, async () => {
+    slow.orLong(signal !== 'SIGTERM')(`${signal} shuts a node down, with exit status 0`, async () => {
       const node = serve();
       await listening(node);
       node.child.kill(signal);

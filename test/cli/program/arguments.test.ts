@@ -3,9 +3,10 @@ import { get, list, set } from '../../../cli/keys/keys.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';
+import { slow } from '../../shared/long.ts';
 
 describe('parsing the arguments of a command', () => {
-  it('arguments after -- count towards the expected number of arguments', () => {
+  slow.it('arguments after -- count towards the expected number of arguments', () => {
     const args = ['--', ...new Array<string>(200_000).fill('a')];
     expect(() => parseInvocation(set, args)).to.throw(UsageError, 'unexpected argument');
   });

@@ -5,7 +5,7 @@ import { transactionOf } from '../../../client/config/commit.ts';
 import { batchesOf } from '../../../client/recipes/batches.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -29,29 +29,32 @@ describe(
 
     const run = (...args: string[]) => cluster.run(...args);
 
-    it('env warns about values that dotenv parsers would misread, and --format selects the target syntax', async () => {
-      await client.set('/quoted/motto', "Don't panic!");
-      const motto = 'MOTTO="Don\'t panic!"\n';
-      expect(await run('env', '/quoted/')).to.deep.equal({ status: 0, out: motto, err: '' });
-      await client.set('/quoted/price', "it's $5");
-      const forShell = `${motto}PRICE='it'\\''s $5'\n`;
-      const byDefault = await run('env', '/quoted/');
-      expect(byDefault).to.include({ status: 0, out: forShell });
-      expect(byDefault.err).to.include('dotenv parsers may misread PRICE,');
-      expect(await run('env', '/quoted/', '--format', 'shell')).to.deep.equal({
-        status: 0,
-        out: forShell,
-        err: '',
-      });
-      const dotenv = () => run('env', '/quoted/', '--format', 'dotenv');
-      expect(await dotenv()).to.deep.equal({ status: 0, out: `${motto}PRICE="it's $5"\n`, err: '' });
-      await client.set('/quoted/price', `$\{HOME}`);
-      expect((await dotenv()).err).to.include('in PRICE unless interpolation is off');
-      await client.set('/quoted/price', 'a\r\nb');
-      const rejected = await dotenv();
-      expect(rejected).to.include({ status: 2, out: '' });
-      expect(rejected.err).to.include('no way to quote the value of PRICE');
-    });
+    slow.it(
+      'env warns about values that dotenv parsers would misread, and --format selects the target syntax',
+      async () => {
+        await client.set('/quoted/motto', "Don't panic!");
+        const motto = 'MOTTO="Don\'t panic!"\n';
+        expect(await run('env', '/quoted/')).to.deep.equal({ status: 0, out: motto, err: '' });
+        await client.set('/quoted/price', "it's $5");
+        const forShell = `${motto}PRICE='it'\\''s $5'\n`;
+        const byDefault = await run('env', '/quoted/');
+        expect(byDefault).to.include({ status: 0, out: forShell });
+        expect(byDefault.err).to.include('dotenv parsers may misread PRICE,');
+        expect(await run('env', '/quoted/', '--format', 'shell')).to.deep.equal({
+          status: 0,
+          out: forShell,
+          err: '',
+        });
+        const dotenv = () => run('env', '/quoted/', '--format', 'dotenv');
+        expect(await dotenv()).to.deep.equal({ status: 0, out: `${motto}PRICE="it's $5"\n`, err: '' });
+        await client.set('/quoted/price', `$\{HOME}`);
+        expect((await dotenv()).err).to.include('in PRICE unless interpolation is off');
+        await client.set('/quoted/price', 'a\r\nb');
+        const rejected = await dotenv();
+        expect(rejected).to.include({ status: 2, out: '' });
+        expect(rejected.err).to.include('no way to quote the value of PRICE');
+      },
+    );
 
     it('options that would have no effect are rejected', async () => {
       for (const [args, message] of [

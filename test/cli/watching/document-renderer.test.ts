@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { parse as parseYaml } from 'yaml';
 import type { Client } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -22,7 +22,7 @@ describe(
         for (const [key, value] of Object.entries(values)) tx.set(key, value);
       });
 
-    it('YAML and JSON have the document that settings sees in the same layers', async () => {
+    slow.it('YAML and JSON have the document that settings sees in the same layers', async () => {
       await write({ '/common/db/host': 'dev', '/common/db/port': '5432', '/prod/db/host': 'no' });
       await write({ '/common/hosts': '["a","b"]', '/prod/hosts': '["c"]', '/common/limits/cpu': '1' });
       await write({ '/prod/limits': '{"disk":2}', '/canary/limits/memory': '3' });
@@ -36,7 +36,7 @@ describe(
       expect(parseYaml(yaml.out, { version: '1.1' })).to.deep.equal({ ...settings });
     });
 
-    it('properties have the names that Spring binds, and Java’s escapes', async () => {
+    slow.it('properties have the names that Spring binds, and Java’s escapes', async () => {
       const app = { hosts: [{ name: 'a' }, 'b'], none: [], unset: null, map: {}, 'x.y': 1.5 };
       await write({ '/prod/app': JSON.stringify({ ...app, routes: { '/a b': true, '[/c]': 1 } }) });
       await write({ '/prod/text': ' é😀=\\\n#' });
@@ -71,7 +71,7 @@ describe(
       );
     });
 
-    it('a schema types every layer, also during an outage, and a risky guess is noted', async () => {
+    slow.it('a schema types every layer, also during an outage, and a risky guess is noted', async () => {
       const render = () => cluster.run(...RENDER, '--format', 'json', '--cache-file', cluster.path('cache'));
       await write({ '/canary/python': '3.10' });
       expect((await render()).err).to.include('"/canary/python" is written as a number');
@@ -82,17 +82,20 @@ describe(
       expect(await render()).to.include({ status: 0, out });
     });
 
-    it('an exact import keeps its types under an override, and env and templates show no outline', async () => {
-      const file = cluster.write('app.yaml', 'python: "3.9"\nuser: null\nlabels: {}\nroutes: {/api: 1}\n');
-      await cluster.run('import', file, '--prefix', '/common/', '--exact');
-      await write({ '/canary/python': '3.10' });
-      const { out, err } = await cluster.run(...RENDER, '--format', 'yaml');
-      const document = { python: '3.10', user: null, labels: {}, routes: { '/api': 1 } };
-      expect([parseYaml(out), err]).to.deep.equal([document, '']);
-      expect((await cluster.run('env', '/common/')).out).to.equal('PYTHON=3.9\nROUTES_API=1\n');
-      const template = '{% assign all = "/common/" | keys %}{{ all | map: "name" | join: " " }}';
-      expect((await cluster.run('render', cluster.write('t', template))).out).to.equal('python routes/api');
-    });
+    slow.it(
+      'an exact import keeps its types under an override, and env and templates show no outline',
+      async () => {
+        const file = cluster.write('app.yaml', 'python: "3.9"\nuser: null\nlabels: {}\nroutes: {/api: 1}\n');
+        await cluster.run('import', file, '--prefix', '/common/', '--exact');
+        await write({ '/canary/python': '3.10' });
+        const { out, err } = await cluster.run(...RENDER, '--format', 'yaml');
+        const document = { python: '3.10', user: null, labels: {}, routes: { '/api': 1 } };
+        expect([parseYaml(out), err]).to.deep.equal([document, '']);
+        expect((await cluster.run('env', '/common/')).out).to.equal('PYTHON=3.9\nROUTES_API=1\n');
+        const template = '{% assign all = "/common/" | keys %}{{ all | map: "name" | join: " " }}';
+        expect((await cluster.run('render', cluster.write('t', template))).out).to.equal('python routes/api');
+      },
+    );
 
     it('env drops what an exact null removes, and warns of a variable that the document lacks', async () => {
       await write({ '/common/proxy/host': 'dev', '/common/db/host': 'old' });

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { parse } from 'dotenv';
 import { parseSettings } from '../../../cli/files/settings.ts';
 import { quoteForDotenv, quoteForShell } from '../../../cli/watching/env-quoting.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
 const CHARACTERS = [...'n\'"`\\$!# =\n\rü'];
@@ -46,7 +46,7 @@ describe('the quoting of variables', function () {
     expect(stdout.split('\0').slice(0, -1)).to.deep.equal(VALUES);
   });
 
-  it('Node.js, dotenv and import parse every dotenv-quoted value back to the original', async () => {
+  slow.it('Node.js, dotenv and import parse every dotenv-quoted value back to the original', async () => {
     const { text, variables } = fileOf(quoteForDotenv);
     expect(Object.values(variables)).to.include.members(EXAMPLES);
     expect({ ...parseEnv(text) }, 'Node.js').to.deep.equal(variables);

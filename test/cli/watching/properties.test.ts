@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -175,14 +175,14 @@ describe(
       expect({ status, out }).to.deep.equal({ status: 0, out: 'a=1\na.c=3\na.b=4\n' });
     });
 
-    it('a name in brackets that another value has is spelt step by step instead', async () => {
+    slow.it('a name in brackets that another value has is spelt step by step instead', async () => {
       await cluster.run('set', '/app/kafka/hosts', '["a"]');
       await cluster.run('set', '/app/kafka/hosts[0]', 'b');
       const { status, out } = await cluster.run('render', '/app/', '--format', 'properties');
       expect({ status, out }).to.deep.equal({ status: 0, out: 'kafka.hosts[0]=a\nkafka[hosts[0]]=b\n' });
     });
 
-    it('a name with an empty element is kept beside a later one without it', async () => {
+    slow.it('a name with an empty element is kept beside a later one without it', async () => {
       await cluster.run('set', '/base/a..b', '1');
       await cluster.run('set', '/prod/a.b', '2');
       const { out } = await cluster.run('render', '/base/', '/prod/', '--format', 'properties');

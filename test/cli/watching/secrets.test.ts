@@ -8,7 +8,7 @@ import { type Client, type ClientError, connect } from '../../../client/client.t
 import { encryptText, generateKeyPair } from '../../../client/encryption/age.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { skip } from '../../shared/skip.ts';
@@ -56,7 +56,7 @@ describe('secrets in layers', function () {
   });
   after(() => rmSync(directory, { recursive: true }));
 
-  it('settings start despite a secret that is overridden or not read', async () => {
+  slow.it('settings start despite a secret that is overridden or not read', async () => {
     await write({ '/common/password': theirs, '/common/other': theirs, '/prod/password': ours });
     await write({
       '/common/db': JSON.stringify({ user: ours, password: theirs }),
@@ -68,7 +68,7 @@ describe('secrets in layers', function () {
     expect(warnings).to.deep.equal([]);
   });
 
-  it('a secret that became unreadable while it was overridden has its last readable value', async () => {
+  slow.it('a secret that became unreadable while it was overridden has its last readable value', async () => {
     await write({ '/common/password': ours, '/prod/password': 'override' });
     const settings = reader.settings(LAYERS, { password: '', round: 0 });
     await settings.$ready;
@@ -81,7 +81,7 @@ describe('secrets in layers', function () {
     expect(settings.password).to.equal('ours');
   });
 
-  it('a secret that became invalid while it was overridden has its last valid value', async () => {
+  slow.it('a secret that became invalid while it was overridden has its last valid value', async () => {
     await write({ '/common/db/pin': await encrypt('1234'), '/prod/db/pin': '5678' });
     const settings = reader.settings(LAYERS, { db: { pin: 0 }, round: 0 }, { onInvalid: () => {} });
     await settings.$ready;

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { logIn } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -51,24 +51,27 @@ describe(
       }
     });
 
-    it('env prints the variables of its cache file during an outage, with their revision and age', async () => {
-      await client.set('/common/a', '1');
-      const { rev } = await client.set('/prod/a', '2');
-      const env = () => cluster.run('env', '/common/', '/prod/', ...cache);
-      expect(await env()).to.deep.equal({ status: 0, out: 'A=2\n', err: '' });
-      await client.set('/prod/path', 'would replace PATH');
-      expect((await env()).status).to.equal(2);
-      cluster.node('n1').kill();
-      await advance(3 * 3_600_000);
-      const stale = await env();
-      expect(stale).to.include({ status: 0, out: 'A=2\n' });
-      expect(stale.err).to.include(`may be stale: using revision ${rev} from`).and.include('3 h ago');
-      const other = await cluster.run('env', '/prod/', ...cache);
-      expect(other).to.include({ status: 3, out: '' });
-      expect(other.err).to.include('was written for other keys or prefixes');
-    });
+    slow.it(
+      'env prints the variables of its cache file during an outage, with their revision and age',
+      async () => {
+        await client.set('/common/a', '1');
+        const { rev } = await client.set('/prod/a', '2');
+        const env = () => cluster.run('env', '/common/', '/prod/', ...cache);
+        expect(await env()).to.deep.equal({ status: 0, out: 'A=2\n', err: '' });
+        await client.set('/prod/path', 'would replace PATH');
+        expect((await env()).status).to.equal(2);
+        cluster.node('n1').kill();
+        await advance(3 * 3_600_000);
+        const stale = await env();
+        expect(stale).to.include({ status: 0, out: 'A=2\n' });
+        expect(stale.err).to.include(`may be stale: using revision ${rev} from`).and.include('3 h ago');
+        const other = await cluster.run('env', '/prod/', ...cache);
+        expect(other).to.include({ status: 3, out: '' });
+        expect(other.err).to.include('was written for other keys or prefixes');
+      },
+    );
 
-    it('env does not save a revision that it cannot print', async () => {
+    slow.it('env does not save a revision that it cannot print', async () => {
       const env = () => cluster.run('env', '/app/', '--format', 'dotenv', ...cache);
       await client.set('/app/a', '1');
       await env();
@@ -78,7 +81,7 @@ describe(
       expect(await env()).to.include({ status: 0, out: 'A=1\n' });
     });
 
-    it('render keeps its cache file, and says so, if the cluster comes back empty', async () => {
+    slow.it('render keeps its cache file, and says so, if the cluster comes back empty', async () => {
       const template =
         '{% assign hosts = "/hosts/" | keys %}{% for host in hosts %}{{ host.key | key }}{% endfor %}';
       const render = () => cluster.run('render', cluster.write('t', template), ...cache);
@@ -93,7 +96,7 @@ describe(
       expect(await render()).to.include({ status: 0, out: 'pg' });
     });
 
-    it('a wrong password fails env and render, although they have a cache file', async () => {
+    slow.it('a wrong password fails env and render, although they have a cache file', async () => {
       client = await logIn(cluster, { read: ['/app/'] });
       await write({ '/app/a': '1' });
       const { env } = cluster;

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { streamEntries } from '../../../client/config/stored-members.ts';
 import { contextOfClient } from '../../../client/config/target.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
+import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -29,7 +30,7 @@ describe(
       return { keys, requests };
     }
 
-    it('reads neighbouring keys with one request, and leaves out the keys between them', async () => {
+    slow.it('reads neighbouring keys with one request, and leaves out the keys between them', async () => {
       const stored = Array.from({ length: 90 }, (_, index) => `/a/${index + 10}`);
       const wanted = stored.filter((_, index) => index % 2 === 0);
       expect(await stream(stored, [...wanted, '/a/absent'])).to.deep.equal({ keys: wanted, requests: 1 });

@@ -15,7 +15,7 @@ import { CacheFile, type SavedView } from '../../../client/recipes/cache-file.ts
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn } from '../../shared/features.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, date, simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
@@ -44,7 +44,7 @@ describe(
       await client.close();
     }
 
-    it('settings start from the file during an outage, report their age, and catch up', async () => {
+    slow.it('settings start from the file during an outage, report their age, and catch up', async () => {
       await cluster.client().set('/common/name', 'shop');
       const { rev } = await cluster.client().set('/prod/size', '1');
       await runOnce();
@@ -68,7 +68,7 @@ describe(
       );
     });
 
-    it('a cache gets back every entry exactly, and the file is private', async () => {
+    slow.it('a cache gets back every entry exactly, and the file is private', async () => {
       const client = cluster.client().namespace('/app/');
       await client.set('/ключ', '值 😀\u2028\0\r\n');
       await client.set('/\udcff', encodeBinaryValue(Buffer.from([0, 255])));
@@ -84,7 +84,7 @@ describe(
       if (process.platform !== 'win32') expect(statSync(cacheFile).mode & 0o777).to.equal(0o600);
     });
 
-    it('the file keeps the last revision whose values the settings could all use', async () => {
+    slow.it('the file keeps the last revision whose values the settings could all use', async () => {
       const client = cluster.client();
       await settingsOf(client).$ready;
       for (const value of ['1', '2', 'many']) await client.set('/prod/size', value);
@@ -127,7 +127,7 @@ describe(
       await cluster.run('env', ...LAYERS, '--cache-file', cacheFile);
     }
 
-    it('a file that does not list its invalid key is still updated', async () => {
+    slow.it('a file that does not list its invalid key is still updated', async () => {
       await cluster.client().set('/prod/size', 'many');
       await saveWithoutNotes();
       await cluster.client().set('/prod/size', 'more');
@@ -136,7 +136,7 @@ describe(
       expect(await settingsInOutage()).to.deep.equal({ size: 0, name: 'second' });
     });
 
-    it('a file that lists no invalid keys keeps a value that has since become invalid', async () => {
+    slow.it('a file that lists no invalid keys keeps a value that has since become invalid', async () => {
       await cluster.client().set('/prod/size', '1');
       await saveWithoutNotes();
       await cluster.client().set('/prod/size', 'many');
@@ -144,25 +144,28 @@ describe(
       expect(await settingsInOutage()).to.include({ size: 1 });
     });
 
-    it('a cluster that comes back empty empties no file, of a running or a starting reader', async () => {
-      await cluster.client().set('/prod/size', '1');
-      const client = cluster.client();
-      const running = settingsOf(client);
-      const otherFile = { cacheFile: cluster.path('cached.json') };
-      await Promise.all([running.$ready, client.cached('/prod/', otherFile).ready]);
-      await cluster.stop('n1');
-      cluster.node('n1').wipe();
-      await cluster.node('n1').start();
-      await eventually('the settings are those of the new cluster', () => running.size === 0);
-      await advance(2_000);
-      await client.close();
-      await runOnce();
-      expect(warnings.filter(text => text.includes('the new one has none of its keys'))).to.have.length(3);
-      expect(await settingsInOutage()).to.include({ size: 1 });
-      const cached = impatientClient().cached('/prod/', otherFile);
-      await cached.ready;
-      expect(cached.get('/prod/size')).to.equal('1');
-    });
+    slow.it(
+      'a cluster that comes back empty empties no file, of a running or a starting reader',
+      async () => {
+        await cluster.client().set('/prod/size', '1');
+        const client = cluster.client();
+        const running = settingsOf(client);
+        const otherFile = { cacheFile: cluster.path('cached.json') };
+        await Promise.all([running.$ready, client.cached('/prod/', otherFile).ready]);
+        await cluster.stop('n1');
+        cluster.node('n1').wipe();
+        await cluster.node('n1').start();
+        await eventually('the settings are those of the new cluster', () => running.size === 0);
+        await advance(2_000);
+        await client.close();
+        await runOnce();
+        expect(warnings.filter(text => text.includes('the new one has none of its keys'))).to.have.length(3);
+        expect(await settingsInOutage()).to.include({ size: 1 });
+        const cached = impatientClient().cached('/prod/', otherFile);
+        await cached.ready;
+        expect(cached.get('/prod/size')).to.equal('1');
+      },
+    );
 
     it('an outage does not bring back keys that were removed', async () => {
       await cluster.client().set('/prod/size', '1');
@@ -199,7 +202,7 @@ describe(
       expect(readFileSync(cacheFile, 'utf8')).not.to.include('/common/');
     });
 
-    it('a denied login or permission is an error, although there is a file', async () => {
+    slow.it('a denied login or permission is an error, although there is a file', async () => {
       const root = await logIn(cluster, { read: LAYERS });
       await root.set('/prod/size', '1');
       await runOnce(clientAs(cluster, 'app'));
@@ -215,7 +218,7 @@ describe(
       }
     });
 
-    it('the file follows a cluster that was recreated, although its revisions are lower', async () => {
+    slow.it('the file follows a cluster that was recreated, although its revisions are lower', async () => {
       for (const value of ['1', '2', '3']) await cluster.client().set('/prod/size', value);
       const client = cluster.client();
       const running = settingsOf(client);

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -171,7 +171,7 @@ describe(
       expect((await shop.get('p/a')).value).to.equal('1');
     });
 
-    it('a name that is compared with a prefix stands for its directory', async () => {
+    slow.it('a name that is compared with a prefix stands for its directory', async () => {
       await setAll({ '/s/a': '1', '/s2/b': '2' });
       await (await client.planPromote('/s', '/p/')).apply();
       await (await client.planPromote('/s/', '/q')).apply();
@@ -179,7 +179,7 @@ describe(
       expect((await client.diff('/s', '/p/')).differences).to.deep.equal([]);
     });
 
-    it('a name without a slash covers its key and the keys below it, but not longer names', async () => {
+    slow.it('a name without a slash covers its key and the keys below it, but not longer names', async () => {
       const others = { '/prod-eu/size': '1', '/products/1': '1', '/staging2/x': '1' };
       const rev = await setAll({ ...others, '/staging/size': '2', '/prod/old': '1' });
       const { differences } = await client.diff('/prod', '/staging');
@@ -194,7 +194,7 @@ describe(
       expect(await contents('/prod')).to.deep.equal(expected);
     });
 
-    it('a JSON value is withheld exactly if an excluded member of it would change', async () => {
+    slow.it('a JSON value is withheld exactly if an excluded member of it would change', async () => {
       const [staging, production] = ['{"host":"s","pool":2}', '{"host":"p","pool":1}'];
       for (const [source, target, exclude, isWithheld] of [
         [staging, production, 'db/*', true],

@@ -1,7 +1,7 @@
 import type { Client } from '../../../client/client.ts';
 import { currentPlatform } from '../../../client/platform.ts';
 import { sleep } from '../../../src/ports/clock.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { isSimulated, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -51,7 +51,7 @@ const FAULTS: Readonly<Record<string, (cluster: TestCluster, leader: string) => 
 };
 
 for (const [fault, injectFault] of Object.entries(FAULTS))
-  (fault === 'is killed' ? describe : long.describe)(
+  (fault === 'is killed' ? slow.describe : long.describe)(
     `the recipes when the leader ${fault}`,
     simulated(() => {
       const cluster = new TestCluster();

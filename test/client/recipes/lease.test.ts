@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type LeaseStatus } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { collect, failureOf, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -11,19 +11,22 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forSuite();
 
-    it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
-      const client = cluster.client();
-      const { lease, ttl } = await client.grant(60);
-      expect(ttl).to.equal(60);
-      await client.set('/l/a', '1', { lease });
-      expect(await client.get('/l/a')).to.include({ lease });
-      expect(await client.renew(lease)).to.include({ lease, ttl: 60 });
-      const ownLease = (await collect<LeaseStatus>(client.leases())).find(status => status.lease === lease);
-      expect(ownLease).to.include({ ttl: 60, keys: 1 });
-      await client.revoke(lease);
-      expect((await client.get('/l/a')).value).to.equal(null);
-      expect(await failureOf<ClientError>(client.renew(lease))).to.include({ code: 'LEASE_NOT_FOUND' });
-    });
+    slow.it(
+      'a lease can be granted, renewed, listed and revoked, and its keys are removed with it',
+      async () => {
+        const client = cluster.client();
+        const { lease, ttl } = await client.grant(60);
+        expect(ttl).to.equal(60);
+        await client.set('/l/a', '1', { lease });
+        expect(await client.get('/l/a')).to.include({ lease });
+        expect(await client.renew(lease)).to.include({ lease, ttl: 60 });
+        const ownLease = (await collect<LeaseStatus>(client.leases())).find(status => status.lease === lease);
+        expect(ownLease).to.include({ ttl: 60, keys: 1 });
+        await client.revoke(lease);
+        expect((await client.get('/l/a')).value).to.equal(null);
+        expect(await failureOf<ClientError>(client.renew(lease))).to.include({ code: 'LEASE_NOT_FOUND' });
+      },
+    );
 
     long.it('leases() returns the leases of all pages', async () => {
       const client = cluster.client();
@@ -42,7 +45,7 @@ describe(
       expect(now() - startedAt).to.be.within(2_000, 2_500);
     });
 
-    it('a lease renewal fails over to another node if the current node returns errors', async () => {
+    slow.it('a lease renewal fails over to another node if the current node returns errors', async () => {
       const resources: { close(): Promise<void> }[] = [];
       try {
         const rejectingServer = await startScriptedServer(({ op, id }, socket) =>
@@ -95,7 +98,7 @@ describe(
       expect(lease.lost.reason).to.include({ code: 'LEASE_NOT_FOUND' });
     });
 
-    it('a lease that another client has revoked is reported as lost', async () => {
+    slow.it('a lease that another client has revoked is reported as lost', async () => {
       const [owner, client] = [cluster.client(), cluster.client()];
       const lease = await owner.lease(2);
       await client.revoke(lease.id);

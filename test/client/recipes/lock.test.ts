@@ -6,7 +6,7 @@ import { LockQueue, type QueueEntry } from '../../../client/recipes/lock.ts';
 import { RootContext } from '../../../client/root.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { advance, date, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -60,20 +60,23 @@ describe(
       },
     );
 
-    it('withLock releases the lock when the callback finishes, and propagates its result or error', async () => {
-      const client = cluster.client();
-      const result = await client.withLock('work', async lock => {
-        await client.set('/locks-test/work', 'done', { if: lock.guard });
-        return lock;
-      });
-      expect(result.isHeld).to.equal(false);
-      const workError = new Error('the migration is wrong');
-      const work = client.withLock('work', () => {
-        throw workError;
-      });
-      expect(await failureOf(work)).to.equal(workError);
-      expect(await queueLength(client, 'work')).to.equal(0);
-    });
+    slow.it(
+      'withLock releases the lock when the callback finishes, and propagates its result or error',
+      async () => {
+        const client = cluster.client();
+        const result = await client.withLock('work', async lock => {
+          await client.set('/locks-test/work', 'done', { if: lock.guard });
+          return lock;
+        });
+        expect(result.isHeld).to.equal(false);
+        const workError = new Error('the migration is wrong');
+        const work = client.withLock('work', () => {
+          throw workError;
+        });
+        expect(await failureOf(work)).to.equal(workError);
+        expect(await queueLength(client, 'work')).to.equal(0);
+      },
+    );
 
     long.it('an error from the critical section is not masked by a failed release', async () => {
       const workError = new Error('the migration is wrong');
@@ -93,23 +96,26 @@ describe(
       expect(await failureOf(inBlock())).to.equal(workError);
     });
 
-    it('await using releases locks, leases, registrations and clients at the end of their block', async () => {
-      const other = cluster.client();
-      const keys = async () => (await collect(other.list('/'))).filter(key => key.includes('block'));
-      {
-        await using client = cluster.client();
-        await using lock = await client.lock('block');
-        await using leadership = await client.elect('block', 'me');
-        await using registration = await client.register('block', { id: 'me', address: 'a' });
-        await using lease = await client.lease(60);
-        await client.set('/block', '1', { lease: lease.id });
-        expect([lock, leadership, lease].every(({ isHeld }) => isHeld) && registration.isThere).to.equal(
-          true,
-        );
-        expect(await keys()).to.have.length(4);
-      }
-      expect(await keys()).to.deep.equal([]);
-    });
+    slow.it(
+      'await using releases locks, leases, registrations and clients at the end of their block',
+      async () => {
+        const other = cluster.client();
+        const keys = async () => (await collect(other.list('/'))).filter(key => key.includes('block'));
+        {
+          await using client = cluster.client();
+          await using lock = await client.lock('block');
+          await using leadership = await client.elect('block', 'me');
+          await using registration = await client.register('block', { id: 'me', address: 'a' });
+          await using lease = await client.lease(60);
+          await client.set('/block', '1', { lease: lease.id });
+          expect([lock, leadership, lease].every(({ isHeld }) => isHeld) && registration.isThere).to.equal(
+            true,
+          );
+          expect(await keys()).to.have.length(4);
+        }
+        expect(await keys()).to.deep.equal([]);
+      },
+    );
 
     long.it('a lock timeout error names the lock and its current holder', async () => {
       const [first, second] = [cluster.client(), cluster.client()];
@@ -150,7 +156,7 @@ describe(
         await lock.release();
       });
 
-      it('a held lock is a CONFLICT as soon as its holder is known', async () => {
+      slow.it('a held lock is a CONFLICT as soon as its holder is known', async () => {
         await cluster.client().lock('distant', { value: 'machine 1' });
         const startedAt = now();
         const error = await failureOf<ClientError>(distantClient().lock('distant', { wait: 0.2 }));
@@ -159,7 +165,7 @@ describe(
       });
     });
 
-    it('a limited wait for a lock ends with TIMEOUT if no node responds', async () => {
+    slow.it('a limited wait for a lock ends with TIMEOUT if no node responds', async () => {
       for (const node of cluster.nodes) node.pause();
       const startedAt = now();
       const error = await failureOf<ClientError>(cluster.client().lock('silent', { wait: 1 }));
@@ -167,7 +173,7 @@ describe(
       expect(now() - startedAt).to.be.at.most(1_000 + DEFAULT_REQUEST_TIMEOUT_MS + 1);
     });
 
-    it('a limited wait for a lock ends on time if every node refuses the connection', async () => {
+    slow.it('a limited wait for a lock ends on time if every node refuses the connection', async () => {
       await Promise.all(cluster.ids.map(id => cluster.stop(id)));
       const startedAt = now();
       const error = await failureOf<ClientError>(cluster.client().lock('refused', { wait: 1 }));
@@ -196,7 +202,7 @@ describe(
       expect(await failureOf<ClientError>(client.lock(''))).to.include({ code: 'BAD_REQUEST' });
     });
 
-    it('an unleased key under a lock or election prefix does not count as a holder', async () => {
+    slow.it('an unleased key under a lock or election prefix does not count as a holder', async () => {
       const client = cluster.client();
       for (const key of ['/locks/hand/README', '/locks/hand/17', '/elections/hand/17'])
         await client.set(key, 'x');
@@ -210,28 +216,31 @@ describe(
       await leadership.resign();
     });
 
-    it('a release that reaches no node fails with the expiry time of the lock, and is retried in the background', async () => {
-      const client = cluster.client();
-      const lock = await client.lock('unheard', { ttl: 60 });
-      for (const node of cluster.nodes) node.pause();
-      const startedAt = date();
-      const error = await failureOf<ClientError>(lock.release());
-      expect(error).to.include({ definite: false, retry: true });
-      expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
-      expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 61_999, startedAt + 62_001);
-      const closingClient = cluster.client();
-      for (const node of cluster.nodes) node.resume();
-      await eventually(
-        'the lock is released',
-        async () => (await queueLength(closingClient, 'unheard')) === 0,
-      );
-      await closingClient.lock('unclosed', { ttl: 60 });
-      for (const node of cluster.nodes) node.pause();
-      await closingClient.close();
-      expect(closingClient.unreleased?.failure).to.have.property('until');
-    });
+    slow.it(
+      'a release that reaches no node fails with the expiry time of the lock, and is retried in the background',
+      async () => {
+        const client = cluster.client();
+        const lock = await client.lock('unheard', { ttl: 60 });
+        for (const node of cluster.nodes) node.pause();
+        const startedAt = date();
+        const error = await failureOf<ClientError>(lock.release());
+        expect(error).to.include({ definite: false, retry: true });
+        expect(error.message).to.include('not released yet').and.include(String(error.failure.until));
+        expect(Date.parse(String(error.failure.until))).to.be.within(startedAt + 61_999, startedAt + 62_001);
+        const closingClient = cluster.client();
+        for (const node of cluster.nodes) node.resume();
+        await eventually(
+          'the lock is released',
+          async () => (await queueLength(closingClient, 'unheard')) === 0,
+        );
+        await closingClient.lock('unclosed', { ttl: 60 });
+        for (const node of cluster.nodes) node.pause();
+        await closingClient.close();
+        expect(closingClient.unreleased?.failure).to.have.property('until');
+      },
+    );
 
-    it('a waiting client leaves the queue when it aborts or closes', async () => {
+    slow.it('a waiting client leaves the queue when it aborts or closes', async () => {
       const [firstClient, secondClient, thirdClient, fourthClient] = [
         cluster.client(),
         cluster.client(),
@@ -300,7 +309,7 @@ describe(
       expect(now() - startedAt).to.be.within(2_000, 2_500);
     });
 
-    it('a lock is lost at once if its key is removed or its lease is revoked', async () => {
+    slow.it('a lock is lost at once if its key is removed or its lease is revoked', async () => {
       const [first, second] = [cluster.client(), cluster.client()];
       const removed = await first.lock('removed', { ttl: 60 });
       await second.remove(removed.key);
@@ -317,7 +326,7 @@ describe(
       'its key was removed': (client: Client, { key }: Entry) => client.remove(key),
       'its lease was revoked': (client: Client, { lease = 0 }: Entry) => client.revoke(lease),
     })) {
-      it(`a waiting client joins the end of the queue again if ${cause}`, async () => {
+      slow.it(`a waiting client joins the end of the queue again if ${cause}`, async () => {
         const clients = [cluster.client(), cluster.client(), cluster.client()] as const;
         const [firstClient, secondClient, thirdClient] = clients;
         const queue = () => collect(firstClient.list('/locks/again/', { values: true }));

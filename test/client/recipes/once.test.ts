@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -35,7 +35,7 @@ describe(
     const queueLength = async (client: Client, name: string) =>
       (await collect(client.list(`/locks/once/${name}/run/`))).length;
 
-    it('exactly one of several instances does the work, and later ones skip it', async () => {
+    slow.it('exactly one of several instances does the work, and later ones skip it', async () => {
       const clients = Array.from({ length: 5 }, () => cluster.client());
       let runs = 0;
       const work = async () => {
@@ -103,7 +103,7 @@ describe(
       expect(runs).to.equal(1);
     });
 
-    it('failed work is retried by the next instance until the attempt limit is reached', async () => {
+    slow.it('failed work is retried by the next instance until the attempt limit is reached', async () => {
       const clients = Array.from({ length: 4 }, () => cluster.client());
       let runs = 0;
       const work = async () => {
@@ -127,7 +127,7 @@ describe(
       expect(await client.once('faulty', 'run', async () => {})).to.equal(true);
     });
 
-    it('the marker key of once() expires after the time given by the keep option', async () => {
+    slow.it('the marker key of once() expires after the time given by the keep option', async () => {
       const client = cluster.client();
       expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
       await eventually(
@@ -187,17 +187,20 @@ describe(
       expect(await client.leader('lost')).to.equal(null);
     });
 
-    it('lead() restarts its callback after a guarded write fails because leadership was lost', async () => {
-      const client = cluster.client();
-      let runs = 0;
-      const work = async ({ guard }: Turn) => {
-        runs += 1;
-        if (runs === 1) await client.remove(guard.key);
-        await client.set('/lead-test/guarded', String(runs), { if: guard });
-      };
-      await client.lead('guarded', 'me', work);
-      expect((await client.get('/lead-test/guarded')).value).to.equal('2');
-    });
+    slow.it(
+      'lead() restarts its callback after a guarded write fails because leadership was lost',
+      async () => {
+        const client = cluster.client();
+        let runs = 0;
+        const work = async ({ guard }: Turn) => {
+          runs += 1;
+          if (runs === 1) await client.remove(guard.key);
+          await client.set('/lead-test/guarded', String(runs), { if: guard });
+        };
+        await client.lead('guarded', 'me', work);
+        expect((await client.get('/lead-test/guarded')).value).to.equal('2');
+      },
+    );
 
     long.it('lead() restarts its callback after an outage that outlasts the request timeout', async () => {
       const client = cluster.client(undefined, { timeout: 600 });
@@ -215,7 +218,7 @@ describe(
       expect(runs).to.equal(2);
     });
 
-    it('an exception in the callback gives up leadership, and another client takes over', async () => {
+    slow.it('an exception in the callback gives up leadership, and another client takes over', async () => {
       const [firstClient, second] = [cluster.client(), cluster.client()];
       const first = firstClient.lead('faulty', 'one', async () => {
         throw new Error('a fault');
@@ -226,20 +229,23 @@ describe(
       );
     });
 
-    it('closing the client ends lead() without an error, for both a leader and a candidate', async () => {
-      const [first, second] = [cluster.client(), cluster.client()];
-      const leading = first.lead('closed', 'one', async ({ signal }) => {
-        await aborted(signal);
-        throw signal.reason;
-      });
-      await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
-      const waitingCandidate = second.lead('closed', 'two', () => expect.fail('the node is the leader'));
-      const queueEntries = () => collect(cluster.client().list('/elections/closed/'));
-      await eventually('the second waits', async () => (await queueEntries()).length === 2);
-      await second.close();
-      await first.close();
-      expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
-    });
+    slow.it(
+      'closing the client ends lead() without an error, for both a leader and a candidate',
+      async () => {
+        const [first, second] = [cluster.client(), cluster.client()];
+        const leading = first.lead('closed', 'one', async ({ signal }) => {
+          await aborted(signal);
+          throw signal.reason;
+        });
+        await eventually('the first leads', async () => (await second.leader('closed'))?.value === 'one');
+        const waitingCandidate = second.lead('closed', 'two', () => expect.fail('the node is the leader'));
+        const queueEntries = () => collect(cluster.client().list('/elections/closed/'));
+        await eventually('the second waits', async () => (await queueEntries()).length === 2);
+        await second.close();
+        await first.close();
+        expect(await Promise.all([leading, waitingCandidate])).to.deep.equal([undefined, undefined]);
+      },
+    );
 
     it('lead() resigns and returns when its signal is aborted', async () => {
       const client = cluster.client();

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { ClientError, Instance } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -11,7 +11,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forSuite();
 
-    it('services() lists each instance while it is registered', async () => {
+    slow.it('services() lists each instance while it is registered', async () => {
       const [firstClient, second, client] = [cluster.client(), cluster.client(), cluster.client()];
       const services = client.services('web');
       await services.ready;
@@ -70,7 +70,7 @@ describe(
       expect(services.list()).to.deep.equal([]);
     });
 
-    it('an instance is registered again after a long failure of the cluster', async () => {
+    slow.it('an instance is registered again after a long failure of the cluster', async () => {
       const services = cluster.client().services('back');
       await services.ready;
       const registration = await cluster.client().register('back', { id: 'me', address: 'a' }, { ttl: 2 });
@@ -87,36 +87,43 @@ describe(
       await eventually('the instance is listed again', () => services.list().length === 1);
     });
 
-    it('registering an existing instance id replaces the earlier registration, which is restored when the newer one ends', async () => {
-      const [firstClient, secondClient, thirdClient] = [cluster.client(), cluster.client(), cluster.client()];
-      const services = secondClient.services('over');
-      await services.ready;
-      const first = await firstClient.register('over', { id: 'me', address: 'old' });
-      const events: (string | undefined)[] = [];
-      first.onChange(() => events.push(first.isThere ? 'there' : first.successor?.address));
-      const second = await secondClient.register('over', { id: 'me', address: 'new' });
-      await eventually('the first instance is notified', () => events.length === 1);
-      expect(first.isThere).to.equal(false);
-      await eventually('the new instance is listed', () => services.list()[0]?.address === 'new');
-      const third = await thirdClient.register('over', { id: 'me', address: 'newest' });
-      await eventually(
-        'both instances are notified',
-        () => events.length === 2 && second.successor?.address === 'newest',
-      );
-      await second.withdraw();
-      expect((await secondClient.get('/services/over/me')).value).to.equal('{"address":"newest"}');
-      await third.withdraw();
-      await eventually('the first instance is registered again', () => first.isThere);
-      expect(events).to.deep.equal(['new', 'newest', 'there']);
-      await eventually('other clients find the instance', () => services.list()[0]?.address === 'old');
-      await firstClient.remove('/services/over/me');
-      await eventually(
-        'the key is written again',
-        async () => (await firstClient.get(first.key)).value !== null,
-      );
-      expect(events).to.have.length(3);
-      await first.withdraw();
-      await eventually('the instance is removed', () => services.list().length === 0);
-    });
+    slow.it(
+      'registering an existing instance id replaces the earlier registration, which is restored when the newer one ends',
+      async () => {
+        const [firstClient, secondClient, thirdClient] = [
+          cluster.client(),
+          cluster.client(),
+          cluster.client(),
+        ];
+        const services = secondClient.services('over');
+        await services.ready;
+        const first = await firstClient.register('over', { id: 'me', address: 'old' });
+        const events: (string | undefined)[] = [];
+        first.onChange(() => events.push(first.isThere ? 'there' : first.successor?.address));
+        const second = await secondClient.register('over', { id: 'me', address: 'new' });
+        await eventually('the first instance is notified', () => events.length === 1);
+        expect(first.isThere).to.equal(false);
+        await eventually('the new instance is listed', () => services.list()[0]?.address === 'new');
+        const third = await thirdClient.register('over', { id: 'me', address: 'newest' });
+        await eventually(
+          'both instances are notified',
+          () => events.length === 2 && second.successor?.address === 'newest',
+        );
+        await second.withdraw();
+        expect((await secondClient.get('/services/over/me')).value).to.equal('{"address":"newest"}');
+        await third.withdraw();
+        await eventually('the first instance is registered again', () => first.isThere);
+        expect(events).to.deep.equal(['new', 'newest', 'there']);
+        await eventually('other clients find the instance', () => services.list()[0]?.address === 'old');
+        await firstClient.remove('/services/over/me');
+        await eventually(
+          'the key is written again',
+          async () => (await firstClient.get(first.key)).value !== null,
+        );
+        expect(events).to.have.length(3);
+        await first.withdraw();
+        await eventually('the instance is removed', () => services.list().length === 0);
+      },
+    );
   }),
 );

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type ClientError, connect, type Transaction } from '../../../client/client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
@@ -58,7 +58,7 @@ describe(
       },
     );
 
-    it('tx.add() does not read the key, so concurrent adds cause no transaction retry', async () => {
+    slow.it('tx.add() does not read the key, so concurrent adds cause no transaction retry', async () => {
       const client = cluster.client();
       await client.remove({ prefix: '/adds/' });
       await client.set('/adds/a', '1');
@@ -84,35 +84,41 @@ describe(
       expect([sum, (await client.get('/adds/a')).value]).to.deep.equal(['214', '214']);
     });
 
-    it('a transaction can remove a prefix, and its later writes under that prefix are kept', async () => {
-      const client = cluster.client();
-      for (const app of [client, client.namespace('/prefixes/')]) {
-        for (const key of ['/in/a', '/in/b', '/out']) await app.set(key, 'old');
-        await app.transaction(async tx => {
-          tx.set('/in/c', 'lost');
-          tx.remove({ prefix: '/in/' });
-          expect(await tx.get('/in/a')).to.equal(null);
-          expect(await tx.get('/in/c')).to.equal(null);
-          tx.set('/in/b', 'new');
-          tx.add('/in/d', 4);
-          expect(await tx.get('/in/d')).to.equal('4');
-        });
-        const found = await app.getMany(['/in/a', '/in/b', '/in/c', '/in/d', '/out']);
-        expect(found.map(({ value }) => value)).to.deep.equal([null, 'new', null, '4', 'old']);
-      }
-    });
+    slow.it(
+      'a transaction can remove a prefix, and its later writes under that prefix are kept',
+      async () => {
+        const client = cluster.client();
+        for (const app of [client, client.namespace('/prefixes/')]) {
+          for (const key of ['/in/a', '/in/b', '/out']) await app.set(key, 'old');
+          await app.transaction(async tx => {
+            tx.set('/in/c', 'lost');
+            tx.remove({ prefix: '/in/' });
+            expect(await tx.get('/in/a')).to.equal(null);
+            expect(await tx.get('/in/c')).to.equal(null);
+            tx.set('/in/b', 'new');
+            tx.add('/in/d', 4);
+            expect(await tx.get('/in/d')).to.equal('4');
+          });
+          const found = await app.getMany(['/in/a', '/in/b', '/in/c', '/in/d', '/out']);
+          expect(found.map(({ value }) => value)).to.deep.equal([null, 'new', null, '4', 'old']);
+        }
+      },
+    );
 
-    it('a namespaced key with a double leading slash resolves to the same key inside a transaction', async () => {
-      const app = cluster.client().namespace('/slashes/');
-      for (const key of ['a', '//a', '//b']) await app.set(key, key);
-      await app.transaction(async tx => {
-        expect(await tx.get('//a')).to.equal('//a');
-        tx.remove({ prefix: '//' });
-        tx.set('//b', 'new');
-      });
-      const found = await app.getMany(['a', '//a', '//b']);
-      expect(found.map(({ value }) => value)).to.deep.equal(['a', null, 'new']);
-    });
+    slow.it(
+      'a namespaced key with a double leading slash resolves to the same key inside a transaction',
+      async () => {
+        const app = cluster.client().namespace('/slashes/');
+        for (const key of ['a', '//a', '//b']) await app.set(key, key);
+        await app.transaction(async tx => {
+          expect(await tx.get('//a')).to.equal('//a');
+          tx.remove({ prefix: '//' });
+          tx.set('//b', 'new');
+        });
+        const found = await app.getMany(['a', '//a', '//b']);
+        expect(found.map(({ value }) => value)).to.deep.equal(['a', null, 'new']);
+      },
+    );
 
     long.it(
       '100 conflicting transactions from one client all succeed, regardless of the order of their reads',
@@ -253,7 +259,7 @@ describe(
       expect(await cluster.client().transaction(slowWork, { timeout: 3_000_000_000 })).to.equal('done');
     });
 
-    it('a transaction that always conflicts ends at its timeout, or when it is aborted', async () => {
+    slow.it('a transaction that always conflicts ends at its timeout, or when it is aborted', async () => {
       const client = cluster.client();
       const work = async (tx: {
         get(key: string): Promise<string | null>;

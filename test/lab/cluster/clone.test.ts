@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
@@ -27,7 +28,7 @@ describe('a clone on Windows', () => {
     }
   });
 
-  it('the error for a flag consumed by npm suggests a command that works in PowerShell', () => {
+  slow.it('the error for a flag consumed by npm suggests a command that works in PowerShell', () => {
     const windows = 'data:text/javascript,Object.defineProperty(process,"platform",{value:"win32"})';
     const args = ['--import', windows, join(root, 'tools', 'build', 'raftline.mjs'), 'start'];
     const env = { ...process.env, npm_config_nodes: 'true' };

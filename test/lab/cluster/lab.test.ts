@@ -12,7 +12,7 @@ import { etcdPortFor, portBlocks } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { isAlive, LabProgram, Program } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 
@@ -377,7 +377,7 @@ describe('raftline lab', () => {
     ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
   ];
   for (const [index, [title, args, message]] of invalidCases.entries()) {
-    long.unless(index === 0)(`raftline lab rejects ${title} with exit status 2`, async () => {
+    slow.orLong(index !== 0)(`raftline lab rejects ${title} with exit status 2`, async () => {
       const program = new Program(['lab', ...args]);
       expect((await program.exit).status).to.equal(2);
       expect(program.errors).to.match(message);

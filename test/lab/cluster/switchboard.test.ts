@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { Switchboard } from '../../../lab/cluster/switchboard.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { slow } from '../../shared/long.ts';
 
 /** A stand-in for a node: it listens, and records what it receives. */
 class Peer {
@@ -99,7 +100,7 @@ describe('the switchboard between nodes', () => {
     for (let turn = 0; turn < 10; turn += 1) await setImmediate();
   }
 
-  it("the connections of one node do not wait in line behind another's", async () => {
+  slow.it("the connections of one node do not wait in line behind another's", async () => {
     let answered = 0;
     const backlog = Array.from({ length: 30 }, () => dial('a').then(() => (answered += 1)));
     const { status } = await dial('b', '127.0.0.1:1');
@@ -358,7 +359,7 @@ describe('the switchboard between nodes', () => {
     expect((await dial('a')).status).to.equal(200);
   });
 
-  it('a large stream arrives unchanged', async () => {
+  slow.it('a large stream arrives unchanged', async () => {
     const local = await tunnel();
     const text = Array.from({ length: 200_000 }, (_, number) => `${number}\n`).join('');
     local.far.end(text);

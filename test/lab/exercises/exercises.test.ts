@@ -31,7 +31,7 @@ import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { parseRoute } from '../../../lab/web/address.ts';
 import type { Scene } from '../../../lab/web/sandbox/scene.ts';
 import { SCENARIOS } from '../../../sim/scenarios/scenarios.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 /** Judges a text as if it were the learner's file. */
 function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
@@ -76,7 +76,7 @@ describe('the exercises', () => {
     await stopEsbuild();
   });
 
-  it('every exercise matches a location in the source, and its tests exist', () => {
+  slow.it('every exercise matches a location in the source, and its tests exist', () => {
     for (const exercise of EXERCISES) {
       expect(brokenSourceOf(exercise), exercise.name).to.not.equal(sourceOf(exercise));
       for (const selection of testsOf(exercise)) {

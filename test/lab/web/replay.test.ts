@@ -5,7 +5,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
 import { Replay } from '../../../lab/web/replay.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 const SHORT_RUN = { duration: 3_000 };
@@ -31,7 +31,7 @@ describe('the replay of a simulated cluster', () => {
     expect(transcriptOf(replay)).to.deep.equal(transcript);
   });
 
-  it('a scenario can be replayed to its end, like a seeded run', () => {
+  slow.it('a scenario can be replayed to its end, like a seeded run', () => {
     const replay = new Replay('an entry of an earlier term is not committed by counting (Figure 8)');
     expect(replay.violation).to.equal(undefined);
     replay.goTo(replay.end);

@@ -7,7 +7,7 @@ import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
 import { DEFAULT_RULE_LOCATIONS } from '../../../lab/web/usual-rules.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { PacedClock } from '../../../src/ports/paced-clock.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
@@ -41,7 +41,7 @@ describe('the simulated cluster in the browser', () => {
     expect(sandbox.scene.leaders, 'nobody is killed this time').to.deep.equal([leader]);
   });
 
-  it('a request is answered even if time was rewound meanwhile', async () => {
+  slow.it('a request is answered even if time was rewound meanwhile', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
     sandbox.goTo(2_000);
     const reply = sandbox.execute('set /a 1');
@@ -50,7 +50,7 @@ describe('the simulated cluster in the browser', () => {
     expect(await reply).to.match(/"ok":true/);
   });
 
-  it('a request to a paused node is reported as unanswered', async () => {
+  slow.it('a request to a paused node is reported as unanswered', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
     sandbox.goTo(1_200);
     await sandbox.execute('pause n2');
@@ -103,7 +103,7 @@ describe('the simulated cluster in the browser', () => {
     ).to.equal(true);
   });
 
-  it('status shows a partition as groups of nodes, and lists other cut links individually', async () => {
+  slow.it('status shows a partition as groups of nodes, and lists other cut links individually', async () => {
     const sandbox = new Sandbox({ stage: 7, size: 5, seed: 1 });
     sandbox.goTo(1_200);
     const cuts = async () =>
@@ -129,7 +129,7 @@ describe('the simulated cluster in the browser', () => {
     }
   });
 
-  it('a killed node shows the entries that are on its disk, also after a rewind', async () => {
+  slow.it('a killed node shows the entries that are on its disk, also after a rewind', async () => {
     const sandbox = new Sandbox({ stage: 4, size: 3, seed: 1 });
     sandbox.goTo(500);
     const durableLog = sandbox.scene.nodes.get('n1')?.view?.log;

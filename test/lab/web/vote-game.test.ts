@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { VoteGame } from '../../../lab/web/vote-game.ts';
+import { slow } from '../../shared/long.ts';
 
 /** A game after these votes, each as voter and candidate. */
 function gameWith(...votes: readonly (readonly [voter: string, candidate: string])[]): VoteGame {
@@ -9,7 +10,7 @@ function gameWith(...votes: readonly (readonly [voter: string, candidate: string
 }
 
 describe('the voting game', () => {
-  it('a term never has two leaders while each node votes once', () => {
+  slow.it('a term never has two leaders while each node votes once', () => {
     // Enumerate all combinations: each of the five nodes votes for n1, for n2, or not at all.
     for (let combination = 0; combination < 3 ** 5; combination += 1) {
       const game = new VoteGame();

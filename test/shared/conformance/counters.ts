@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../cluster.ts';
+import { slow } from '../long.ts';
 import { expectRejection, type Subject, txn } from './subject.ts';
 
 const MAX_INTEGER = Number.MAX_SAFE_INTEGER;
@@ -36,7 +37,7 @@ export function counters({ connect, uniquePrefix }: Subject, stage: number): voi
       expect(await client.request({ op: 'add', key, by: 2 })).to.include({ value: '42' });
     });
 
-    it('concurrent adds lose no increment', async () => {
+    slow.it('concurrent adds lose no increment', async () => {
       const key = `${uniquePrefix()}a`;
       const others = await Promise.all(Array.from({ length: 10 }, () => connect()));
       const writes = others.map(async other => {

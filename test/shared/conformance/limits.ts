@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../long.ts';
+import { slow } from '../long.ts';
 import { expectRejection, type Subject } from './subject.ts';
 
 const MAX_LINE_BYTES = 1_048_576;
@@ -19,23 +19,26 @@ function nested(levels: number): string {
 /** Each limit accepts its exact value, and rejects one more. */
 export function limits({ connect, uniquePrefix }: Subject): void {
   describe('limits', () => {
-    it('a line of 1 MiB is accepted, and a longer one closes the connection with LINE_TOO_LONG', async () => {
-      for (const lineEnding of ['\n', '']) {
-        const client = await connect();
-        client.sendBytes(ping(MAX_LINE_BYTES) + lineEnding);
-        if (lineEnding === '') client.end();
-        expect((await client.readReply()).pong).to.equal(true);
-        const other = await connect();
-        other.sendBytes(`${ping(20)}\n${ping(MAX_LINE_BYTES + 1)}${lineEnding}`);
-        if (lineEnding === '') other.end();
-        else other.send('ping');
-        const [first, second, ...rest] = (await other.readUntilClosed()).map(line => JSON.parse(line));
-        expect(first.pong).to.equal(true);
-        expect(expectRejection(second, 'LINE_TOO_LONG').limit).to.equal(MAX_LINE_BYTES);
-        expect(second.id).to.equal(null);
-        expect(rest).to.deep.equal([]);
-      }
-    });
+    slow.it(
+      'a line of 1 MiB is accepted, and a longer one closes the connection with LINE_TOO_LONG',
+      async () => {
+        for (const lineEnding of ['\n', '']) {
+          const client = await connect();
+          client.sendBytes(ping(MAX_LINE_BYTES) + lineEnding);
+          if (lineEnding === '') client.end();
+          expect((await client.readReply()).pong).to.equal(true);
+          const other = await connect();
+          other.sendBytes(`${ping(20)}\n${ping(MAX_LINE_BYTES + 1)}${lineEnding}`);
+          if (lineEnding === '') other.end();
+          else other.send('ping');
+          const [first, second, ...rest] = (await other.readUntilClosed()).map(line => JSON.parse(line));
+          expect(first.pong).to.equal(true);
+          expect(expectRejection(second, 'LINE_TOO_LONG').limit).to.equal(MAX_LINE_BYTES);
+          expect(second.id).to.equal(null);
+          expect(rest).to.deep.equal([]);
+        }
+      },
+    );
 
     it('the carriage return of \\r\\n counts towards the length of a line', async () => {
       const client = await connect();
@@ -81,7 +84,7 @@ export function limits({ connect, uniquePrefix }: Subject): void {
           expect(expectRejection(reply, 'TOO_LARGE')).to.include({ field: 'value' });
         });
 
-      long.unless(bytes === 1)(`a value has at most 1 MB, in ${bytes}-byte characters`, async () => {
+      slow.orLong(bytes !== 1)(`a value has at most 1 MB, in ${bytes}-byte characters`, async () => {
         const client = await connect();
         const key = `${uniquePrefix()}big`;
         const value = unit.repeat(MAX_VALUE_BYTES / bytes) + 'x'.repeat(MAX_VALUE_BYTES % bytes);

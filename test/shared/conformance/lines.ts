@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { slow } from '../long.ts';
 import { expectRejection, type Subject } from './subject.ts';
 
 /** Framing, ids, ordering, and the replies to lines that are not requests. */
@@ -62,34 +63,37 @@ export function lines({ connect, uniquePrefix }: Subject): void {
       }
     });
 
-    it('a request without an id never sees an earlier revision than the requests before it', async () => {
-      const client = await connect();
-      const { ops } = await client.request({ op: 'hello' });
-      if (!ops.includes('hash')) return; // without a log, each node has its own revisions
-      const key = `${uniquePrefix()}k`;
-      const others = [
-        { op: 'ping' },
-        { op: 'get', key },
-        ...(ops.includes('leases') ? [{ op: 'get', key, read: 'stale' }, { op: 'leases' }] : []),
-        { op: 'hash' },
-        { op: 'watch', key },
-        { op: 'status' },
-        ...(ops.includes('snapshot') ? [{ op: 'snapshot' }] : []),
-      ];
-      const requests = Array.from({ length: 5 }, (_, round) =>
-        others.flatMap((other, n) => [{ op: 'set', key, value: `${round} ${n}` }, other]),
-      ).flat();
-      // The last request waits for all the others, including five snapshots.
-      client.send(...requests.map(request => ({ ...request, timeout: 60_000 })));
-      let rev = 0;
-      for (const request of requests) {
-        let reply = await client.readReply(15_000);
-        while (!('ok' in reply)) reply = await client.readReply(15_000); // a watch notification
-        expect(reply.ok, JSON.stringify(reply)).to.equal(true);
-        expect(reply.rev, request.op).to.be.at.least(rev);
-        rev = reply.rev ?? 0;
-      }
-    });
+    slow.it(
+      'a request without an id never sees an earlier revision than the requests before it',
+      async () => {
+        const client = await connect();
+        const { ops } = await client.request({ op: 'hello' });
+        if (!ops.includes('hash')) return; // without a log, each node has its own revisions
+        const key = `${uniquePrefix()}k`;
+        const others = [
+          { op: 'ping' },
+          { op: 'get', key },
+          ...(ops.includes('leases') ? [{ op: 'get', key, read: 'stale' }, { op: 'leases' }] : []),
+          { op: 'hash' },
+          { op: 'watch', key },
+          { op: 'status' },
+          ...(ops.includes('snapshot') ? [{ op: 'snapshot' }] : []),
+        ];
+        const requests = Array.from({ length: 5 }, (_, round) =>
+          others.flatMap((other, n) => [{ op: 'set', key, value: `${round} ${n}` }, other]),
+        ).flat();
+        // The last request waits for all the others, including five snapshots.
+        client.send(...requests.map(request => ({ ...request, timeout: 60_000 })));
+        let rev = 0;
+        for (const request of requests) {
+          let reply = await client.readReply(15_000);
+          while (!('ok' in reply)) reply = await client.readReply(15_000); // a watch notification
+          expect(reply.ok, JSON.stringify(reply)).to.equal(true);
+          expect(reply.rev, request.op).to.be.at.least(rev);
+          rev = reply.rev ?? 0;
+        }
+      },
+    );
 
     it('every request with an id is answered exactly once', async () => {
       const client = await connect();

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
-import { long } from '../long.ts';
+import { long, slow } from '../long.ts';
 import { expectRejection, type Subject, setAll } from './subject.ts';
 
 /** `list`: order, depth, pages, values. */
@@ -176,7 +176,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
       expect(fromStart.keys).to.deep.equal(keys);
     });
 
-    it('a page has 1,000 keys by default, and at most 10,000', async () => {
+    slow.it('a page has 1,000 keys by default, and at most 10,000', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { slow } from '../long.ts';
 import { expectRejection, type Subject, setAll, txn } from './subject.ts';
 
 /** `range`, and the use of ranges and existing keys in transactions, `set` and `remove`. */
@@ -36,23 +37,26 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       }
     });
 
-    it('a truncated range read can be continued after its last key, but fails with TOO_LARGE in a transaction', async () => {
-      const client = await connect();
-      const keyPrefix = uniquePrefix();
-      await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
-      const first = await client.request({ op: 'range', key: keyPrefix, to: `${keyPrefix}~` });
-      expect(first).to.include({ count: 3, more: true });
-      expect(first.entries).to.have.length(2);
-      const rest = await client.request({
-        op: 'range',
-        key: `${first.entries[1].key}\0`,
-        to: `${keyPrefix}~`,
-      });
-      expect(rest).to.include({ count: 1, more: false });
-      const reply = await client.request(txn([{ op: 'range', key: keyPrefix, to: `${keyPrefix}~` }]));
-      expect(expectRejection(reply, 'TOO_LARGE')).to.include({ index: 0 });
-      await client.request({ op: 'remove', prefix: keyPrefix });
-    });
+    slow.it(
+      'a truncated range read can be continued after its last key, but fails with TOO_LARGE in a transaction',
+      async () => {
+        const client = await connect();
+        const keyPrefix = uniquePrefix();
+        await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
+        const first = await client.request({ op: 'range', key: keyPrefix, to: `${keyPrefix}~` });
+        expect(first).to.include({ count: 3, more: true });
+        expect(first.entries).to.have.length(2);
+        const rest = await client.request({
+          op: 'range',
+          key: `${first.entries[1].key}\0`,
+          to: `${keyPrefix}~`,
+        });
+        expect(rest).to.include({ count: 1, more: false });
+        const reply = await client.request(txn([{ op: 'range', key: keyPrefix, to: `${keyPrefix}~` }]));
+        expect(expectRejection(reply, 'TOO_LARGE')).to.include({ index: 0 });
+        await client.request({ op: 'remove', prefix: keyPrefix });
+      },
+    );
 
     it('remove accepts a range, and returns what it has removed', async () => {
       const client = await connect();
@@ -80,14 +84,17 @@ export function ranges({ connect, uniquePrefix, exceptions }: Subject): void {
       }
     });
 
-    it('a range removal fails and removes nothing if the removed keys would not fit in the reply', async () => {
-      const client = await connect();
-      const keyPrefix = uniquePrefix();
-      await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
-      expectRejection(await client.request({ op: 'remove', prefix: keyPrefix, prev: true }), 'TOO_LARGE');
-      expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.have.length(3);
-      expect(await client.request({ op: 'remove', prefix: keyPrefix })).to.include({ removed: 3 });
-    });
+    slow.it(
+      'a range removal fails and removes nothing if the removed keys would not fit in the reply',
+      async () => {
+        const client = await connect();
+        const keyPrefix = uniquePrefix();
+        await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`, `${keyPrefix}c`], 'x'.repeat(400_000));
+        expectRejection(await client.request({ op: 'remove', prefix: keyPrefix, prev: true }), 'TOO_LARGE');
+        expect((await client.request({ op: 'list', prefix: keyPrefix })).keys).to.have.length(3);
+        expect(await client.request({ op: 'remove', prefix: keyPrefix })).to.include({ removed: 3 });
+      },
+    );
 
     it('set with keep: value increments the version of an existing key without changing its value', async () => {
       const client = await connect();

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { slow } from '../long.ts';
 import { advance } from '../simulated.ts';
 import { expectRejection, type Subject } from './subject.ts';
 
@@ -53,7 +54,7 @@ export function sessions({ isOnSimulatedTime, connect, uniquePrefix }: Subject):
       expect((await client.request({ op: 'get', key })).value).to.equal('v');
     });
 
-    it('a session retains its latest 1,024 results, and rejects older writes', async () => {
+    slow.it('a session retains its latest 1,024 results, and rejects older writes', async () => {
       const client = await connect();
       const key = `${uniquePrefix()}a`;
       const { session } = await client.request({ op: 'session' });

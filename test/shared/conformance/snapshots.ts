@@ -1,11 +1,12 @@
 import { expect } from 'chai';
 import { decodeRecord } from '../../../src/disk/record.ts';
+import { slow } from '../long.ts';
 import { expectRejection, type Subject, setAll } from './subject.ts';
 
 /** What the line protocol promises of `snapshot` and `backup`. */
 export function snapshots({ connect, uniquePrefix }: Subject): void {
   describe('snapshots and backups', () => {
-    it('snapshot compacts the log of a node, but retains the most recent entries', async () => {
+    slow.it('snapshot compacts the log of a node, but retains the most recent entries', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}a`, `${keyPrefix}b`]);
@@ -23,7 +24,7 @@ export function snapshots({ connect, uniquePrefix }: Subject): void {
       expect((await client.request({ op: 'get', key: `${keyPrefix}b` })).value).to.equal('v');
     });
 
-    it('backup sends the whole store in chunks, and then its hash and log index', async () => {
+    slow.it('backup sends the whole store in chunks, and then its hash and log index', async () => {
       const client = await connect();
       const keyPrefix = uniquePrefix();
       await setAll(client, [`${keyPrefix}ä\u{1f600}\n`]);

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { AppendEntries, RequestVote } from '../../../src/raft/messages.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../cluster.ts';
-import { long } from '../long.ts';
+import { slow } from '../long.ts';
 import { SmallServers } from '../small-servers.ts';
 import type { ScriptedPeer } from './scripted-peer.ts';
 
@@ -87,7 +87,7 @@ async function expectReplyAfterHalfClose(cluster: SmallServers, leader: string):
 }
 
 function naiveRules(start: Start): void {
-  long.ofStage.it('a write does not wait forever if its follower is silent', async () => {
+  slow.it('a write does not wait forever if its follower is silent', async () => {
     const cluster = await start(2);
     await cluster.set('/a', '1', ['n1']);
     cluster.pause('n2');
@@ -95,7 +95,7 @@ function naiveRules(start: Start): void {
     expect((await cluster.request('n1', write)).error).to.include({ code: 'NO_QUORUM', definite: false });
   });
 
-  it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
+  slow.it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
     const cluster = await start(2);
     await cluster.set('/a', '1', ['n1']);
     expect(await cluster.localValue('n2', '/a')).to.equal('1');
@@ -109,7 +109,7 @@ function naiveRules(start: Start): void {
 }
 
 function logRules(start: Start, stage: number): void {
-  it('a follower acknowledges an entry only once it would survive a power failure', async () => {
+  slow.it('a follower acknowledges an entry only once it would survive a power failure', async () => {
     const { cluster, n1, restartAfterPowerFailure } = await startWithScriptedPeers(start);
     n1.send(appendOf(1, 'durable'));
     await n1.next('appended');
@@ -127,29 +127,32 @@ function logRules(start: Start, stage: number): void {
   });
 
   const requests = stage >= 5 ? 'writes and reads' : 'writes';
-  it(`a leader serves ${requests} only with a majority, and brings a follower that returns up to date`, async () => {
-    const cluster = await start(2);
-    await cluster.set('/a', '1');
-    const leader = await cluster.leader();
-    const follower = leader === 'n1' ? 'n2' : 'n1';
-    await cluster.waitForValue(leader, '/a', '1');
-    await expectReplyAfterHalfClose(cluster, leader);
-    await cluster.kill(follower);
-    const write = await promptReplyTo(cluster, leader, { op: 'set', key: '/a', value: '2' });
-    expect(write ?? {}, 'the reply to a write without a majority').not.to.include({ ok: true });
-    expect(await cluster.localValue(leader, '/a'), 'the applied value').to.equal('1');
-    if (stage >= 5) {
-      const read = await promptReplyTo(cluster, leader, { op: 'get', key: '/a' });
-      expect(read ?? {}, 'the reply to a read without a majority').not.to.include({ ok: true });
-    }
-    await cluster.start(follower);
-    await cluster.set('/b', '3');
-    await cluster.waitForValue(follower, '/b', '3');
-  });
+  slow.it(
+    `a leader serves ${requests} only with a majority, and brings a follower that returns up to date`,
+    async () => {
+      const cluster = await start(2);
+      await cluster.set('/a', '1');
+      const leader = await cluster.leader();
+      const follower = leader === 'n1' ? 'n2' : 'n1';
+      await cluster.waitForValue(leader, '/a', '1');
+      await expectReplyAfterHalfClose(cluster, leader);
+      await cluster.kill(follower);
+      const write = await promptReplyTo(cluster, leader, { op: 'set', key: '/a', value: '2' });
+      expect(write ?? {}, 'the reply to a write without a majority').not.to.include({ ok: true });
+      expect(await cluster.localValue(leader, '/a'), 'the applied value').to.equal('1');
+      if (stage >= 5) {
+        const read = await promptReplyTo(cluster, leader, { op: 'get', key: '/a' });
+        expect(read ?? {}, 'the reply to a read without a majority').not.to.include({ ok: true });
+      }
+      await cluster.start(follower);
+      await cluster.set('/b', '3');
+      await cluster.waitForValue(follower, '/b', '3');
+    },
+  );
 }
 
 function readRules(start: Start): void {
-  it('a follower serves a read only once it has applied what the leader has committed', async () => {
+  slow.it('a follower serves a read only once it has applied what the leader has committed', async () => {
     const { cluster, n1 } = await startWithScriptedPeers(start);
     n1.send(appendOf(1, 'old'));
     await n1.next('appended');
@@ -169,50 +172,53 @@ function readRules(start: Start): void {
 }
 
 function voteRules(start: Start): void {
-  long.ofStage.it(
-    'the election timeout is random, so that a split vote does not repeat itself (§5.2)',
+  slow.it('the election timeout is random, so that a split vote does not repeat itself (§5.2)', async () => {
+    const { cluster, n1 } = await startWithScriptedPeers(start);
+    const timeouts = new Set<number>();
+    // Twelve equal draws from ten values are as good as impossible.
+    for (let round = 0; round < 12 && timeouts.size < 2; round += 1) {
+      let ticks = 0;
+      for (; n1.received.length === 0; ticks += 1) await cluster.tick('n2');
+      await n1.next('request-vote');
+      timeouts.add(ticks);
+    }
+    expect([...timeouts], 'the different timeouts, in ticks').to.have.length(2);
+  });
+
+  slow.it(
+    'a node grants a vote only once it would survive a power failure, and then denies it to others',
     async () => {
-      const { cluster, n1 } = await startWithScriptedPeers(start);
-      const timeouts = new Set<number>();
-      // Twelve equal draws from ten values are as good as impossible.
-      for (let round = 0; round < 12 && timeouts.size < 2; round += 1) {
-        let ticks = 0;
-        for (; n1.received.length === 0; ticks += 1) await cluster.tick('n2');
-        await n1.next('request-vote');
-        timeouts.add(ticks);
-      }
-      expect([...timeouts], 'the different timeouts, in ticks').to.have.length(2);
+      const { cluster, n1, n3, restartAfterPowerFailure } = await startWithScriptedPeers(start);
+      n1.send(voteRequestOf(5));
+      expect(await n1.next('vote')).to.include({ term: 5, granted: true });
+      await restartAfterPowerFailure();
+      n3.send(voteRequestOf(5));
+      expect(await n3.next('vote'), 'a second vote in term 5').to.include({ term: 5, granted: false });
+      cluster.cutPowerAtNextSync('n2');
+      n3.send(voteRequestOf(6));
+      await expectSilenceUntilCrash(n3);
     },
   );
-
-  it('a node grants a vote only once it would survive a power failure, and then denies it to others', async () => {
-    const { cluster, n1, n3, restartAfterPowerFailure } = await startWithScriptedPeers(start);
-    n1.send(voteRequestOf(5));
-    expect(await n1.next('vote')).to.include({ term: 5, granted: true });
-    await restartAfterPowerFailure();
-    n3.send(voteRequestOf(5));
-    expect(await n3.next('vote'), 'a second vote in term 5').to.include({ term: 5, granted: false });
-    cluster.cutPowerAtNextSync('n2');
-    n3.send(voteRequestOf(6));
-    await expectSilenceUntilCrash(n3);
-  });
 }
 
 function snapshotRules(start: Start): void {
-  it('a follower that lacks compacted entries gets a snapshot, which survives a power failure', async () => {
-    const cluster = await start(3, { running: ['n1', 'n2'] });
-    const running = ['n1', 'n2'];
-    await cluster.set('/early', 'x', running);
-    // Either node may lead by the time that n3 starts, so both must have discarded their first entries.
-    await eventually('both nodes have compacted their logs', async () => {
-      await cluster.setMany(await cluster.leader(running), 100);
-      const statuses = await Promise.all(running.map(id => cluster.request(id, { op: 'status' })));
-      return statuses.every(({ log }) => log.first > 1);
-    });
-    await cluster.start('n3');
-    await cluster.waitForValue('n3', '/early', 'x');
-    await Promise.all(cluster.founders.map(id => cluster.cutPower(id)));
-    await cluster.start('n3');
-    expect(await cluster.localValue('n3', '/early'), 'the value in the snapshot').to.equal('x');
-  });
+  slow.it(
+    'a follower that lacks compacted entries gets a snapshot, which survives a power failure',
+    async () => {
+      const cluster = await start(3, { running: ['n1', 'n2'] });
+      const running = ['n1', 'n2'];
+      await cluster.set('/early', 'x', running);
+      // Either node may lead by the time that n3 starts, so both must have discarded their first entries.
+      await eventually('both nodes have compacted their logs', async () => {
+        await cluster.setMany(await cluster.leader(running), 100);
+        const statuses = await Promise.all(running.map(id => cluster.request(id, { op: 'status' })));
+        return statuses.every(({ log }) => log.first > 1);
+      });
+      await cluster.start('n3');
+      await cluster.waitForValue('n3', '/early', 'x');
+      await Promise.all(cluster.founders.map(id => cluster.cutPower(id)));
+      await cluster.start('n3');
+      expect(await cluster.localValue('n3', '/early'), 'the value in the snapshot').to.equal('x');
+    },
+  );
 }

@@ -4,6 +4,7 @@ import { parseRequestJson } from '../../../src/api/request-memory.ts';
 import { toMessage } from '../../../src/wire/grpc.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';
 import { methodOf } from '../../shared/grpc-client.ts';
+import { slow } from '../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 
 const STEP = {
@@ -16,14 +17,14 @@ describe('a request with very many parts', () => {
   const parse = (line: string) => parseRequestLine(line, 8, parseRequestJson);
   afterEach(resetRoom);
 
-  it('it gets BUSY only if its parts do not fit', () => {
+  slow.it('it gets BUSY only if its parts do not fit', () => {
     fakeRoom(bytes => bytes <= 5_000_000);
     expect(parse(REQUEST)).to.have.property('request');
     fakeRoom(bytes => bytes <= 1_000_000);
     expect(parse(REQUEST)).to.nested.include({ 'failure.code': 'BUSY', id: 7 });
   });
 
-  it('the rejection has the id of the request, and no id of a part', () => {
+  slow.it('the rejection has the id of the request, and no id of a part', () => {
     fakeRoom(() => false);
     const rest = { op: 'txn', key: '"id":1\\', value: 'id', then: [STEP, STEP, { id: 2 }] };
     for (const id of [undefined, -5, 'a"}\\€', null])
@@ -40,14 +41,14 @@ describe('a request with very many parts', () => {
     expect(parse(JSON.stringify({ op: 'set', key: 'k\\', value }))).to.have.property('request');
   });
 
-  it('names that are small integers need more room than other names', () => {
+  slow.it('names that are small integers need more room than other names', () => {
     fakeRoom(bytes => bytes <= 10_000_000);
     const listOf = (name: string) => JSON.stringify(Array(50_000).fill({ [name]: 0 }));
     expect(parseRequestJson(listOf('ab'))).to.have.length(50_000);
     expect(() => parseRequestJson(listOf('34'))).to.throw('no memory');
   });
 
-  it('it gets BUSY over gRPC too', () => {
+  slow.it('it gets BUSY over gRPC too', () => {
     const method = methodOf('Txn');
     const bytes = method.definition.requestSerialize(
       toMessage(method.request, { if: Array(40_000).fill({ mod: 0 }) }),

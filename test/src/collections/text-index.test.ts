@@ -1,8 +1,9 @@
 import { expect } from 'chai';
 import { TextIndex } from '../../../src/collections/text-index.ts';
+import { slow } from '../../shared/long.ts';
 
 describe('an index of texts', () => {
-  it('finds the latest value of each text, on the heap and beyond it', () => {
+  slow.it('finds the latest value of each text, on the heap and beyond it', () => {
     const index = new TextIndex(1_000);
     const numbers = Array.from({ length: 3_000 }, (_, n) => n);
     for (const n of numbers) index.set(`text ${n}`, n);

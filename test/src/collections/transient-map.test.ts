@@ -1,9 +1,10 @@
 import { expect } from 'chai';
 import { TransientMap } from '../../../src/collections/transient-map.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { slow } from '../../shared/long.ts';
 
 describe('the transient map', () => {
-  it('behaves like a map under random inserts and deletes', () =>
+  slow.it('behaves like a map under random inserts and deletes', () =>
     withSeed(random => {
       const map = new TransientMap<string>();
       const model = new Map<number, string>();
@@ -17,7 +18,8 @@ describe('the transient map', () => {
         expect([map.size, map.get(id)]).to.deep.equal([model.size, model.get(id)]);
       }
       expect([...map]).to.deep.equal([...model]);
-    }));
+    }),
+  );
 
   it('an iteration skips the items that are deleted meanwhile', () => {
     const map = new TransientMap<string>();

@@ -4,6 +4,7 @@ import type { Goal, Plan, PlanPolicy, Version } from '../../../src/config/plan.t
 import { plan } from '../../../src/config/plan.ts';
 import { PathPatterns } from '../../../src/document/path-patterns.ts';
 import { parsePlainJson } from '../../../src/document/tree.ts';
+import { slow } from '../../shared/long.ts';
 
 type Texts = Readonly<Record<string, string | Version>>;
 
@@ -366,7 +367,7 @@ describe('the plan of an edit', () => {
     expect(findingsAfter({ db: '{"password":"new",}' })).to.include('secret-in-invalid-json /p/db');
   });
 
-  it('reviews a value of 300,000 nested lists', () => {
+  slow.it('reviews a value of 300,000 nested lists', () => {
     const note = `${'['.repeat(300_000)}1${']'.repeat(300_000)}`;
     expect(findingsAfter({ note })).to.deep.equal([]);
   });

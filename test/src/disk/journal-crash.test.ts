@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Entry, Vote } from '../../../src/raft/log.ts';
-import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
@@ -111,7 +111,7 @@ function expectDurableStateRecovered(
 describe(
   'the journal: power loss',
   simulated(() => {
-    it('a power loss at any moment loses nothing that was reported durable', async () => {
+    slow.it('a power loss at any moment loses nothing that was reported durable', async () => {
       let torn = 0;
       for (let seed = 1; seed <= (RUNS_LONG_TESTS ? 25 : 3); seed += 1) {
         const randomUpTo = seededRandom(seed);

@@ -9,7 +9,7 @@ import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { contents, entries, entry, TempJournals, type TestJournalOptions } from './journal-helpers.ts';
@@ -40,7 +40,7 @@ describe('the data directory: ownership and creation', () => {
     expect(error.message).to.include(path).and.to.include('n1').and.to.include('n2');
   });
 
-  it('a node rejects the data directory of another cluster', async () => {
+  slow.it('a node rejects the data directory of another cluster', async () => {
     const path = journals.directory();
     const journal = await journals.open(path);
     expect(journal.opened.cluster).to.equal(null);

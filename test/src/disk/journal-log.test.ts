@@ -3,6 +3,7 @@ import { basename, join } from 'node:path';
 import { expect } from 'chai';
 import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
 import { encodeEntryBytes } from '../../../src/disk/record.ts';
+import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
@@ -155,7 +156,7 @@ describe(
       );
     });
 
-    it('a read of old entries respects its byte limit, but returns at least one entry', async () => {
+    slow.it('a read of old entries respects its byte limit, but returns at least one entry', async () => {
       const path = journals.directory();
       const journal = await journals.open(path, { segmentBytes: 300_000 });
       const size = 2_000;

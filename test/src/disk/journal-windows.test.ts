@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { withWindowsRules } from '../../../sim/disk/windows-rules.ts';
 import { type FileSystem, REAL_FILE_SYSTEM, withSharingRetries } from '../../../src/disk/file-system.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { systemError } from './faulty-disk.ts';
 import { segments, TempJournals, type TestJournal } from './journal-helpers.ts';
@@ -74,7 +74,7 @@ describe(
       expect(stateOf(journal).get('/19')?.value).to.equal('119 in 1');
     });
 
-    it('a segment and a snapshot that another process has open are removed later', async () => {
+    slow.it('a segment and a snapshot that another process has open are removed later', async () => {
       const path = journals.directory();
       let isHeld = false;
       const remove = (file: string) => !isHeld && REAL_FILE_SYSTEM.remove(file);

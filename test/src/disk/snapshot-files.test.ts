@@ -10,7 +10,7 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
-import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import {
@@ -191,7 +191,7 @@ describe(
       expect(contents(path)).to.deep.equal(before);
     });
 
-    it('a node does not start if all snapshots are empty and the log starts after them', async () => {
+    slow.it('a node does not start if all snapshots are empty and the log starts after them', async () => {
       const path = await twoSnapshots();
       for (const name of snapshotsIn(path)) writeFileSync(join(path, 'snapshots', name), '');
       expect((await expectOpenError(journals.open(path))).message).to.include('60-1.ndjson');
@@ -208,7 +208,7 @@ describe(
       expect(contents(path)).to.deep.equal(before);
     });
 
-    it('an unfinished snapshot is deleted at the next start', async () => {
+    slow.it('an unfinished snapshot is deleted at the next start', async () => {
       const path = await twoSnapshots();
       writeFileSync(join(path, 'snapshots', '65-1.ndjson.tmp'), 'half of it');
       const journal = await journals.open(path);
@@ -294,7 +294,7 @@ describe('a snapshot that is written while requests are served', () => {
     expect(iterations, 'others had their turns').to.be.greaterThan(5);
   });
 
-  it('requests get most of the event loop’s time, even if a few records hold large values', async () => {
+  slow.it('requests get most of the event loop’s time, even if a few records hold large values', async () => {
     let now = 0;
     const pauses: number[] = [];
     const clock: Clock = {
@@ -369,40 +369,43 @@ describe(
       },
     );
 
-    it('an installed snapshot replaces entries that are not on disk yet, and later entries stay', async () => {
-      const path = journals.directory();
-      const journal = await journals.open(path);
-      const votes = { term: 2, votedFor: null };
-      const old = keyedEntries(1, 20);
-      await journal.durable(journal.write({ vote: votes, entries: old, commit: 10 }));
-      const base = { index: 0, term: 0 };
-      const state = new State({
-        id: 'n1',
-        configuration: MEMBERS,
-        vote: votes,
-        base,
-        entries: old,
-        commit: 10,
-      });
-      state.ready();
-      // The leader of term 2 replaces uncommitted entries, and its snapshot reaches the disk within the same Ready cycle.
-      state.truncate(16);
-      state.append(keyedEntries(16, 40, 2));
-      const snapshot = { index: 30, term: 2 };
-      await receive(journal, snapshot.index, snapshot.term);
-      if (state.restore(snapshot, MEMBERS)) journal.storage.compact(snapshot);
-      const { resetTo, entries, commit = 0 } = state.ready();
-      await journal.durable(journal.write({ ...(resetTo && { resetTo }), entries, commit }));
-      expect(journal.storage.extent).to.include({ first: 31, last: 40 });
-      await journal.close();
-      const reopened = await journals.open(path);
-      const { recovered } = reopened.opened;
-      expect(reopened.warnings).to.deep.equal([]);
-      expect(recovered).to.deep.include({ base: snapshot, snapshot, commit: 30 });
-      expect(recovered.entries.map(({ index, term }) => [index, term])).to.deep.equal(
-        Array.from({ length: 10 }, (_, index) => [31 + index, 2]),
-      );
-    });
+    slow.it(
+      'an installed snapshot replaces entries that are not on disk yet, and later entries stay',
+      async () => {
+        const path = journals.directory();
+        const journal = await journals.open(path);
+        const votes = { term: 2, votedFor: null };
+        const old = keyedEntries(1, 20);
+        await journal.durable(journal.write({ vote: votes, entries: old, commit: 10 }));
+        const base = { index: 0, term: 0 };
+        const state = new State({
+          id: 'n1',
+          configuration: MEMBERS,
+          vote: votes,
+          base,
+          entries: old,
+          commit: 10,
+        });
+        state.ready();
+        // The leader of term 2 replaces uncommitted entries, and its snapshot reaches the disk within the same Ready cycle.
+        state.truncate(16);
+        state.append(keyedEntries(16, 40, 2));
+        const snapshot = { index: 30, term: 2 };
+        await receive(journal, snapshot.index, snapshot.term);
+        if (state.restore(snapshot, MEMBERS)) journal.storage.compact(snapshot);
+        const { resetTo, entries, commit = 0 } = state.ready();
+        await journal.durable(journal.write({ ...(resetTo && { resetTo }), entries, commit }));
+        expect(journal.storage.extent).to.include({ first: 31, last: 40 });
+        await journal.close();
+        const reopened = await journals.open(path);
+        const { recovered } = reopened.opened;
+        expect(reopened.warnings).to.deep.equal([]);
+        expect(recovered).to.deep.include({ base: snapshot, snapshot, commit: 30 });
+        expect(recovered.entries.map(({ index, term }) => [index, term])).to.deep.equal(
+          Array.from({ length: 10 }, (_, index) => [31 + index, 2]),
+        );
+      },
+    );
 
     long.it('an installed snapshot survives a crash that happens before the log is reset', async () => {
       for (const last of [20, 70]) {
@@ -433,7 +436,7 @@ describe(
       }
     });
 
-    it('a received snapshot with a corrupt, missing or misplaced line is rejected', async () => {
+    slow.it('a received snapshot with a corrupt, missing or misplaced line is rejected', async () => {
       const path = await twoSnapshots();
       const journal = await journals.open(path);
       const { lines, hash } = await linesOf(90);

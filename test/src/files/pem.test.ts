@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { describeInvalidPeriod, trustChain } from '../../../src/files/certificate-validity.ts';
 import { parseCertificates, parseKeyPair, parsePrivateKey } from '../../../src/files/pem.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
+import { slow } from '../../shared/long.ts';
 
 type IssuedCertificate = Awaited<ReturnType<typeof issueCertificate>>;
 
@@ -107,24 +108,27 @@ describe('reading PEM files', () => {
 });
 
 describe('a certificate and its key', () => {
-  it('the certificate that matches the key is moved to the front, wherever it is in the file', async () => {
-    const root = await issueCertificate('root', { isAuthority: true });
-    const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
-    const leaf = await issueCertificate('leaf', { issuer: intermediate });
-    const { certificate, cert } = parseKeyPair(file(intermediate.cert + leaf.cert), file(leaf.key));
-    expect(certificate.subject).to.equal('CN=leaf');
-    expect(parseCertificates(file(cert)).map(({ subject }) => subject)).to.deep.equal([
-      'CN=leaf',
-      'CN=middle',
-    ]);
-    expect(() => parseKeyPair(file(leaf.cert, 'n1.crt'), file(root.key, 'n1.key'))).to.throw(
-      'n1.key cannot be used: its key does not match the certificate in n1.crt',
-    );
-  });
+  slow.it(
+    'the certificate that matches the key is moved to the front, wherever it is in the file',
+    async () => {
+      const root = await issueCertificate('root', { isAuthority: true });
+      const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
+      const leaf = await issueCertificate('leaf', { issuer: intermediate });
+      const { certificate, cert } = parseKeyPair(file(intermediate.cert + leaf.cert), file(leaf.key));
+      expect(certificate.subject).to.equal('CN=leaf');
+      expect(parseCertificates(file(cert)).map(({ subject }) => subject)).to.deep.equal([
+        'CN=leaf',
+        'CN=middle',
+      ]);
+      expect(() => parseKeyPair(file(leaf.cert, 'n1.crt'), file(root.key, 'n1.key'))).to.throw(
+        'n1.key cannot be used: its key does not match the certificate in n1.crt',
+      );
+    },
+  );
 });
 
 describe('the chain of a certificate', () => {
-  it('a certificate chain must end at a root certificate', async () => {
+  slow.it('a certificate chain must end at a root certificate', async () => {
     const root = await issueCertificate('root', { isAuthority: true });
     const intermediate = await issueCertificate('middle', { isAuthority: true, issuer: root });
     const leaf = await issueCertificate('leaf', { issuer: intermediate });
@@ -145,16 +149,19 @@ describe('the chain of a certificate', () => {
     ).to.equal(undefined);
   });
 
-  it('a certificate chain uses the CA certificate that expires last if two have the same key', async () => {
-    const old = await issueCertificate('root', { isAuthority: true, from: -9, to: -1 });
-    const renewed = await issueCertificate('root', { isAuthority: true, keys: old.keys });
-    const leaf = await issueCertificate('leaf', { issuer: old });
-    const chain = trustChain([leaf.parsed], [], [old.parsed, renewed.parsed]);
-    expect(chain?.at(-1)).to.equal(renewed.parsed);
-    expect(describeInvalidPeriod(old.parsed)).to.match(/^expired on \d{4}-\d\d-\d\d$/);
-    expect(describeInvalidPeriod(renewed.parsed)).to.equal(undefined);
-    expect(describeInvalidPeriod((await issueCertificate('early', { from: 2 })).parsed)).to.match(
-      /^is not valid before /,
-    );
-  });
+  slow.it(
+    'a certificate chain uses the CA certificate that expires last if two have the same key',
+    async () => {
+      const old = await issueCertificate('root', { isAuthority: true, from: -9, to: -1 });
+      const renewed = await issueCertificate('root', { isAuthority: true, keys: old.keys });
+      const leaf = await issueCertificate('leaf', { issuer: old });
+      const chain = trustChain([leaf.parsed], [], [old.parsed, renewed.parsed]);
+      expect(chain?.at(-1)).to.equal(renewed.parsed);
+      expect(describeInvalidPeriod(old.parsed)).to.match(/^expired on \d{4}-\d\d-\d\d$/);
+      expect(describeInvalidPeriod(renewed.parsed)).to.equal(undefined);
+      expect(describeInvalidPeriod((await issueCertificate('early', { from: 2 })).parsed)).to.match(
+        /^is not valid before /,
+      );
+    },
+  );
 });

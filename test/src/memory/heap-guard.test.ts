@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { HeapGuard } from '../../../src/memory/heap-guard.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { slow } from '../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -104,33 +105,37 @@ describe(
       await advance(1_000);
     });
 
-    it('with hundreds of open streams, it rejects locks and watches before reads, and still renews leases', async () => {
-      const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
-      const client = connectEtcd();
-      for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
-      await advance(100);
-      async function answersWith(roomBytes: number) {
-        leaveRoom(roomBytes);
-        const codeOf = async (request: object) => (await cluster.request('n1', request)).error?.code ?? 'ok';
-        for (let count = 0; count < 32; count += 1) await codeOf({ op: 'ping' });
-        const lock = connectEtcd().call('Lock', { name: 'jobs', lease });
-        return {
-          lock: await lock.then(
-            () => 'ok',
-            error => error.details,
-          ),
-          watch: await codeOf({ op: 'watch', key: 'k' }),
-          get: await codeOf({ op: 'get', key: 'k' }),
-          renew: await codeOf({ op: 'renew', lease }),
-        };
-      }
-      const short = { lock: 'etcdserver: too many requests', watch: 'BUSY', get: 'ok', renew: 'ok' };
-      expect(await answersWith(AMPLE)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
-      expect(await answersWith(LITTLE)).to.eql(short);
-      expect(await answersWith(NONE)).to.eql({ ...short, get: 'BUSY' });
-    });
+    slow.it(
+      'with hundreds of open streams, it rejects locks and watches before reads, and still renews leases',
+      async () => {
+        const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
+        const client = connectEtcd();
+        for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
+        await advance(100);
+        async function answersWith(roomBytes: number) {
+          leaveRoom(roomBytes);
+          const codeOf = async (request: object) =>
+            (await cluster.request('n1', request)).error?.code ?? 'ok';
+          for (let count = 0; count < 32; count += 1) await codeOf({ op: 'ping' });
+          const lock = connectEtcd().call('Lock', { name: 'jobs', lease });
+          return {
+            lock: await lock.then(
+              () => 'ok',
+              error => error.details,
+            ),
+            watch: await codeOf({ op: 'watch', key: 'k' }),
+            get: await codeOf({ op: 'get', key: 'k' }),
+            renew: await codeOf({ op: 'renew', lease }),
+          };
+        }
+        const short = { lock: 'etcdserver: too many requests', watch: 'BUSY', get: 'ok', renew: 'ok' };
+        expect(await answersWith(AMPLE)).to.eql({ ...short, lock: 'ok', watch: 'ok' });
+        expect(await answersWith(LITTLE)).to.eql(short);
+        expect(await answersWith(NONE)).to.eql({ ...short, get: 'BUSY' });
+      },
+    );
 
-    it('a stream of renewals is slowed down rather than ended', async () => {
+    slow.it('a stream of renewals is slowed down rather than ended', async () => {
       const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
       const client = connectEtcd();
       for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
@@ -146,7 +151,7 @@ describe(
       expect(replyCount).to.equal(100);
     });
 
-    it('a waiter can still leave its queue, and a holder release its lock', async () => {
+    slow.it('a waiter can still leave its queue, and a holder release its lock', async () => {
       const client = connectEtcd();
       for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
       const { key } = await client.call('Lock', { name: 'queue' });
@@ -176,7 +181,7 @@ describe(
       return areOpen;
     }
 
-    it('as a last resort, it closes the connections with the most calls, but not all', async () => {
+    slow.it('as a last resort, it closes the connections with the most calls, but not all', async () => {
       const areOpen = await openStreams(100, 700, 600, 500);
       leaveRoom(LITTLE);
       await advance(200);
@@ -186,19 +191,22 @@ describe(
       expect(areOpen).to.eql([true, false, false, true]);
     });
 
-    it('a node with a short heap closes its newest idle connections, but none that may be from a peer', async () => {
-      const { address } = cluster.node('n1');
-      const clients: LineClient[] = [];
-      while (clients.length < 600) clients.push(await LineClient.connect(address));
-      crowd.push(...clients);
-      await advance(1_000);
-      const newcomer = await LineClient.connect(address);
-      crowd.push(newcomer);
-      await advance(10);
-      leaveRoom(NONE);
-      await advance(200);
-      expect(await clients.at(-1)?.nextLine()).to.equal(undefined);
-      expect((await newcomer.request({ op: 'status' })).connections).to.be.within(480, 490);
-    });
+    slow.it(
+      'a node with a short heap closes its newest idle connections, but none that may be from a peer',
+      async () => {
+        const { address } = cluster.node('n1');
+        const clients: LineClient[] = [];
+        while (clients.length < 600) clients.push(await LineClient.connect(address));
+        crowd.push(...clients);
+        await advance(1_000);
+        const newcomer = await LineClient.connect(address);
+        crowd.push(newcomer);
+        await advance(10);
+        leaveRoom(NONE);
+        await advance(200);
+        expect(await clients.at(-1)?.nextLine()).to.equal(undefined);
+        expect((await newcomer.request({ op: 'status' })).connections).to.be.within(480, 490);
+      },
+    );
   }),
 );

@@ -3,6 +3,7 @@ import { RangeReads } from '../../../src/replica/reads/range-reads.ts';
 import { RuleChangeGate } from '../../../src/replica/writes/rule-change-gate.ts';
 import { SchemaGate } from '../../../src/replica/writes/schema-gate.ts';
 import { WriteValidator } from '../../../src/replica/writes/write-validator.ts';
+import { slow } from '../../shared/long.ts';
 import { Call, FakeNode } from '../replica/fake-node.ts';
 
 const SCHEMA = '{"additionalProperties":{"items":{"type":"number"}}}';
@@ -42,7 +43,7 @@ describe('validations of reads and writes on a heap with room for one parsed val
     };
   }
 
-  it('a read waits until a paused write has its verdict', () => {
+  slow.it('a read waits until a paused write has its verdict', () => {
     const cycle = write(LONG_LIST);
     expect(cycle()).to.equal('defer');
     const call = read('[1]');
@@ -53,7 +54,7 @@ describe('validations of reads and writes on a heap with room for one parsed val
     expect(call.result).to.equal('ok');
   });
 
-  it('a waiting read goes before the next write, which follows it', () => {
+  slow.it('a waiting read goes before the next write, which follows it', () => {
     const first = write(LONG_LIST);
     first();
     const call = read('[1]');

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { HeaderDecoder } from '../../../src/net/hpack.ts';
 import type { Random } from '../../../tools/shared/random.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import {
   bodyOf,
@@ -142,7 +142,7 @@ describe(
       }),
     );
 
-    it('the HPACK decoder agrees with a model of the dynamic table', () =>
+    slow.it('the HPACK decoder agrees with a model of the dynamic table', () =>
       fuzz(random => {
         const decoder = new HeaderDecoder();
         const encoder = new RandomEncoder(random);
@@ -150,9 +150,10 @@ describe(
           const { block, fields } = encoder.nextBlock();
           expect([...(decoder.decode(block) ?? [['malformed']])]).to.deep.equal([...new Map(fields)]);
         }
-      }));
+      }),
+    );
 
-    it('a corrupt header block is decoded or rejected with a reason', () =>
+    slow.it('a corrupt header block is decoded or rejected with a reason', () =>
       fuzz(random => {
         for (let run = 0; run < 500 * SCALE; run += 1) {
           const decoder = new HeaderDecoder();
@@ -166,7 +167,8 @@ describe(
             expect(String(error)).to.match(/^RangeError: .*(header|Huffman|dynamic table)/);
           }
         }
-      }));
+      }),
+    );
   }),
 );
 

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { Stream } from '../../../src/net/http2-stream.ts';
+import { slow } from '../../shared/long.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import {
   bodyOf,
@@ -158,15 +159,18 @@ describe(
       expect(errorsOf(await client.send(data(1, 'a')))).to.deep.equal(['stream 1 STREAM_CLOSED']);
     });
 
-    it('frames in flight are ignored after the server’s reset, however many resets followed', async () => {
-      const client = new FrameClient();
-      const ids = Array.from({ length: 200 }, (_, index) => 2 * index + 1);
-      await client.send(...ids.map(id => headers(id)));
-      for (const { stream } of client.calls) stream.end(0);
-      expect(errorsOf(await client.send())).to.deep.equal(ids.map(id => `stream ${id} NONE`));
-      const inFlight = ids.flatMap(id => [data(id, 'a'), headers(id, [['sum', '1']], FLAG.END_STREAM)]);
-      expect(await client.send(...inFlight)).to.deep.equal([]);
-    });
+    slow.it(
+      'frames in flight are ignored after the server’s reset, however many resets followed',
+      async () => {
+        const client = new FrameClient();
+        const ids = Array.from({ length: 200 }, (_, index) => 2 * index + 1);
+        await client.send(...ids.map(id => headers(id)));
+        for (const { stream } of client.calls) stream.end(0);
+        expect(errorsOf(await client.send())).to.deep.equal(ids.map(id => `stream ${id} NONE`));
+        const inFlight = ids.flatMap(id => [data(id, 'a'), headers(id, [['sum', '1']], FLAG.END_STREAM)]);
+        expect(await client.send(...inFlight)).to.deep.equal([]);
+      },
+    );
 
     it('an early HTTP response waits for the end of its request, but not forever', async () => {
       const client = new FrameClient();

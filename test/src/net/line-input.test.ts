@@ -6,7 +6,7 @@ import split2 from 'split2';
 import { Account } from '../../../src/memory/ledger.ts';
 import { LineBuffer, LineInput, WholeLineStream } from '../../../src/net/line-input.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 /** The combined output for these packets, and the framing error that ends it, if any. */
 function splitPackets(packets: readonly Buffer[], limit: number, budget?: Account) {
@@ -69,7 +69,7 @@ describe('splitting received bytes into lines', () => {
     }
   });
 
-  it('random input yields the same lines whether it arrives in one packet or in many', () =>
+  slow.it('random input yields the same lines whether it arrives in one packet or in many', () =>
     withSeed(random => {
       for (let time = 0; time < 300; time += 1) {
         const bytes = Buffer.from(random.text(['a', 'é', '\u{1f600}', '\n', '\r', ' '], 200));
@@ -87,7 +87,8 @@ describe('splitting received bytes into lines', () => {
         expect(unfragmented.fault).to.equal(isLong ? 'LINE_TOO_LONG' : undefined);
         if (!isLong) expect(unfragmented.text).to.equal(bytes.toString('latin1'));
       }
-    }));
+    }),
+  );
 
   it('partial lines share a memory budget, and release their share when their connection closes', () => {
     const budget = new Account(50_000);
@@ -230,7 +231,7 @@ describe('the input of a connection', () => {
     expect(inputs.every(input => input.isPaused)).to.equal(true);
   });
 
-  it('the lines that wait during a pause stay outside the heap, and arrive in order', async () => {
+  slow.it('the lines that wait during a pause stay outside the heap, and arrive in order', async () => {
     const lines = Array.from({ length: 6_000 }, (_, n) => `line € ${n}`);
     const packet = Buffer.from(`${lines.join('\n')}\n`);
     const before = heapUsedAfterGc();
@@ -246,7 +247,7 @@ describe('the input of a connection', () => {
     expect(inputs[0]?.events.filter(event => event.startsWith('line'))).to.deep.equal(lines);
   });
 
-  it('a long line behind the one that pauses the input is not decoded', () => {
+  slow.it('a long line behind the one that pauses the input is not decoded', () => {
     const packet = Buffer.from(`stop\n${'€'.padEnd(60_000, 'x')}\n`);
     const before = heapUsedAfterGc();
     const inputs = Array.from({ length: 200 }, () => {

@@ -1,10 +1,11 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { MessageQueue } from '../../../src/net/message-queue.ts';
+import { slow } from '../../shared/long.ts';
 
 describe('a queue of messages for a slow client', () => {
   for (const seed of [1, 2, 3])
-    it(`keeps the order and the boundaries of messages of any size (seed ${seed})`, () => {
+    slow.it(`keeps the order and the boundaries of messages of any size (seed ${seed})`, () => {
       const rng = new Rng(seed);
       const queue = new MessageQueue();
       const expected: Buffer[] = [];

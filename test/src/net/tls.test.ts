@@ -11,10 +11,10 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { issueCertificate } from '../../shared/issue-certificate.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 
-describe('TLS', () => {
+slow.describe('TLS', () => {
   let certificates: TestCertificates;
   const nodes: RunningNode[] = [];
   const sockets: Socket[] = [];

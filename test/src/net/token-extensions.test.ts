@@ -1,12 +1,12 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { TokenExtensions } from '../../../src/net/token-extensions.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 const TTL_MS = 1_000;
 
 describe('the extensions of tokens', () => {
-  it('each use extends a token by one TTL, also beyond the tokens that are kept on the heap', () => {
+  slow.it('each use extends a token by one TTL, also beyond the tokens that are kept on the heap', () => {
     const rng = new Rng(1);
     const extensions = new TokenExtensions(TTL_MS);
     const expiries = new Map<string, number>();

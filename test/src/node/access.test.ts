@@ -8,7 +8,7 @@ import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
@@ -370,7 +370,7 @@ describe(
   }),
 );
 
-describe('access control with TLS and gRPC', () => {
+slow.describe('access control with TLS and gRPC', () => {
   let certificates: TestCertificates;
   before(async () => {
     certificates = await TestCertificates.make();

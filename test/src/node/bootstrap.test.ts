@@ -3,7 +3,7 @@ import { type NodeAddress, parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import type { TestNodeOptions } from '../../shared/test-node.ts';
@@ -49,7 +49,7 @@ describe(
       },
     );
 
-    it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
+    slow.it('requests wait until the cluster has bootstrapped, and keep their order', async () => {
       await start('n1', { timing: SLOW_ELECTIONS });
       const client = await LineClient.connect(cluster.address('n1'));
       for (const value of ['1', '2']) client.send({ op: 'set', key: '/a', value, timeout: 60_000 });

@@ -2,7 +2,7 @@ import { chownSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync }
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { skip } from '../../shared/skip.ts';
@@ -53,7 +53,7 @@ describe(
     const start = () => cluster.node('n1').start();
     const rejection = () => rejectionOf(cluster.node('n1'));
 
-    it('raftline recover --yes keeps all entries before the corrupt part of the log', async () => {
+    slow.it('raftline recover --yes keeps all entries before the corrupt part of the log', async () => {
       const position = corruptEntries(data, 12, 15);
       const before = contents(data);
       expect(await rejection())

@@ -2,6 +2,7 @@ import { cpSync, rmSync } from 'node:fs';
 import { expect } from 'chai';
 import type { Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -72,7 +73,7 @@ describe(
       }
     }
 
-    it('the node whose state differs from the majority stops, and refuses to start again', async () => {
+    slow.it('the node whose state differs from the majority stops, and refuses to start again', async () => {
       await divergeHistories();
       await start(...cluster.ids);
       const node = cluster.node('n1');

@@ -8,7 +8,7 @@ import { messageTypeOf, toMessage } from '../../../src/wire/grpc.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -45,7 +45,7 @@ describe(
 
     const waitUntilDataLossReported = (id: string) => cluster.waitUntilLost(id);
 
-    it('nodes that have lost their data cannot outvote the only node that still has data', async () => {
+    slow.it('nodes that have lost their data cannot outvote the only node that still has data', async () => {
       await Promise.all(['n2', 'n3'].map(wipe));
       await start('n2', 'n3');
       await Promise.all(['n2', 'n3'].map(waitUntilDataLossReported));

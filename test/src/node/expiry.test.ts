@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -24,7 +24,7 @@ describe(
       leader = await cluster.leader();
     });
 
-    it('a lease keeps its remaining TTL when the leader dies, and expires afterwards', async () => {
+    slow.it('a lease keeps its remaining TTL when the leader dies, and expires afterwards', async () => {
       const [survivor = ''] = others();
       const { lease } = await cluster.request(leader, { op: 'grant', ttl });
       await cluster.request(leader, { op: 'set', key: '/leased', value: '', lease });

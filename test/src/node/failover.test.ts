@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -69,7 +69,7 @@ describe(
       ],
     };
     for (const [place, pathsOf] of Object.entries(PROXIES)) {
-      long.unless(place === 'in front of the leader')(
+      slow.orLong(place !== 'in front of the leader')(
         `the restart of a proxy ${place} does not depose the leader`,
         async () => {
           const [leader, ...followers] = await start();

@@ -9,7 +9,7 @@ import { Store } from '../../../src/state/store.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';
 import { advance, date, simulated } from '../../shared/simulated.ts';
@@ -40,7 +40,7 @@ describe(
       return entries;
     }
 
-    it('a read at an earlier revision or time returns exactly the keys that existed then', () =>
+    slow.it('a read at an earlier revision or time returns exactly the keys that existed then', () =>
       withSeed(async random => {
         const states: { rev: number; time: Date; entries: object[] }[] = [];
         for (let step = 0; step < 5; step += 1) {
@@ -60,7 +60,8 @@ describe(
           expect(await keysAt('/past/', rev), `revision ${rev}`).to.deep.equal(entries);
           expect(await keysAt('/past/', time), time.toISOString()).to.deep.equal(entries);
         }
-      }));
+      }),
+    );
 
     long.it('keys that fill several pages can be read at a past revision after a bulk removal', async () => {
       const value = 'x'.repeat(400_000);

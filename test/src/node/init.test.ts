@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { slow } from '../../shared/long.ts';
 import { rejection, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -32,7 +33,7 @@ describe(
       });
     });
 
-    it('init at any node bootstraps the listed nodes as a cluster that survives a restart', async () => {
+    slow.it('init at any node bootstraps the listed nodes as a cluster that survives a restart', async () => {
       const nodes = {
         a: await startUninitialisedNode('a'),
         b: await startUninitialisedNode('b'),

@@ -5,7 +5,7 @@ import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -35,23 +35,26 @@ describe(
       ...fields,
     });
 
-    it('initial members know each other’s data directory ids before they connect, so none can vote twice', async () => {
-      // Nothing listens at this proxy, so n2 and n3 cannot start a handshake. n1, which sends `init`, has no proxy.
-      const peerProxy = `http://x@${await freeAddress()}`;
-      await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
-      const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, timeout: 60_000 });
-      const { instance } = await cluster.status('n3');
-      await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
-      expect(
-        new DataDirectory(REAL_FILE_SYSTEM, cluster.node('n2').directory).readIdentity()?.peers,
-      ).to.include({
-        n3: instance,
-      });
+    slow.it(
+      'initial members know each other’s data directory ids before they connect, so none can vote twice',
+      async () => {
+        // Nothing listens at this proxy, so n2 and n3 cannot start a handshake. n1, which sends `init`, has no proxy.
+        const peerProxy = `http://x@${await freeAddress()}`;
+        await Promise.all([start('n1'), start('n2', { peerProxy }), start('n3', { peerProxy })]);
+        const { cluster: id } = await cluster.request('n1', { op: 'init', nodes, timeout: 60_000 });
+        const { instance } = await cluster.status('n3');
+        await Promise.all(['n2', 'n3'].map(node => cluster.stop(node)));
+        expect(
+          new DataDirectory(REAL_FILE_SYSTEM, cluster.node('n2').directory).readIdentity()?.peers,
+        ).to.include({
+          n3: instance,
+        });
 
-      await start('n2');
-      const reply = await cluster.request('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
-      expect(reply.error?.message).to.match(/^n3 has lost its data/);
-    });
+        await start('n2');
+        const reply = await cluster.request('n2', handshakeOfN3(id, 'n2', { instance: 'wiped' }));
+        expect(reply.error?.message).to.match(/^n3 has lost its data/);
+      },
+    );
 
     it('a node rejects an init that was prepared for its previous data directory', async () => {
       await start('n2');

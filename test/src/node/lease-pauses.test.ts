@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -46,7 +46,7 @@ describe(
       expect(await cluster.request(to, { op: 'transfer-leader', to })).to.include({ ok: true });
     }
 
-    it('has the same time left at a follower that was paused, even during its grant', async () => {
+    slow.it('has the same time left at a follower that was paused, even during its grant', async () => {
       await pause(follower, grant);
       expect([await timeLeftAt(follower), await timeLeftAt(leader)]).to.deep.equal([27, 27]);
       await pause(follower);

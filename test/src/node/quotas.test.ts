@@ -5,7 +5,7 @@ import { type Client, connect } from '../../../client/client.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -132,25 +132,28 @@ describe(
       },
     );
 
-    it('a forwarded request counts towards the rate limit only at the node that the client contacted', async () => {
-      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
-      await expectOk({
-        op: 'set-user',
-        user: 'other',
-        hash: cheapHash('other'),
-        roles: ['writer', 'limited'],
-      });
-      const [atFollower, atLeader] = [await connectAs('other', follower), await connectAs('other', leader)];
-      const send = async (client: LineClient, count: number) => {
-        client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
-        return codesIn(await client.readReplies(count));
-      };
-      await eventually('the follower enforces the rate limit', async () => {
-        const { LIMIT_REACHED = 0 } = await send(atFollower, 50);
-        return LIMIT_REACHED > 0;
-      });
-      expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
-    });
+    slow.it(
+      'a forwarded request counts towards the rate limit only at the node that the client contacted',
+      async () => {
+        await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 8, watches: 0 } });
+        await expectOk({
+          op: 'set-user',
+          user: 'other',
+          hash: cheapHash('other'),
+          roles: ['writer', 'limited'],
+        });
+        const [atFollower, atLeader] = [await connectAs('other', follower), await connectAs('other', leader)];
+        const send = async (client: LineClient, count: number) => {
+          client.send(...Array.from({ length: count }, () => ({ op: 'set', key: '/a', value: 'x' })));
+          return codesIn(await client.readReplies(count));
+        };
+        await eventually('the follower enforces the rate limit', async () => {
+          const { LIMIT_REACHED = 0 } = await send(atFollower, 50);
+          return LIMIT_REACHED > 0;
+        });
+        expect(await send(atLeader, 8), 'at the leader').to.deep.equal({ ok: 8 });
+      },
+    );
 
     long.it(
       'the client library backs off when rate-limited, but reports other quota errors at once',
@@ -169,18 +172,26 @@ describe(
       },
     );
 
-    it('a client whose user has reached the session quota falls back to sessionless writes', async () => {
-      await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
-      await expectOk({ op: 'set-user', user: 'busy', hash: cheapHash('busy'), roles: ['writer', 'limited'] });
-      for (const key of ['/one', '/two']) {
-        const client = connect(cluster.address(leader), { user: 'busy', password: 'busy' });
-        clients.push(client);
-        expect((await client.set(key, 'x')).mod).to.be.above(0);
-      }
-      const { users } = await root.request({ op: 'users', usage: true });
-      const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
-      expect(busyUser).to.include({ keys: 2, sessions: 1 });
-    });
+    slow.it(
+      'a client whose user has reached the session quota falls back to sessionless writes',
+      async () => {
+        await expectOk({ op: 'set-role', role: 'limited', limits: { rate: 0, keys: 0, sessions: 1 } });
+        await expectOk({
+          op: 'set-user',
+          user: 'busy',
+          hash: cheapHash('busy'),
+          roles: ['writer', 'limited'],
+        });
+        for (const key of ['/one', '/two']) {
+          const client = connect(cluster.address(leader), { user: 'busy', password: 'busy' });
+          clients.push(client);
+          expect((await client.set(key, 'x')).mod).to.be.above(0);
+        }
+        const { users } = await root.request({ op: 'users', usage: true });
+        const busyUser = users.find(({ user }: { readonly user: string }) => user === 'busy');
+        expect(busyUser).to.include({ keys: 2, sessions: 1 });
+      },
+    );
 
     long.it(
       'after losing their leases, `lead` and `register` retry until the user’s lease quota allows new ones',

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -49,7 +49,7 @@ describe(
       await cluster.request(leader, { op: 'renew', lease });
     });
 
-    it('later renewals add no entries, and the lease expires on time after the last one', async () => {
+    slow.it('later renewals add no entries, and the lease expires on time after the last one', async () => {
       await renew(1);
       const commit = await lastCommit();
       const sentAt = await renew(4);

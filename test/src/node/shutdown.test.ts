@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -18,7 +18,7 @@ describe(
     });
 
     for (const role of ['leader', 'follower']) {
-      it(`a ${role} completes its pending requests before it shuts down`, async () => {
+      slow.it(`a ${role} completes its pending requests before it shuts down`, async () => {
         const id = role === 'leader' ? leader : follower;
         cluster.delay(leader, 100); // so that a request is in flight
         const client = await LineClient.connect(cluster.address(id));

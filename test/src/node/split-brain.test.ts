@@ -7,7 +7,7 @@ import { addEventsListener } from '../../../src/ports/events.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -100,7 +100,7 @@ describe(
     const cluster = new FoundedCluster();
     afterEach(() => cluster.close());
 
-    it(FENCING_RULE, async () => {
+    slow.it(FENCING_RULE, async () => {
       await cluster.form();
       await cluster.kill('n1');
       await expectFencingAndRejoin(cluster);

@@ -9,7 +9,7 @@ import type { Clock, Timer } from '../../../src/ports/clock.ts';
 import { UNLIMITED_HEAP } from '../../../src/ports/memory.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 
@@ -87,12 +87,15 @@ describe(
       await stop();
     });
 
-    it('a node that waits for the status of a peer leaves no timer, socket or listener behind', async () => {
-      simulation().network.cut('n2', 'n1');
-      const stop = await startPair();
-      await advance(100);
-      await stop();
-    });
+    slow.it(
+      'a node that waits for the status of a peer leaves no timer, socket or listener behind',
+      async () => {
+        simulation().network.cut('n2', 'n1');
+        const stop = await startPair();
+        await advance(100);
+        await stop();
+      },
+    );
   }),
 );
 

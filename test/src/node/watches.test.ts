@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -44,24 +44,27 @@ describe(
     });
     afterEach(() => Promise.all(clients.splice(0).map(client => client.close())));
 
-    it('watches on all nodes deliver the same events, even if a follower has not yet applied the start revision', async () => {
-      const watchers = await Promise.all(cluster.ids.map(connect));
-      const first = await set(leader, '/a', '0');
-      for (const watcher of watchers) {
-        expect(await watcher.request({ op: 'watch', prefix: '/a', from: first + 1 })).to.include({
-          ok: true,
-        });
-      }
-      let last = first;
-      for (let n = 1; n <= 50; n += 1) last = await set(cluster.ids[n % 3] ?? '', '/a', String(n));
-      const received = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
-      for (const pushes of received) {
-        expect(pushes.map(({ rev }) => rev)).to.deep.equal(
-          Array.from({ length: 50 }, (_, n) => first + 1 + n),
-        );
-        expect(pushes).to.deep.equal(received[0]);
-      }
-    });
+    slow.it(
+      'watches on all nodes deliver the same events, even if a follower has not yet applied the start revision',
+      async () => {
+        const watchers = await Promise.all(cluster.ids.map(connect));
+        const first = await set(leader, '/a', '0');
+        for (const watcher of watchers) {
+          expect(await watcher.request({ op: 'watch', prefix: '/a', from: first + 1 })).to.include({
+            ok: true,
+          });
+        }
+        let last = first;
+        for (let n = 1; n <= 50; n += 1) last = await set(cluster.ids[n % 3] ?? '', '/a', String(n));
+        const received = await Promise.all(watchers.map(watcher => eventsUpTo(watcher, last)));
+        for (const pushes of received) {
+          expect(pushes.map(({ rev }) => rev)).to.deep.equal(
+            Array.from({ length: 50 }, (_, n) => first + 1 + n),
+          );
+          expect(pushes).to.deep.equal(received[0]);
+        }
+      },
+    );
 
     long.it(
       'a watch resumes at another node without a gap or a repetition when the leader is killed',

@@ -4,7 +4,7 @@ import { Security, type SecurityOptions } from '../../../src/net/security.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { handshakeReply, sendMalformedHandshakes, startPair } from './handshake-helpers.ts';
 
@@ -35,7 +35,7 @@ describe('peer authentication with certificates, or over gRPC', () => {
     return cluster;
   }
 
-  describe('among nodes that have no cluster yet', () => {
+  slow.describe('among nodes that have no cluster yet', () => {
     const cluster = TestCluster.forEachTest();
 
     beforeEach(() => {
@@ -73,7 +73,7 @@ describe('peer authentication with certificates, or over gRPC', () => {
 
   for (const transport of ['lines', 'grpc'] as const) {
     describe(`over ${transport}`, () => {
-      describe('with certificates', () => {
+      slow.describe('with certificates', () => {
         let cluster: TestCluster;
         const connectAs = (name?: string) => (address: string) => certificates.connect(address, name);
 

@@ -8,6 +8,7 @@ import { RaftNode } from '../../../src/node/raft-node.ts';
 import { raftCodec } from '../../../src/peers/codec.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { FaultyDisk } from '../disk/faulty-disk.ts';
 import { TempJournals } from '../disk/journal-helpers.ts';
@@ -89,19 +90,26 @@ describe(
       ['the disk is full', 'NO_SPACE'],
       ['no file descriptor is free', 'BUSY'],
     ] as const) {
-      it(`a handshake is rejected temporarily when ${description}, and accepted once the peer’s id is persisted`, () => {
-        bootstrap();
-        const cluster = node.status.cluster ?? '';
-        injectFault[description]();
-        for (let attempts = 0; attempts < 2; attempts += 1) {
-          const rejected = sendHandshake(cluster);
-          expect(rejected.ok ? undefined : rejected.error).to.include({ code, retry: true, definite: true });
-        }
-        expect(isPeerIdPersisted()).to.equal(false);
-        freeDisk();
-        expect(sendHandshake(cluster)).to.include({ ok: true });
-        expect(isPeerIdPersisted()).to.equal(true);
-      });
+      slow.it(
+        `a handshake is rejected temporarily when ${description}, and accepted once the peer’s id is persisted`,
+        () => {
+          bootstrap();
+          const cluster = node.status.cluster ?? '';
+          injectFault[description]();
+          for (let attempts = 0; attempts < 2; attempts += 1) {
+            const rejected = sendHandshake(cluster);
+            expect(rejected.ok ? undefined : rejected.error).to.include({
+              code,
+              retry: true,
+              definite: true,
+            });
+          }
+          expect(isPeerIdPersisted()).to.equal(false);
+          freeDisk();
+          expect(sendHandshake(cluster)).to.include({ ok: true });
+          expect(isPeerIdPersisted()).to.equal(true);
+        },
+      );
 
       it(`a node that is added to a cluster when ${description} becomes a member at the next handshake`, () => {
         node.start({ address: '127.0.0.1:7001' }, undefined);
@@ -115,7 +123,7 @@ describe(
       });
     }
 
-    it('status reports a full disk until space is freed', async () => {
+    slow.it('status reports a full disk until space is freed', async () => {
       node.startCluster([{ id: 'n1', address: '127.0.0.1:7001' }]);
       expect(node.status.notices).to.deep.equal([]);
       disk.freeBytes = 0; // makes the node's upcoming write of its own vote fail

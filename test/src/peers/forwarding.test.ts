@@ -5,6 +5,7 @@ import type { Responder } from '../../../src/ports/requests.ts';
 import { systemClock } from '../../../src/ports/system-clock.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
+import { slow } from '../../shared/long.ts';
 import { responderOf } from '../../shared/responders.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { withThresholds } from '../../shared/thresholds.ts';
@@ -140,7 +141,7 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
   });
 
-  it('with a heap of 128 MiB, the window holds 8,192 requests, however small they are', () => {
+  slow.it('with a heap of 128 MiB, the window holds 8,192 requests, however small they are', () => {
     for (let n = 0; n < 10_000; n += 1) forward({ op: 'set', key: '/a', value: '' });
     expect(sent).to.have.length(8_192);
   });

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { StallDetector } from '../../../src/peers/stall-detector.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -66,18 +66,21 @@ describe(
       return (await cluster.status(id)).notices ?? [];
     }
 
-    it('the leader of those links is replaced in about two seconds, and the others name the cause', async () => {
-      limitPackets(leader, MTU_BYTES);
-      const start = now();
-      const stuckWrite = cluster.set(leader, '/a', LARGE_VALUE);
-      while ([undefined, leader].includes((await cluster.status(follower)).leader?.id)) await advance(50);
-      expect(await cluster.set(follower, '/b', LARGE_VALUE)).to.include({ ok: true });
-      expect(now() - start).to.be.below(3_000);
-      const [notice] = await noticesOf(follower);
-      expect(notice?.code).to.equal('link-stalled');
-      expect(notice?.message).to.include(`whether the network from ${leader} drops large packets`);
-      expect(await stuckWrite).to.include({ ok: false });
-    });
+    slow.it(
+      'the leader of those links is replaced in about two seconds, and the others name the cause',
+      async () => {
+        limitPackets(leader, MTU_BYTES);
+        const start = now();
+        const stuckWrite = cluster.set(leader, '/a', LARGE_VALUE);
+        while ([undefined, leader].includes((await cluster.status(follower)).leader?.id)) await advance(50);
+        expect(await cluster.set(follower, '/b', LARGE_VALUE)).to.include({ ok: true });
+        expect(now() - start).to.be.below(3_000);
+        const [notice] = await noticesOf(follower);
+        expect(notice?.code).to.equal('link-stalled');
+        expect(notice?.message).to.include(`whether the network from ${leader} drops large packets`);
+        expect(await stuckWrite).to.include({ ok: false });
+      },
+    );
 
     long.it('the new leader stays, can hand over, and blames only the node with those links', async () => {
       limitPackets(leader, MTU_BYTES);

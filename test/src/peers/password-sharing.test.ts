@@ -6,7 +6,7 @@ import { fingerprintOf, VerifiedPasswords } from '../../../src/net/verified-pass
 import { PasswordSharing } from '../../../src/peers/password-sharing.ts';
 import { systemPlatform } from '../../../src/ports/platform.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -121,7 +121,7 @@ describe(
       await advance(1_000);
     }
 
-    it('after all nodes were down at once, only one of them hashes a password', async () => {
+    slow.it('after all nodes were down at once, only one of them hashes a password', async () => {
       await change({ op: 'set-user', password: 'first' });
       for (const node of cluster.nodes) node.kill();
       for (const node of cluster.nodes) await node.start();

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
+import { slow } from '../../shared/long.ts';
 import { addedBy, policyWith, ruleOf } from './schemas.ts';
 
 const partialWith = (schema: object) => ({ ...policyWith(schema), partial: true });
@@ -26,7 +27,7 @@ describe('the schema of a partial document', () => {
       expect(addedBy(partialWith(schema), {}, { a: 'x', b: 'y' })).to.deep.equal([rule]);
   });
 
-  it('it accepts any part of a valid document', () => {
+  slow.it('it accepts any part of a valid document', () => {
     const rng = new Rng(1);
     const name = () => rng.pick(['a', 'b', 'c']);
     const rulesOf = (depth: number): object => {

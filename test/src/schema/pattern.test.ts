@@ -4,10 +4,11 @@ import { Rng } from '../../../sim/core/rng.ts';
 import { compileLinear, Pattern } from '../../../src/schema/pattern.ts';
 import { expandedAtomsOf } from '../../../src/schema/pattern-size.ts';
 import { Meter } from '../../../src/schema/work.ts';
+import { slow } from '../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 
 describe('the pattern of a schema', () => {
-  it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
+  slow.it('RE2 gets every pattern whose program is small enough, however it is repeated', () => {
     const sources = String.raw`^.{1,1000}$ (?:abc|def){500} ([{}()]{9}\(){100} (?<a>\p{L}\u{1F600}){1000} (a{30}){30,} ^(?:\w|\d|-|\.|:|@|=|,|;|~|%|#){1,1000}$ ^(?:[a-z0-9]+-?)+\.example\.com:\d{2,5}/[^\[]*$`;
     for (const source of sources.split(' ')) expect(compileLinear(source), source).not.to.equal(undefined);
   });
@@ -24,18 +25,21 @@ describe('the pattern of a schema', () => {
     }
   });
 
-  it('a repeated Unicode property gets no table for each repetition, and keeps its size and meaning', () => {
-    const source = String.raw`^[\p{L}\p{N} _-]{1,490}$`;
-    const plain = RE2JS.compile(source);
-    const linear = compileLinear(source);
-    expect(plain.re2()).to.have.property('onepass').that.is.an('object');
-    expect(linear?.expression.re2()).to.have.property('onepass', null);
-    expect(linear?.size).to.equal(plain.programSize());
-    const pattern = new Pattern(source);
-    expect(['Аня 1', '', 'a!', '!a', 'a'.repeat(491)].filter(text => pattern.test(text, new Meter()))).to.eql(
-      ['Аня 1'],
-    );
-  });
+  slow.it(
+    'a repeated Unicode property gets no table for each repetition, and keeps its size and meaning',
+    () => {
+      const source = String.raw`^[\p{L}\p{N} _-]{1,490}$`;
+      const plain = RE2JS.compile(source);
+      const linear = compileLinear(source);
+      expect(plain.re2()).to.have.property('onepass').that.is.an('object');
+      expect(linear?.expression.re2()).to.have.property('onepass', null);
+      expect(linear?.size).to.equal(plain.programSize());
+      const pattern = new Pattern(source);
+      expect(
+        ['Аня 1', '', 'a!', '!a', 'a'.repeat(491)].filter(text => pattern.test(text, new Meter())),
+      ).to.eql(['Аня 1']);
+    },
+  );
 
   it('such a pattern may end in a quotation', () => {
     for (const ending of String.raw`\Qa \Qa\E \\Qa \Qa\\E\Q`.split(' ')) {
@@ -44,7 +48,7 @@ describe('the pattern of a schema', () => {
     }
   });
 
-  it('the estimate counts the captures of a repeated choice', () => {
+  slow.it('the estimate counts the captures of a repeated choice', () => {
     const source = '(a|b){0,1000}';
     expect(expandedAtomsOf(source)).to.be.at.least(RE2JS.compile(source).programSize());
   });
@@ -87,7 +91,7 @@ describe('the pattern of a schema', () => {
     }
   });
 
-  it('the estimate is never far below the size of the program', () => {
+  slow.it('the estimate is never far below the size of the program', () => {
     const parts = String.raw`a b . \d | ( (?: ) ) ) [ ] [^ \[ \( \Q \E \b ^ * ? {0,} {0} {9} {1,30} {30,} (?i) (a|b) \p{L}`;
     let compiled = 0;
     for (let seed = 1; seed <= 1_000; seed += 1) {

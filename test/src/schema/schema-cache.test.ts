@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { evictSchemas, loadSchema, schemaCacheVersion } from '../../../src/schema/policy-schemas.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
+import { slow } from '../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { policyWith, ruleOf } from './schemas.ts';
 
@@ -49,7 +50,7 @@ describe('the parts that a schema compiles on first use', () => {
   afterEach(resetRoom);
 
   for (const [kind, { count, schemaOf, path, bad, rule }] of Object.entries(KINDS))
-    it(`${kind} are counted, and are dropped and compiled again if the heap is short`, () => {
+    slow.it(`${kind} are counted, and are dropped and compiled again if the heap is short`, () => {
       const bytesAfterUse = (hasRoom: boolean) => {
         fakeRoom(() => hasRoom);
         const policy = policyWith({ properties: membersWith(count, schemaOf), $defs: { section } });

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { checkSchema, checkSchemaLevel } from '../../../src/schema/schema-admission.ts';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { property } from './schemas.ts';
 
 const problemAt = (level: number, schema: object) =>
@@ -95,7 +95,7 @@ describe('the check of a new schema', function () {
     }
   });
 
-  it('accepts at every level what version 0.5.0 accepted', () => {
+  slow.it('accepts at every level what version 0.5.0 accepted', () => {
     const older = [
       property({ type: 'integer', anyOf: [{ maximum: 5 }, { minimum: 9 }] }),
       property({ allOf: [{ type: 'object' }, { required: ['b'] }] }),

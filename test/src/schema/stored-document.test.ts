@@ -11,6 +11,7 @@ import { NO_MEMBERS, namesOf, type ValueNode } from '../../../src/schema/value-n
 import type { Validation } from '../../../src/schema/work.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { setThresholds } from '../../../src/tuning/thresholds.ts';
+import { slow } from '../../shared/long.ts';
 import { addedBy, policyWith, viewOf } from './schemas.ts';
 
 /** All that the evaluator can see of a node. */
@@ -74,7 +75,7 @@ describe('a document that is read in place', function () {
     ['large', 100_000],
     ['tiny', 1],
   ] as const)
-    it(`has the same nodes as one that is built on the heap, with ${caches} caches`, () => {
+    slow.it(`has the same nodes as one that is built on the heap, with ${caches} caches`, () => {
       setThresholds({ validationCacheCharacters });
       const schemas = ['/p/', '/p'].flatMap(prefix =>
         SCHEMAS.map(
@@ -123,7 +124,7 @@ describe('a document that is read in place', function () {
 
   const entries = Object.fromEntries(Array.from({ length: 50 }, (_, n) => [`s${n}/list`, '[1,2,3]']));
 
-  it('is charged the same work however often its caches are emptied', () => {
+  slow.it('is charged the same work however often its caches are emptied', () => {
     const list = { properties: { list: { minItems: 1 } }, required: ['port'] };
     const policy = policyWith({
       anyOf: [{ required: ['x'] }, true],

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { outlinesOf } from '../../../src/schema/stored-outlines.ts';
 import { Meter } from '../../../src/schema/work.ts';
 import { setThresholds } from '../../../src/tuning/thresholds.ts';
+import { slow } from '../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 
 describe('the outlines of a store', () => {
@@ -40,7 +41,7 @@ describe('the outlines of a store', () => {
     expect(store.reads).to.have.length(40);
   });
 
-  it('are not all kept', () => {
+  slow.it('are not all kept', () => {
     const store = storeWith(200);
     const outlines = outlinesOf(store);
     for (let n = 0; n < 100; n += 1) outlines(`/${n}/`);

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { checkValue, findViolations } from '../../../src/schema/write-validation.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { policyWith, property, ruleOf } from './schemas.ts';
 
 describe('the validation of one key', function () {
@@ -115,19 +115,27 @@ describe('the validation of one key', function () {
         expect(ruleOf(policyWith(property(rule), isStandard), 'a', value)).to.equal(expected);
     });
 
-  it('the key that the prefix names holds the whole document, unless it is plain text outside the prefix', () => {
-    for (const prefix of ['/p', '/p/']) {
-      const rulesFor = (isStandard: boolean) =>
-        ['{"a":1}', '{"a":"x"}', '{"a":', 'v2'].map(
-          value =>
-            runToCompletion(
-              checkValue(policyWith(property({ type: 'integer' }), isStandard, prefix), '/p', value),
-            )[0]?.rule,
-        );
-      expect(rulesFor(true)).to.deep.equal([undefined, 'type', 'type', prefix === '/p' ? 'type' : undefined]);
-      expect(rulesFor(false)).to.deep.equal([undefined, 'type', 'type', undefined]);
-    }
-  });
+  slow.it(
+    'the key that the prefix names holds the whole document, unless it is plain text outside the prefix',
+    () => {
+      for (const prefix of ['/p', '/p/']) {
+        const rulesFor = (isStandard: boolean) =>
+          ['{"a":1}', '{"a":"x"}', '{"a":', 'v2'].map(
+            value =>
+              runToCompletion(
+                checkValue(policyWith(property({ type: 'integer' }), isStandard, prefix), '/p', value),
+              )[0]?.rule,
+          );
+        expect(rulesFor(true)).to.deep.equal([
+          undefined,
+          'type',
+          'type',
+          prefix === '/p' ? 'type' : undefined,
+        ]);
+        expect(rulesFor(false)).to.deep.equal([undefined, 'type', 'type', undefined]);
+      }
+    },
+  );
 
   it('checks formats and patterns with lookaround', () => {
     const rules = policyWith({ properties: { mail: { format: 'email' }, name: { pattern: '^(?!admin)' } } });
@@ -225,7 +233,7 @@ describe('the validation of one key', function () {
     expect(violationsOf(write).map(({ index }) => index)).to.deep.equal([1, 3, 4, 7]);
   });
 
-  it('logs one violation for a whole transaction whose violations are too large', () => {
+  slow.it('logs one violation for a whole transaction whose violations are too large', () => {
     const key = `/p/${'\udcff'.repeat(1_000)}`;
     const branches = (count: number) => Array(count).fill(txn([{ op: 'set', key, value: '' }]));
     const closed = policyWith({ additionalProperties: false });

@@ -9,7 +9,7 @@ import { Store } from '../../../src/state/store.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { raftline } from '../../shared/program.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -143,7 +143,7 @@ describe('the time and author of a revision', () => {
   });
 });
 
-describe('the user of a write, from the client to the history', function () {
+slow.describe('the user of a write, from the client to the history', function () {
   this.timeout(60_000);
   let certificates: TestCertificates;
   let cluster: TestCluster;

@@ -3,7 +3,7 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { readStore } from '../../../src/state/queries.ts';
 import { Store } from '../../../src/state/store.ts';
-import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
@@ -86,7 +86,7 @@ describe('the list of changes', () => {
     ]);
   });
 
-  it('pagination returns every change exactly once, at any page size', () => {
+  slow.it('pagination returns every change exactly once, at any page size', () => {
     const timed = new TimedStore();
     timed.do(
       { op: 'txn', then: ['/a', '/b', '/c', '/d'].map(key => set(key)) },

@@ -3,6 +3,7 @@ import { apply } from '../../../src/state/commands.ts';
 import { History } from '../../../src/state/history.ts';
 import { Store } from '../../../src/state/store.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { slow } from '../../shared/long.ts';
 
 const event = (key: string, value = '') => {
   const entry = { value, create: 1, mod: 1, version: 1 };
@@ -10,7 +11,7 @@ const event = (key: string, value = '') => {
 };
 
 describe('the history of revisions', () => {
-  it('the history keeps a limited number of the latest revisions', () => {
+  slow.it('the history keeps a limited number of the latest revisions', () => {
     const history = new History({ revisions: 100, characters: 1_000_000 });
     expect([history.compacted, history.lastRev, history.at(1)]).to.deep.equal([0, 0, undefined]);
     for (let rev = 1; rev <= 1_000; rev += 1) {

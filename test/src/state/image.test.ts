@@ -6,6 +6,7 @@ import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { slow } from '../../shared/long.ts';
 
 /** A transaction that creates and removes the same key. */
 const CREATE_AND_REMOVE_TXN = {
@@ -34,7 +35,7 @@ describe('the image of a store, as in snapshots and backups', () => {
     });
   });
 
-  it('an image shows the store as of one revision, while the store changes', () => {
+  slow.it('an image shows the store as of one revision, while the store changes', () => {
     const store = new Store();
     for (let key = 0; key < 500; key += 1) store.put(`/k/${key}`, 'before');
     store.commit();
@@ -51,29 +52,32 @@ describe('the image of a store, as in snapshots and backups', () => {
   });
 
   for (const level of [FEATURE_LEVEL.historyReferences - 1, FEATURE_LEVEL.historyReferences]) {
-    it(`at feature level ${level}, an image restores the whole history, even one that is at its size limit`, () =>
-      withSeed(random => {
-        const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
-        let store = new Store(undefined, bounds);
-        store.raiseFeatureLevel(level);
-        for (let restart = 0; restart < 8; restart += 1) {
-          for (let change = random.below(120); change > 0; change -= 1) {
-            const key = `/${random.below(3)}/${random.below(10)}`;
-            if (random.chance(0.05)) apply(store, { op: 'remove', prefix: key.slice(0, 3) });
-            else if (random.chance(0.03)) apply(store, CREATE_AND_REMOVE_TXN);
-            else if (random.chance(0.1)) apply(store, { op: 'remove', key });
-            else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
+    slow.it(
+      `at feature level ${level}, an image restores the whole history, even one that is at its size limit`,
+      () =>
+        withSeed(random => {
+          const bounds = { revisions: 150, characters: random.pick([5_000, 20_000, 1_000_000]) };
+          let store = new Store(undefined, bounds);
+          store.raiseFeatureLevel(level);
+          for (let restart = 0; restart < 8; restart += 1) {
+            for (let change = random.below(120); change > 0; change -= 1) {
+              const key = `/${random.below(3)}/${random.below(10)}`;
+              if (random.chance(0.05)) apply(store, { op: 'remove', prefix: key.slice(0, 3) });
+              else if (random.chance(0.03)) apply(store, CREATE_AND_REMOVE_TXN);
+              else if (random.chance(0.1)) apply(store, { op: 'remove', key });
+              else apply(store, { op: 'set', key, value: String(change).padEnd(random.below(600)) });
+            }
+            if (random.chance(0.2)) rebaseForNewCluster(store);
+            const restored = read(imageRecords(store));
+            restored.history.setBounds(bounds);
+            expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
+            store = restored;
           }
-          if (random.chance(0.2)) rebaseForNewCluster(store);
-          const restored = read(imageRecords(store));
-          restored.history.setBounds(bounds);
-          expect(revisionsOf(restored)).to.deep.equal(revisionsOf(store));
-          store = restored;
-        }
-      }));
+        }),
+    );
   }
 
-  it('a node with less memory than the image’s writer loads only the most recent history', () => {
+  slow.it('a node with less memory than the image’s writer loads only the most recent history', () => {
     const store = new Store();
     for (let rev = 1; rev <= 1_000; rev += 1)
       apply(store, { op: 'set', key: '/a', value: `${rev}`.padEnd(934) });

@@ -3,6 +3,7 @@ import { HistoricalKeys } from '../../../src/state/historical-keys.ts';
 import { keptChangesFrom, oldestReadableRevision } from '../../../src/state/kept-history.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { runToCompletion, WorkMeter } from '../../../src/state/work.ts';
+import { slow } from '../../shared/long.ts';
 import { withThresholds } from '../../shared/thresholds.ts';
 import { fill, read, set, storeAfter, write, yieldsOf } from './stores.ts';
 
@@ -48,14 +49,17 @@ describe('the oldest revision at which a range is known', () => {
     expect(oldestOf(store, 'a')).to.equal(1);
   });
 
-  it('the kept versions are examined 1,024 keys in a step, and only if the history does not suffice', () => {
-    const store = fill(storeAfter(keep('/')), 1_024);
-    const range = { from: '/', to: '0' };
-    expect(yieldsOf(oldestReadableRevision(store, range, new WorkMeter()))).to.equal(0);
-    compacted(store);
-    expect(yieldsOf(oldestReadableRevision(store, range, new WorkMeter()))).to.equal(1);
-    expect(yieldsOf(HistoricalKeys.atRevision(store, range, 1, new WorkMeter()))).to.equal(3);
-  });
+  slow.it(
+    'the kept versions are examined 1,024 keys in a step, and only if the history does not suffice',
+    () => {
+      const store = fill(storeAfter(keep('/')), 1_024);
+      const range = { from: '/', to: '0' };
+      expect(yieldsOf(oldestReadableRevision(store, range, new WorkMeter()))).to.equal(0);
+      compacted(store);
+      expect(yieldsOf(oldestReadableRevision(store, range, new WorkMeter()))).to.equal(1);
+      expect(yieldsOf(HistoricalKeys.atRevision(store, range, 1, new WorkMeter()))).to.equal(3);
+    },
+  );
 
   it('a key or prefix without kept versions has no changes to scan', () => {
     const store = storeAfter(keep('/'), set('/a'));

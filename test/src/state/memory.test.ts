@@ -6,6 +6,7 @@ import { History, UNBOUNDED_HISTORY } from '../../../src/state/history.ts';
 import { ImageSizer, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
 import { runToCompletion, type Work } from '../../../src/state/work.ts';
+import { slow } from '../../shared/long.ts';
 import { reload } from './reload.ts';
 import { set, storeAfter, write } from './stores.ts';
 
@@ -92,16 +93,19 @@ describe('the memory that a snapshot or backup holds', () => {
     expect(pinnedBytes(store)).to.equal(0);
   });
 
-  it('a removal counts if it is applied in steps, but not if it runs on a copy that is discarded', () => {
-    const store = storeAfter(...Array.from({ length: 3_000 }, (_, n) => set(`/${n}`)));
-    const removal = { op: 'remove', prefix: '/' } as const;
-    new FrozenStore(store);
-    write(new Store(store), removal);
-    expect(pinnedBytes(store)).to.equal(0);
-    const { keys } = store.memory;
-    runToCompletion(startLongCommand(store, removal) as Work<unknown>);
-    expect(pinnedBytes(store)).to.equal(keys);
-  });
+  slow.it(
+    'a removal counts if it is applied in steps, but not if it runs on a copy that is discarded',
+    () => {
+      const store = storeAfter(...Array.from({ length: 3_000 }, (_, n) => set(`/${n}`)));
+      const removal = { op: 'remove', prefix: '/' } as const;
+      new FrozenStore(store);
+      write(new Store(store), removal);
+      expect(pinnedBytes(store)).to.equal(0);
+      const { keys } = store.memory;
+      runToCompletion(startLongCommand(store, removal) as Work<unknown>);
+      expect(pinnedBytes(store)).to.equal(keys);
+    },
+  );
 
   it('a revision that the store has compacted counts until the copy has read it', () => {
     const store = storeAfter(set('/a', LARGE), set('/a'), set('/a'));

@@ -15,6 +15,7 @@ import type { RoleLimits } from '../../../src/wire/fields.ts';
 import { OPS, type Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { slow } from '../../shared/long.ts';
 
 /**
  * A store with access control, a user with all permissions, and two users who may write all keys. `noisy` has quotas.
@@ -215,7 +216,7 @@ describe('the quotas of a role', () => {
     expect(fixture.set('noisy', '/c')).to.equal(KEY_QUOTA_ERROR);
   });
 
-  it('quota usage is the same on every node after a snapshot', () => {
+  slow.it('quota usage is the same on every node after a snapshot', () => {
     return withSeed(random => {
       const fixture = new StoreWithQuotas({ keys: 8, bytes: 60, leases: 4 });
       let time = 1_000;

@@ -5,7 +5,7 @@ import { Store } from '../../../src/state/store.ts';
 import type { Comparison, Condition, KeyOp, NestedTxn, TxnBranches } from '../../../src/wire/key-ops.ts';
 import type { RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
-import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../shared/long.ts';
 
 function txn(ops: readonly KeyOp[], overrides: Partial<TxnBranches> = {}): RequestOf<'txn'> & NestedTxn {
   return { op: 'txn', then: ops, ...overrides };
@@ -215,7 +215,7 @@ describe('ranges and nested transactions', () => {
     expect(readAt(5).error).to.include({ code: 'FUTURE_REV', rev: 4 });
   });
 
-  it('a transaction reads a bounded number of keys', () => {
+  slow.it('a transaction reads a bounded number of keys', () => {
     const store = new Store();
     for (let n = 0; n < 2_048; n += 1) store.put(`/k/${n}`, '');
     store.commit();
@@ -228,7 +228,7 @@ describe('ranges and nested transactions', () => {
     expect(store.get('/a')).to.equal(undefined);
   });
 
-  it('a condition on many keys and a large range removal both run incrementally', () => {
+  slow.it('a condition on many keys and a large range removal both run incrementally', () => {
     const wholeRange = { key: '/k/', to: '/k0' };
     const removal = { op: 'remove', ...wholeRange } as const;
     const inner = txn([removal], { if: [{ key: '/k/1', exists: true }] });

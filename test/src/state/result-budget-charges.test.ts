@@ -3,6 +3,7 @@ import { MAX_PAGE_BYTES } from '../../../src/kv/list.ts';
 import { isLargerThan, mayHaveLargeResult, ResultBudget } from '../../../src/state/result-budget.ts';
 import { LIMITS, MAX_LARGE_RESULT_CHARACTERS } from '../../../src/wire/limits.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
+import { slow } from '../../shared/long.ts';
 import { attempt, fill, set, storeAfter, txn } from './stores.ts';
 
 function chargeOf(charge: (budget: ResultBudget) => void, write: { ticket?: string } = {}): number {
@@ -62,20 +63,23 @@ describe('the charges for the results of a write', () => {
     expect(isLargerThan({ results: [{ entries: [{}, unread] }] }, 3 * 64 - 1)).to.equal(true);
   });
 
-  it('one large value is exempt where it exceeds the budget, unless it is one of several entries', () => {
-    const value = 'x'.repeat(LIMITS.line);
-    const isExempt = (...results: object[]) =>
-      chargeOf(budget => {
-        for (const result of results) budget.charge(result);
-      }) < 100;
-    expect(
-      [{ value }, { prev: { value } }, { entries: [{ value }] }].map(result => isExempt(result)),
-    ).to.not.include(false);
-    expect([isExempt({ entries: [{ value }, {}] }), isExempt({ value }, { value })]).to.deep.equal([
-      false,
-      false,
-    ]);
-  });
+  slow.it(
+    'one large value is exempt where it exceeds the budget, unless it is one of several entries',
+    () => {
+      const value = 'x'.repeat(LIMITS.line);
+      const isExempt = (...results: object[]) =>
+        chargeOf(budget => {
+          for (const result of results) budget.charge(result);
+        }) < 100;
+      expect(
+        [{ value }, { prev: { value } }, { entries: [{ value }] }].map(result => isExempt(result)),
+      ).to.not.include(false);
+      expect([isExempt({ entries: [{ value }, {}] }), isExempt({ value }, { value })]).to.deep.equal([
+        false,
+        false,
+      ]);
+    },
+  );
 
   it('a large value that fills the budget exactly is charged in full', () => {
     const value = 'x'.repeat(MAX_PAGE_BYTES - '{"value":""},'.length);

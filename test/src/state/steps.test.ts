@@ -5,6 +5,7 @@ import { readRangeInSteps } from '../../../src/state/queries.ts';
 import type { Store } from '../../../src/state/store.ts';
 import { MAX_VALUE_CHARACTERS, WorkMeter } from '../../../src/state/work.ts';
 import { MAX_SCANNED_KEYS } from '../../../src/wire/limits.ts';
+import { slow } from '../../shared/long.ts';
 import { withThresholds } from '../../shared/thresholds.ts';
 import { fill, set, storeAfter, txn, write, yieldsOf } from './stores.ts';
 
@@ -20,7 +21,7 @@ const isStepped = (store: Store, command: object) => stepsOf(store, command) !==
 describe('which commands run incrementally', () => {
   withThresholds({ longCommandItems: 2_048, removalsPerStep: 256, visitsPerStep: 1_024 });
 
-  it('a command that affects 2,048 keys or more is applied incrementally', () => {
+  slow.it('a command that affects 2,048 keys or more is applied incrementally', () => {
     const commands = [
       { op: 'remove', prefix: '/' },
       { op: 'revoke', lease: 1 },
@@ -77,14 +78,14 @@ describe('which commands run incrementally', () => {
     ).to.deep.equal(stepped);
   });
 
-  it('2,048 leases expire in steps of 256, unless the entry limits their number', () => {
+  slow.it('2,048 leases expire in steps of 256, unless the entry limits their number', () => {
     const store = storeAfter(...Array(LARGE_COUNT).fill(GRANT));
     expect(isStepped(store, { ...EXPIRY, most: 512 })).to.equal(false);
     expect(yieldsOf(stepsOf(store, EXPIRY))).to.equal(8);
     expect(store.leases.size).to.equal(0);
   });
 
-  it('2,048 sessions expire in steps of 16', () => {
+  slow.it('2,048 sessions expire in steps of 16', () => {
     const session = { op: 'session', ttl: 1, at: 0 };
     const store = storeAfter(...Array(LARGE_COUNT - 1).fill(session));
     expect(isStepped(store, EXPIRY)).to.equal(false);
@@ -96,7 +97,7 @@ describe('which commands run incrementally', () => {
 describe('the amount of work per incremental step', () => {
   withThresholds({ longCommandItems: 2_048, removalsPerStep: 256, visitsPerStep: 1_024 });
 
-  it('an incremental removal deletes 256 keys per step', () => {
+  slow.it('an incremental removal deletes 256 keys per step', () => {
     const yields = (command: object) =>
       yieldsOf(stepsOf(fill(storeAfter(GRANT), LARGE_COUNT, 'x', 1), command));
     expect(yields({ op: 'revoke', lease: 1 })).to.equal(8);
@@ -123,7 +124,7 @@ describe('the amount of work per incremental step', () => {
     expect(yields(withPlainSets)).to.equal(0);
   });
 
-  it('a step of a read examines 1,024 keys or events, and sorts 256 keys', () => {
+  slow.it('a step of a read examines 1,024 keys or events, and sorts 256 keys', () => {
     const store = fill(storeAfter(set('a')), LARGE_COUNT + 100);
     const yields = (query: object) => yieldsOf(readRangeInSteps(store, { op: 'range', ...ALL, ...query }));
     expect(yields({ minMod: 9 })).to.equal(2);

@@ -5,7 +5,7 @@ import type { Condition, KeyOp } from '../../../src/wire/key-ops.ts';
 import type { RequestOf, WriteRequest } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
-import { IS_MUTATION_RUN, long } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../shared/long.ts';
 
 const set = (key: string, value: string, extraFields: object = {}): KeyOp => ({
   op: 'set',
@@ -116,7 +116,7 @@ describe('transactions', () => {
     expect(apply(store, txn([]))).to.deep.equal({ ok: true, rev: 3, succeeded: true, results: [] });
   });
 
-  it('a transaction with a failed operation changes nothing', () => {
+  slow.it('a transaction with a failed operation changes nothing', () => {
     const largeValue = 'x'.repeat(500_000);
     for (const [command, code] of [
       [set('/b', '2', { if: [{ mod: 7 }] }), 'CONFLICT'],

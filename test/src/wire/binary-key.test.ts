@@ -8,7 +8,7 @@ import { byCodePoint, ceilingText, prefixEnd } from '../../../src/wire/key-order
 import { checkRequest } from '../../../src/wire/request.ts';
 import { keyBytes } from '../../../src/wire/text.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 /** Characters and bytes at the boundaries of UTF-8. U+10080 and U+1F4A9 end in a surrogate that is also an escape. */
 const CHARACTERS = [...'\0/a\x7f\x80п\u07ff\u0800€\ud7ff\ue000\uffff\u{10080}\u{1f4a9}\u{10ffff}'];
@@ -50,25 +50,28 @@ describe('keys of any bytes', () => {
     }),
   );
 
-  it('keys are ordered as their bytes', () =>
-    forPairs((a, b) => Math.sign(byCodePoint(keyFromBytes(a), keyFromBytes(b))) === Buffer.compare(a, b)));
+  slow.it('keys are ordered as their bytes', () =>
+    forPairs((a, b) => Math.sign(byCodePoint(keyFromBytes(a), keyFromBytes(b))) === Buffer.compare(a, b)),
+  );
 
-  it('a prefix and its range select the keys that start with its bytes', () =>
+  slow.it('a prefix and its range select the keys that start with its bytes', () =>
     forPairs((a, b) => {
       const [key, prefix] = [keyFromBytes(a), keyFromBytes(b)];
       const end = prefixEnd(prefix);
       const isInRange = byCodePoint(prefix, key) <= 0 && (end === undefined || byCodePoint(key, end) < 0);
       const expected = startsWith(a, b);
       return hasPrefix(key, prefix) === expected && isInRange === expected && isCanonicalKey(end ?? '');
-    }));
+    }),
+  );
 
-  it('a bound that is rounded up to text selects the same text keys', () =>
+  slow.it('a bound that is rounded up to text selects the same text keys', () =>
     forPairs((a, b) => {
       const ceiling = ceilingText(keyFromBytes(b));
       if (ceiling?.isWellFormed() === false) return false;
       const isAtOrAfter = ceiling !== undefined && byCodePoint(a.toString(), ceiling) >= 0;
       return !isUtf8(a) || isAtOrAfter === Buffer.compare(a, b) >= 0;
-    }));
+    }),
+  );
 
   long.it('binary bounds select by bytes, also while a keyspace has only text keys', () =>
     withSeed(random => {

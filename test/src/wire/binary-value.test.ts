@@ -6,6 +6,7 @@ import {
 } from '../../../src/wire/binary-value.ts';
 import { value as valueField } from '../../../src/wire/fields.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { slow } from '../../shared/long.ts';
 
 const DATA_URL_PREFIX = 'data:application/octet-stream;base64,';
 
@@ -26,17 +27,20 @@ describe('binary values', () => {
       }
     }));
 
-  it('a value holds 749,970 arbitrary bytes, including zeros, which JSON escapes as six characters each', () => {
-    expect(MAX_BINARY_VALUE_BYTES).to.equal(749_970);
-    for (const byte of [0, 0xff]) {
-      const bytes = Buffer.alloc(MAX_BINARY_VALUE_BYTES, byte);
-      const value = valueField.check(encodeBinaryValue(bytes), 'value', 0);
-      expect(Buffer.from(decodeBinaryValue(value)).equals(bytes)).to.equal(true);
-    }
-    // Text that is too large stays text, since a data URL would be no shorter.
-    const lines = Buffer.alloc(900_000, 'line\n');
-    expect(encodeBinaryValue(lines)).to.equal(lines.toString());
-  });
+  slow.it(
+    'a value holds 749,970 arbitrary bytes, including zeros, which JSON escapes as six characters each',
+    () => {
+      expect(MAX_BINARY_VALUE_BYTES).to.equal(749_970);
+      for (const byte of [0, 0xff]) {
+        const bytes = Buffer.alloc(MAX_BINARY_VALUE_BYTES, byte);
+        const value = valueField.check(encodeBinaryValue(bytes), 'value', 0);
+        expect(Buffer.from(decodeBinaryValue(value)).equals(bytes)).to.equal(true);
+      }
+      // Text that is too large stays text, since a data URL would be no shorter.
+      const lines = Buffer.alloc(900_000, 'line\n');
+      expect(encodeBinaryValue(lines)).to.equal(lines.toString());
+    },
+  );
 
   it('a malformed data URL, or one of another type, is treated as text', () => {
     for (const value of [

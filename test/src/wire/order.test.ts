@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { KeyOrder } from '../../../src/kv/key-order.ts';
 import { byCodePoint, prefixEnd } from '../../../src/wire/key-order.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';
-import { long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { long, RUNS_LONG_TESTS, slow } from '../../shared/long.ts';
 
 /** Characters at the UTF-8 and UTF-16 boundaries. There are few, so random strings often share a prefix. */
 const ALPHABET = [
@@ -35,14 +35,15 @@ describe('the order of keys', () => {
     expect(byCodePoint('a\u{1f600}', 'a\uff5e')).to.be.greaterThan(0);
   });
 
-  it('the order of keys equals the order of their UTF-8 bytes', () =>
+  slow.it('the order of keys equals the order of their UTF-8 bytes', () =>
     withSeed(random => {
       for (let time = 0; time < COMPARISON_COUNT; time += 1) {
         const [a, b] = [text(random), text(random)];
         const bytes = Buffer.compare(Buffer.from(a), Buffer.from(b));
         expect(Math.sign(byCodePoint(a, b)), JSON.stringify([a, b])).to.equal(bytes);
       }
-    }));
+    }),
+  );
 
   it('the end of a prefix range is the prefix with its last byte incremented, ignoring trailing 0xff bytes', () => {
     expect(prefixEnd('')).to.equal(undefined);

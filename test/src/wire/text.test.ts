@@ -3,16 +3,18 @@ import { closestMatch, closestNodeId } from '../../../src/text/suggestions.ts';
 import { jsonBytesOf, quoteJson, stringifyLong } from '../../../src/wire/json.ts';
 import { escapeInvisible, isLongerThan, truncateText } from '../../../src/wire/text.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
+import { slow } from '../../shared/long.ts';
 
 describe('string helpers', () => {
-  it('isLongerThan measures a string in UTF-8 bytes', () =>
+  slow.it('isLongerThan measures a string in UTF-8 bytes', () =>
     withSeed(random => {
       for (let time = 0; time < 5_000; time += 1) {
         const text = random.text(['a', 'é', '€', '\u{1f600}'], 12);
         const limit = random.below(30);
         expect(isLongerThan(text, limit), `${text} ${limit}`).to.equal(Buffer.byteLength(text) > limit);
       }
-    }));
+    }),
+  );
 
   it('a mistyped node id gets a suggestion only if exactly one id is similar', () => {
     expect(closestNodeId('n12', ['n1', 'n2', 'n3'])).to.equal(undefined);
@@ -45,7 +47,7 @@ describe('string helpers', () => {
     }
   });
 
-  it('strings are quoted exactly as by JSON.stringify', () =>
+  slow.it('strings are quoted exactly as by JSON.stringify', () =>
     withSeed(random => {
       for (let unit = 0; unit < 0x300; unit += 1) {
         const text = `a${String.fromCharCode(unit)}`;
@@ -76,7 +78,8 @@ describe('string helpers', () => {
         const longText = `${text.slice(0, position)}${String.fromCharCode(unit)}${text.slice(position)}`;
         expect(quoteJson(longText)).to.equal(JSON.stringify(longText));
       }
-    }));
+    }),
+  );
 
   it('a string is truncated with an ellipsis, never inside a character', () => {
     expect(truncateText('abc', 3)).to.equal('abc');

@@ -16,6 +16,7 @@ import { lists } from '../../shared/conformance/lists.ts';
 import { expectRejection } from '../../shared/conformance/subject.ts';
 import { strings } from '../../shared/conformance/text.ts';
 import { kvConformance, type Listening, listenInSimulation, portOf } from '../../shared/kv-conformance.ts';
+import { slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -101,7 +102,7 @@ describe(
       expect(replies.map(line => JSON.parse(line).error.code)).to.deep.equal(['LINE_TOO_LONG']);
     });
 
-    it('survives a client that resets its connection', async () => {
+    slow.it('survives a client that resets its connection', async () => {
       const socket = (await LineClient.connect(server.address)).socket;
       socket.write('{"op":"ping"}\n'.repeat(1_000));
       await once(socket, 'data');
@@ -112,41 +113,47 @@ describe(
 );
 
 describe('the small server on real sockets', () => {
-  it('serving a get executes code from at most six source files, which total at most 800 lines', async () => {
-    // A worker thread has its own coverage, which the code of other tests cannot enter.
-    const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [
-      string[],
-    ];
-    const files = urls
-      .filter(url => url.startsWith(DIST.href))
-      .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
-      .filter(file => /^(src|stages)\//.test(file));
-    const lines = files.flatMap(file =>
-      readFileSync(new URL(`../${file}`, DIST), 'utf8')
-        .trimEnd()
-        .split('\n'),
-    );
-    expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
-    expect(files.length, files.join()).to.be.at.most(6);
-    expect(lines.length, files.join()).to.be.at.most(800);
-  });
+  slow.it(
+    'serving a get executes code from at most six source files, which total at most 800 lines',
+    async () => {
+      // A worker thread has its own coverage, which the code of other tests cannot enter.
+      const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [
+        string[],
+      ];
+      const files = urls
+        .filter(url => url.startsWith(DIST.href))
+        .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
+        .filter(file => /^(src|stages)\//.test(file));
+      const lines = files.flatMap(file =>
+        readFileSync(new URL(`../${file}`, DIST), 'utf8')
+          .trimEnd()
+          .split('\n'),
+      );
+      expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
+      expect(files.length, files.join()).to.be.at.most(6);
+      expect(lines.length, files.join()).to.be.at.most(800);
+    },
+  );
 
-  it('a client that half-closes gets its replies, even if they do not fit into the socket at once', async () => {
-    const server = createKvServer().listen(0, '127.0.0.1');
-    await once(server, 'listening');
-    const client = await LineClient.connect(`127.0.0.1:${(server.address() as AddressInfo).port}`, {
-      halfOpen: true,
-    });
-    try {
-      await client.request({ op: 'set', key: '/a', value: 'x'.repeat(100_000) });
-      client.sendBytes('{"op":"get","key":"/a"}\n'.repeat(100));
-      client.end();
-      expect((await client.readUntilClosed()).length).to.equal(100);
-    } finally {
-      await client.close();
-      await once(server.close(), 'close');
-    }
-  });
+  slow.it(
+    'a client that half-closes gets its replies, even if they do not fit into the socket at once',
+    async () => {
+      const server = createKvServer().listen(0, '127.0.0.1');
+      await once(server, 'listening');
+      const client = await LineClient.connect(`127.0.0.1:${(server.address() as AddressInfo).port}`, {
+        halfOpen: true,
+      });
+      try {
+        await client.request({ op: 'set', key: '/a', value: 'x'.repeat(100_000) });
+        client.sendBytes('{"op":"get","key":"/a"}\n'.repeat(100));
+        client.end();
+        expect((await client.readUntilClosed()).length).to.equal(100);
+      } finally {
+        await client.close();
+        await once(server.close(), 'close');
+      }
+    },
+  );
 });
 
 describe('the small server and the small client as programs', () => {
@@ -160,7 +167,7 @@ describe('the small server and the small client as programs', () => {
   const run = (file: string, ...args: string[]) =>
     spawn(process.execPath, [join(directory, 'link', file), ...args]);
 
-  it('both run through a symlink, and a second server reports the taken port', async () => {
+  slow.it('both run through a symlink, and a second server reports the taken port', async () => {
     const program = run('0-kv/server.js', '0');
     try {
       const [banner] = await once(program.stdout, 'data');

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { expect } from 'chai';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
+import { slow } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { skip } from '../../shared/skip.ts';
 
@@ -38,7 +39,7 @@ describe('standard tools as clients', () => {
   });
   after(() => node.close());
 
-  it('nc -N sends a file of lines and prints every reply, then exits', async function () {
+  slow.it('nc -N sends a file of lines and prints every reply, then exits', async function () {
     if (!isInstalled('nc')) skip(this, 'needs nc');
     if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N'))
       skip(this, 'needs an nc that has the option -N'); // a netcat variant without -N

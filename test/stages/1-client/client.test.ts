@@ -4,7 +4,7 @@ import { type Client, type ClientError, connect, type Entry, RaftlineError } fro
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { collect, failureOf, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -174,7 +174,7 @@ describe(
       expect(await collect(client.list('/none'))).to.deep.equal([]);
     });
 
-    it('list returns all entries even if they exceed the byte limit of one page', async () => {
+    slow.it('list returns all entries even if they exceed the byte limit of one page', async () => {
       const value = 'x'.repeat(400_000);
       for (const name of ['/v/1', '/v/2', '/v/3', '/v/4']) await client.set(name, value);
       const sizes: (number | undefined)[] = [];

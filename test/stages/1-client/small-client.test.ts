@@ -13,7 +13,7 @@ import { conditions } from '../../shared/conformance/conditions.ts';
 import { keys } from '../../shared/conformance/keys.ts';
 import { lists } from '../../shared/conformance/lists.ts';
 import { kvConformance, type Listening, listenOnLoopback, portOf } from '../../shared/kv-conformance.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 
 /** Gives the small client the part of `LineClient`'s interface that the key-value cases use. */
@@ -66,7 +66,7 @@ describe('the small client', () => {
       (error: Error) => error,
     );
 
-  it('sets, gets, lists and removes keys, and throws CONFLICT if a condition fails', async () => {
+  slow.it('sets, gets, lists and removes keys, and throws CONFLICT if a condition fails', async () => {
     server = await listenOnLoopback(createKvServer());
     client = new KvClient({ port: portOf(server), timeoutMs: 60_000 });
     const value = 'a\u2028\r\n\u{1f600}';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
@@ -9,18 +9,21 @@ smallServerRules(2);
 describe('the small server of stage 2', () => {
   const start = SmallServers.forEachTest(2);
 
-  it('the leader copies a write to its follower, which names the leader and serves only local reads', async () => {
-    const cluster = await start(2);
-    await cluster.set('/a', '1');
-    expect(await cluster.request('n2', { op: 'get', key: '/a' })).to.include({ value: '1', local: true });
-    const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '2' });
-    expect(error).to.deep.include({
-      code: 'NOT_LEADER',
-      leader: { id: 'n1', address: cluster.addressOf('n1') },
-    });
-    const read = await cluster.request('n2', { op: 'get', key: '/a', read: 'linearizable' });
-    expect(read.error).to.include({ code: 'WRONG_STAGE' });
-  });
+  slow.it(
+    'the leader copies a write to its follower, which names the leader and serves only local reads',
+    async () => {
+      const cluster = await start(2);
+      await cluster.set('/a', '1');
+      expect(await cluster.request('n2', { op: 'get', key: '/a' })).to.include({ value: '1', local: true });
+      const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '2' });
+      expect(error).to.deep.include({
+        code: 'NOT_LEADER',
+        leader: { id: 'n1', address: cluster.addressOf('n1') },
+      });
+      const read = await cluster.request('n2', { op: 'get', key: '/a', read: 'linearizable' });
+      expect(read.error).to.include({ code: 'WRONG_STAGE' });
+    },
+  );
 
   long.it('a failed write persists, and a restarted node never gets what it missed', async () => {
     const cluster = await start(4);

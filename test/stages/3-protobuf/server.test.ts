@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { slow } from '../../shared/long.ts';
 import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
@@ -8,7 +8,7 @@ smallServerRules(3);
 describe('the small server of stage 3', () => {
   const start = SmallServers.forEachTest(3);
 
-  it('writes reach the follower over gRPC, with empty strings intact', async () => {
+  slow.it('writes reach the follower over gRPC, with empty strings intact', async () => {
     const cluster = await start(2);
     await cluster.set('/empty', '');
     await cluster.set('/é', '日本語');
@@ -19,7 +19,7 @@ describe('the small server of stage 3', () => {
     expect(await cluster.request('n2', { op: 'list' })).to.deep.include({ keys: [] });
   });
 
-  long.ofStage.it('a restarted node is connected again, but never gets what it missed', async () => {
+  slow.it('a restarted node is connected again, but never gets what it missed', async () => {
     const cluster = await start(2);
     await cluster.set('/a', 'old');
     await cluster.kill('n2');

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -14,7 +14,7 @@ describe(
       expect(await cluster.set('n1', '/a', value)).to.include({ ok: true });
     };
 
-    it('a write that reached no majority is later applied on every node, or on none', async () => {
+    slow.it('a write that reached no majority is later applied on every node, or on none', async () => {
       await write('old');
       await eventually('n2 has the value', async () => (await valueAt('n2', '/a')) === 'old');
       for (const id of ['n3', 'n4', 'n5']) cluster.node(id).kill();

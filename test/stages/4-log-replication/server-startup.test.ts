@@ -2,7 +2,7 @@ import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from '
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { appendOf, startWithScriptedPeers } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
@@ -21,7 +21,7 @@ async function failureOf(cluster: SmallServers, stage?: number): Promise<string>
 describe('a small server that cannot start says why in one line:', () => {
   const start = SmallServers.forEachTest(4);
 
-  it('its port is taken, and it leaves the log of the running node alone', async () => {
+  slow.it('its port is taken, and it leaves the log of the running node alone', async () => {
     const cluster = await start(1);
     await cluster.set('/a', '1');
     // The running node is in the middle of a record.
@@ -91,7 +91,7 @@ for (const stage of [4, 5])
   describe(`the fixed leader of stage ${stage}`, () => {
     const start = SmallServers.forEachTest(stage);
 
-    long.unless(stage === 4)(
+    slow.orLong(stage !== 4)(
       'stops if its directory was deleted, even if its new log is as long as the old one',
       async () => {
         const cluster = await start(2);

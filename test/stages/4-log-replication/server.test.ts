@@ -5,7 +5,7 @@ import { LIMITS } from '../../../src/wire/limits.ts';
 import { LogFile, replay } from '../../../stages/4-log-replication/log-file.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 import { ReadyLoop } from '../../../stages/4-log-replication/ready-loop.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { initialState } from '../../shared/scripted-node.ts';
 import { appendOf, smallServerRules } from '../../shared/small-server/rules.ts';
@@ -18,7 +18,7 @@ smallServerRules(4);
 describe('the small server of stage 4', () => {
   const start = SmallServers.forEachTest(4);
 
-  long.ofStage.it(
+  slow.it(
     'a restarted node syncs the entries that it finds, but does not take them for committed',
     async () => {
       const cluster = await start(3, { running: ['n2'] });
@@ -36,18 +36,15 @@ describe('the small server of stage 4', () => {
     },
   );
 
-  long.ofStage.it(
-    'a write without a majority times out, and is committed when a follower returns',
-    async () => {
-      const cluster = await start(2);
-      await cluster.kill('n2');
-      const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '1' });
-      expect(error).to.include({ code: 'TIMEOUT', definite: false });
-      expect(await cluster.localValue('n1', '/a')).to.equal(null);
-      await cluster.start('n2');
-      await cluster.waitForValue('n2', '/a', '1');
-    },
-  );
+  slow.it('a write without a majority times out, and is committed when a follower returns', async () => {
+    const cluster = await start(2);
+    await cluster.kill('n2');
+    const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '1' });
+    expect(error).to.include({ code: 'TIMEOUT', definite: false });
+    expect(await cluster.localValue('n1', '/a')).to.equal(null);
+    await cluster.start('n2');
+    await cluster.waitForValue('n2', '/a', '1');
+  });
 
   long.it(
     'a follower catches up with more than a production node caches, in lines of the largest size',

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -14,7 +14,7 @@ describe(
       expect(await cluster.set('n2', '/a', '1')).to.include({ ok: true });
     });
 
-    it('an isolated leader replies with NO_QUORUM instead of hanging', async () => {
+    slow.it('an isolated leader replies with NO_QUORUM instead of hanging', async () => {
       const client = await LineClient.connect(cluster.address('n1'));
       cluster.partition([['n1'], ['n2', 'n3']]);
       // Send the write immediately: a leader that has already noticed the loss of its quorum would reject it up front.
@@ -42,7 +42,7 @@ describe(
       }
     });
 
-    it('an isolated follower returns a value only for stale reads', async () => {
+    slow.it('an isolated follower returns a value only for stale reads', async () => {
       await eventually(
         'n3 has the value',
         async () => (await cluster.request('n3', { op: 'get', key: '/a', read: 'stale' })).value === '1',

@@ -3,7 +3,7 @@ import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 import { Reads } from '../../../stages/5-heartbeats/reads.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { slow } from '../../shared/long.ts';
 import { initialState } from '../../shared/scripted-node.ts';
 import { HostedNode } from '../../shared/small-server/hosted-node.ts';
 
@@ -43,15 +43,12 @@ describe('a read at a small follower', () => {
     expect(after.numbers[0]).not.to.equal(before.numbers[0]);
   });
 
-  long.ofStage.it(
-    'it repeats a lost request, and fails if the read index is not applied in time',
-    async () => {
-      const { numbers, read, grant } = startFollower();
-      const pending = await read();
-      await eventually('the request is repeated', () => numbers.length > 1 || pending.reply);
-      await grant(numbers[1], 1);
-      await eventually('the read has ended', () => pending.reply);
-      expect(pending).to.deep.equal({ reply: 'TIMEOUT', definite: true });
-    },
-  );
+  slow.it('it repeats a lost request, and fails if the read index is not applied in time', async () => {
+    const { numbers, read, grant } = startFollower();
+    const pending = await read();
+    await eventually('the request is repeated', () => numbers.length > 1 || pending.reply);
+    await grant(numbers[1], 1);
+    await eventually('the read has ended', () => pending.reply);
+    expect(pending).to.deep.equal({ reply: 'TIMEOUT', definite: true });
+  });
 });

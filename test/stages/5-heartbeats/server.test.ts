@@ -4,7 +4,7 @@ import { ReadyLoop } from '../../../stages/4-log-replication/ready-loop.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 import { Reads } from '../../../stages/5-heartbeats/reads.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { slow } from '../../shared/long.ts';
 import { initialState } from '../../shared/scripted-node.ts';
 import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
@@ -14,22 +14,19 @@ smallServerRules(5);
 describe('the small server of stage 5', () => {
   const start = SmallServers.forEachTest(5);
 
-  long.ofStage.it(
-    'a leader without a majority rejects writes and reads, but serves stale reads',
-    async () => {
-      const cluster = await start(2);
-      await cluster.set('/a', '1');
-      await cluster.kill('n2');
-      await eventually('the leader has noticed', async () => {
-        const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '2' });
-        return error?.code === 'NO_QUORUM' && error.definite;
-      });
-      expect((await cluster.request('n1', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
-      expect(await cluster.localValue('n1', '/a')).to.equal('1');
-    },
-  );
+  slow.it('a leader without a majority rejects writes and reads, but serves stale reads', async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', '1');
+    await cluster.kill('n2');
+    await eventually('the leader has noticed', async () => {
+      const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '2' });
+      return error?.code === 'NO_QUORUM' && error.definite;
+    });
+    expect((await cluster.request('n1', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
+    expect(await cluster.localValue('n1', '/a')).to.equal('1');
+  });
 
-  it('a follower notices that its leader is dead, but nobody replaces the leader', async () => {
+  slow.it('a follower notices that its leader is dead, but nobody replaces the leader', async () => {
     const cluster = await start(2);
     const leaderAtN2 = async () => (await cluster.request('n2', { op: 'status' })).leader?.id;
     await cluster.set('/a', '1');

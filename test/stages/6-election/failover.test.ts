@@ -4,7 +4,7 @@ import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { TRANSPORTS } from '../../../src/node/options.ts';
 import { sleep } from '../../../src/ports/clock.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -54,7 +54,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ stage: 6, nodes: 5 });
 
-    it('no acknowledged write is lost while the leader is killed 4 times', async () => {
+    slow.it('no acknowledged write is lost while the leader is killed 4 times', async () => {
       await expectNoLostWrites(cluster, 4, id => cluster.node(id));
       await cluster.waitForEqualState(...cluster.ids);
     });

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
@@ -8,7 +8,7 @@ smallServerRules(6);
 describe('the small server of stage 6', () => {
   const start = SmallServers.forEachTest(6);
 
-  it('the nodes elect a leader, and replace it when it dies, without losing its writes', async () => {
+  slow.it('the nodes elect a leader, and replace it when it dies, without losing its writes', async () => {
     const cluster = await start(3);
     await cluster.set('/a', '1');
     const leader = await cluster.leader();

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -10,7 +10,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ stage: 6 });
 
-    it('transfer-leader works at any node, and makes the named node the leader', async () => {
+    slow.it('transfer-leader works at any node, and makes the named node the leader', async () => {
       const leader = await cluster.leader();
       const [first = '', other = ''] = cluster.ids.filter(id => id !== leader);
       await eventually(
@@ -47,7 +47,7 @@ describe(
       await client.close();
     });
 
-    it('transfer-leader without a target node chooses a successor', async () => {
+    slow.it('transfer-leader without a target node chooses a successor', async () => {
       const leader = await cluster.leader();
       const reply = await cluster.request(leader, { op: 'transfer-leader' });
       expect(reply.ok, JSON.stringify(reply)).to.equal(true);
@@ -71,7 +71,7 @@ describe(
       expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });
     });
 
-    it('a node that returns from isolation does not replace the leader', async () => {
+    slow.it('a node that returns from isolation does not replace the leader', async () => {
       const leader = await cluster.leader();
       const [isolated = ''] = cluster.ids.filter(id => id !== leader);
       cluster.partition([[isolated], cluster.ids.filter(id => id !== isolated)]);

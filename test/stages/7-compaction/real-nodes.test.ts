@@ -5,7 +5,7 @@ import type { Client } from '../../../client/client.ts';
 import { addEventsListener } from '../../../src/ports/events.ts';
 import { DEFAULT_COMPACTION_LIMITS } from '../../../src/replica/snapshots/compaction.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS } from '../../shared/long.ts';
+import { IS_MUTATION_RUN, long, RUNS_LONG_TESTS, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, type TestClusterOptions } from '../../shared/test-cluster.ts';
 
@@ -45,29 +45,32 @@ describe(
       expect(error).to.include({ code: 'WRONG_STAGE', stage: 7 });
     });
 
-    it('compaction limits the length of the log, and a restarted cluster has the same data', async () => {
-      await start(7, { limits: { ...DEFAULT_COMPACTION_LIMITS, entries: 400 } });
-      await write(2_400);
-      for (const id of cluster.ids) {
-        await eventually(`${id} has compacted its log`, async () => {
-          const { log, snapshot, applied } = await cluster.status(id);
-          return applied > 2_400 && snapshot.index > 1_000 && log.last - log.first < 2_000;
-        });
-        const names = readdirSync(join(cluster.node(id).directory, 'snapshots')).filter(
-          name => !name.endsWith('.tmp'),
-        );
-        expect(names.length, `${names}`).to.be.within(1, 3);
-      }
-      await cluster.waitForEqualState(...cluster.ids);
-      const before = await cluster.request('n1', { op: 'hash' });
-      for (const id of cluster.ids) cluster.node(id).kill();
-      await Promise.all(cluster.ids.map(id => cluster.node(id).restart()));
-      await cluster.leader();
-      // Read first: until the new leader commits an entry, all nodes may agree on an earlier applied index.
-      expect((await client.get('/k/49')).value).to.equal('2399');
-      await cluster.waitForEqualState(...cluster.ids);
-      expect((await cluster.request('n1', { op: 'hash' })).hash).to.equal(before.hash);
-    });
+    slow.it(
+      'compaction limits the length of the log, and a restarted cluster has the same data',
+      async () => {
+        await start(7, { limits: { ...DEFAULT_COMPACTION_LIMITS, entries: 400 } });
+        await write(2_400);
+        for (const id of cluster.ids) {
+          await eventually(`${id} has compacted its log`, async () => {
+            const { log, snapshot, applied } = await cluster.status(id);
+            return applied > 2_400 && snapshot.index > 1_000 && log.last - log.first < 2_000;
+          });
+          const names = readdirSync(join(cluster.node(id).directory, 'snapshots')).filter(
+            name => !name.endsWith('.tmp'),
+          );
+          expect(names.length, `${names}`).to.be.within(1, 3);
+        }
+        await cluster.waitForEqualState(...cluster.ids);
+        const before = await cluster.request('n1', { op: 'hash' });
+        for (const id of cluster.ids) cluster.node(id).kill();
+        await Promise.all(cluster.ids.map(id => cluster.node(id).restart()));
+        await cluster.leader();
+        // Read first: until the new leader commits an entry, all nodes may agree on an earlier applied index.
+        expect((await client.get('/k/49')).value).to.equal('2399');
+        await cluster.waitForEqualState(...cluster.ids);
+        expect((await cluster.request('n1', { op: 'hash' })).hash).to.equal(before.hash);
+      },
+    );
 
     long.it('a follower that lacks compacted entries catches up while others write', async () => {
       await start(7);

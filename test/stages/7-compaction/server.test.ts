@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { smallServerRules } from '../../shared/small-server/rules.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
@@ -8,34 +8,34 @@ smallServerRules(7);
 describe('the small server of stage 7', () => {
   const start = SmallServers.forEachTest(7);
 
-  it('a node compacts its log, and restarts from the snapshot with the same revisions after a power failure', async () => {
-    const cluster = await start(1);
-    await cluster.set('/early', 'x');
-    for (let count = 1; count <= 105; count += 1) await cluster.set('/a', String(count));
-    const list = { op: 'list', values: true };
-    const before = await cluster.succeed(list);
-    await cluster.cutPower('n1');
-    await cluster.start('n1');
-    expect(await cluster.succeed(list)).to.deep.equal(before);
-    expect(await cluster.succeed({ op: 'status' })).to.have.nested.property('log.first', 101);
-  });
-
-  long.ofStage.it(
-    'an installed snapshot replaces the keys of a follower, and keeps their order',
+  slow.it(
+    'a node compacts its log, and restarts from the snapshot with the same revisions after a power failure',
     async () => {
-      const cluster = await start(3);
-      const running = ['n1', 'n2'];
-      await cluster.set('/removed', 'x');
-      await cluster.waitForValue('n3', '/removed', 'x');
-      await cluster.kill('n3');
-      await cluster.succeed({ op: 'remove', key: '/removed' }, running);
-      for (const key of ['/\u{1f6a3}', '/\uffff']) await cluster.set(key, 'x', running);
-      for (let count = 1; count <= 250; count += 1) await cluster.set('/a', String(count), running);
-      await cluster.start('n3');
+      const cluster = await start(1);
+      await cluster.set('/early', 'x');
+      for (let count = 1; count <= 105; count += 1) await cluster.set('/a', String(count));
       const list = { op: 'list', values: true };
-      expect(await cluster.succeed(list, ['n3'])).to.deep.equal(await cluster.succeed(list, running));
+      const before = await cluster.succeed(list);
+      await cluster.cutPower('n1');
+      await cluster.start('n1');
+      expect(await cluster.succeed(list)).to.deep.equal(before);
+      expect(await cluster.succeed({ op: 'status' })).to.have.nested.property('log.first', 101);
     },
   );
+
+  slow.it('an installed snapshot replaces the keys of a follower, and keeps their order', async () => {
+    const cluster = await start(3);
+    const running = ['n1', 'n2'];
+    await cluster.set('/removed', 'x');
+    await cluster.waitForValue('n3', '/removed', 'x');
+    await cluster.kill('n3');
+    await cluster.succeed({ op: 'remove', key: '/removed' }, running);
+    for (const key of ['/\u{1f6a3}', '/\uffff']) await cluster.set(key, 'x', running);
+    for (let count = 1; count <= 250; count += 1) await cluster.set('/a', String(count), running);
+    await cluster.start('n3');
+    const list = { op: 'list', values: true };
+    expect(await cluster.succeed(list, ['n3'])).to.deep.equal(await cluster.succeed(list, running));
+  });
 
   long.it('the membership cannot be changed', async () => {
     const cluster = await start(1);

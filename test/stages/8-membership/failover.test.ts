@@ -3,6 +3,7 @@ import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
 import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
+import { slow } from '../../shared/long.ts';
 import { nodeIds } from '../../shared/reactions.ts';
 import { runSchedules } from '../../shared/schedule.ts';
 
@@ -35,18 +36,21 @@ describe('stage 8: failover without the election timeout', () => {
       expect(termsOf(cluster, followers)).to.deep.equal(followers.map(() => 2));
     });
 
-    it(`followers of ${size} nodes elect a leader in one term, in whichever order they notice the crash`, () => {
-      for (const order of permutationsOf(followers)) {
-        const cluster = clusterOf(size);
-        cluster.crash('n1');
-        for (const id of order) {
-          cluster.suspect(id, 'n1');
-          cluster.deliverAll();
+    slow.it(
+      `followers of ${size} nodes elect a leader in one term, in whichever order they notice the crash`,
+      () => {
+        for (const order of permutationsOf(followers)) {
+          const cluster = clusterOf(size);
+          cluster.crash('n1');
+          for (const id of order) {
+            cluster.suspect(id, 'n1');
+            cluster.deliverAll();
+          }
+          expect(cluster.leaders, order.join()).to.have.length(1);
+          expect(termsOf(cluster, followers), order.join()).to.deep.equal(followers.map(() => 2));
         }
-        expect(cluster.leaders, order.join()).to.have.length(1);
-        expect(termsOf(cluster, followers), order.join()).to.deep.equal(followers.map(() => 2));
-      }
-    });
+      },
+    );
   }
 
   it('the follower with the longer log is elected, whatever its id', () => {
@@ -120,7 +124,7 @@ describe('stage 8: failover without the election timeout', () => {
     for (const id of cluster.ids) expect(cluster.applied(id)).not.to.include('late');
   });
 
-  it('wrong suspicions among random faults and membership changes break no invariant', () => {
+  slow.it('wrong suspicions among random faults and membership changes break no invariant', () => {
     runSchedules(
       { suspicions: true, crashes: true, losses: true, reads: true, transfers: true, changes: true },
       {

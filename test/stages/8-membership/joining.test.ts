@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster, UNREACHABLE_ADDRESS } from '../../shared/test-cluster.ts';
@@ -25,7 +25,7 @@ describe(
       );
     };
 
-    it('a new node is a learner: it gets all data and serves reads, but does not vote', async () => {
+    slow.it('a new node is a learner: it gets all data and serves reads, but does not vote', async () => {
       await cluster.set('n1', '/a', '1');
       await cluster.start('n3');
       expect(await cluster.status('n3')).to.include({ role: 'uninitialised' });

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -20,7 +20,7 @@ describe(
     const others = (id: string) => ['n1', 'n2', 'n3'].filter(other => other !== id);
 
     for (const role of ['follower', 'leader']) {
-      it(`a removed ${role} knows that it was removed, and does not disturb the others`, async () => {
+      slow.it(`a removed ${role} knows that it was removed, and does not disturb the others`, async () => {
         const leader = await cluster.leader();
         const [follower = ''] = others(leader);
         const removedId = role === 'leader' ? leader : follower;
@@ -137,7 +137,7 @@ describe(
       expect((await cluster.remove('n7', leader)).error).to.include({ code: 'UNKNOWN_NODE', definite: true });
     });
 
-    it('the last voter cannot be removed', async () => {
+    slow.it('the last voter cannot be removed', async () => {
       const leader = await cluster.leader();
       expect((await cluster.setVoters([leader])).ok).to.equal(true);
       const { error } = await cluster.remove(leader, leader);
@@ -158,7 +158,7 @@ describe(
     });
     afterEach(() => cluster.close());
 
-    it('a voter must already be a member', async () => {
+    slow.it('a voter must already be a member', async () => {
       const { error } = await cluster.setVoters(['n1', 'n2', 'n8']);
       expect(error).to.include({ code: 'UNKNOWN_NODE', definite: true });
       expect(error?.message).to.contain('add-learner');

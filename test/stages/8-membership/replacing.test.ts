@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { ClientError } from '../../../client/errors.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
@@ -60,7 +60,7 @@ describe(
       expect(removed).to.be.within(written, written + open);
     };
 
-    it('all three nodes of a cluster can be replaced in one change while a client writes', async () => {
+    slow.it('all three nodes of a cluster can be replaced in one change while a client writes', async () => {
       for (const id of ['n4', 'n5', 'n6']) {
         await cluster.start(id);
         expect((await cluster.addLearner(id)).ok).to.equal(true);

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
 import { sleep } from '../../../src/ports/clock.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -55,7 +55,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({});
 
-    it(RULE, () => expectSeamlessRestarts(cluster));
+    slow.it(RULE, () => expectSeamlessRestarts(cluster));
 
     long.it('restarting all nodes at once loses nothing', async () => {
       const leader = await cluster.leader();

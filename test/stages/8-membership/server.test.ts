@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import {
   appendOf,
   smallServerRules,
@@ -13,7 +13,7 @@ smallServerRules(8);
 describe('the small server of stage 8', () => {
   const start = SmallServers.forEachTest(8);
 
-  it('a node joins as a learner, and replaces the only voter', async () => {
+  slow.it('a node joins as a learner, and replaces the only voter', async () => {
     const cluster = await start(1);
     const node = { id: 'n2', address: cluster.addressOf('n2') };
     await cluster.set('/a', '1');
@@ -26,7 +26,7 @@ describe('the small server of stage 8', () => {
     expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: '1' });
   });
 
-  it('a leader connects to a learner that has never contacted it', async () => {
+  slow.it('a leader connects to a learner that has never contacted it', async () => {
     const cluster = await start(1);
     const node = { id: 'n2', address: cluster.addressOf('n2') };
     await cluster.succeed({ op: 'add-learner', node });
@@ -43,7 +43,7 @@ describe('the small server of stage 8', () => {
     expect(await n4.next('vote')).to.include({ granted: true });
   });
 
-  it('a follower campaigns without a timeout when its leader refuses connections', async () => {
+  slow.it('a follower campaigns without a timeout when its leader refuses connections', async () => {
     const { n1, n3 } = await startWithScriptedPeers(start);
     n1.send(appendOf(1, 'x'));
     await n1.next('appended');
@@ -51,7 +51,7 @@ describe('the small server of stage 8', () => {
     expect(await n3.next('request-vote')).to.include({ pre: true, term: 2 });
   });
 
-  long.ofStage.it('a follower does not campaign when its leader has only closed a connection', async () => {
+  slow.it('a follower does not campaign when its leader has only closed a connection', async () => {
     const { cluster, n1 } = await startWithScriptedPeers(start);
     n1.send(appendOf(1, 'x'));
     await n1.next('appended');
@@ -78,7 +78,7 @@ describe('the small server of stage 8', () => {
     expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n3'])).to.include({ value: '1' });
   });
 
-  long.ofStage.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {
+  slow.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {
     const cluster = await start(1);
     const address = cluster.addressOf('n2');
     await cluster.succeed({ op: 'add-learner', node: { id: 'n2', address } });

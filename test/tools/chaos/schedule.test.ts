@@ -4,7 +4,7 @@ import { FAULTS, kindsFor } from '../../../tools/chaos/faults.ts';
 import { ContendedKeys, MAX_OPEN_OPERATIONS } from '../../../tools/chaos/keys.ts';
 import { drawSchedule } from '../../../tools/chaos/schedule.ts';
 import { Random } from '../../../tools/shared/random.ts';
-import { long } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 
 const IDS = ['n1', 'n2', 'n3', 'n4', 'n5'];
 
@@ -51,7 +51,7 @@ describe('the fault schedule of a chaos run', () => {
     }
   });
 
-  it('a membership change leaves an odd number of voters, at least three', () => {
+  slow.it('a membership change leaves an odd number of voters, at least three', () => {
     for (const ids of [IDS.slice(0, 3), IDS.slice(0, 4), IDS]) {
       for (let seed = 0; seed < 100; seed += 1) {
         const { on = [] } = FAULTS['change-members'].draw(new Random(seed), ids);

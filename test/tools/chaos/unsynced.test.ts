@@ -13,6 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { UnsyncedTracker } from '../../../tools/chaos/unsynced.ts';
+import { slow } from '../../shared/long.ts';
 
 describe('simulating a power loss', () => {
   let directory: string;
@@ -50,7 +51,7 @@ describe('simulating a power loss', () => {
     return found;
   }
 
-  it('a power loss destroys an arbitrary part of the unsynced writes, and no synced data', () => {
+  slow.it('a power loss destroys an arbitrary part of the unsynced writes, and no synced data', () => {
     const found = contentsAfterPowerLoss(() => {
       write('abc', 0);
       unsynced.onSync(directory, 0);
@@ -61,7 +62,7 @@ describe('simulating a power loss', () => {
     expect([...found].sort()).to.deep.equal(['abc', 'abcd', 'abcde']);
   });
 
-  it('a power loss may destroy all unsynced writes', () => {
+  slow.it('a power loss may destroy all unsynced writes', () => {
     const prepare = () => {
       write('abc', 0);
       unsynced.onSync(directory, 0);

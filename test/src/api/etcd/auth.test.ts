@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Etcd3 } from 'etcd3';
 import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -38,7 +38,7 @@ describe(
         perm: { permType, key: Buffer.from(key), range_end: Buffer.from(end) },
       });
 
-    it('etcd prefix permissions map to role permissions, and are read back as granted', async () => {
+    slow.it('etcd prefix permissions map to role permissions, and are read back as granted', async () => {
       const role = await client.role('web').create();
       await role.grant({ permission: 'Read', range: client.range({ prefix: '/app/' }) });
       await role.grant({ permission: 'Readwrite', range: client.range({ prefix: '/app/web/' }) });
@@ -63,7 +63,7 @@ describe(
       await role.delete();
     });
 
-    it('an etcd permission that raftline roles cannot express is rejected without effect', async () => {
+    slow.it('an etcd permission that raftline roles cannot express is rejected without effect', async () => {
       const role = await client.role('exact').create();
       expect(await errorMessageOf(grant('exact', '/app/db', '', 'Read'))).to.include('single key');
       expect(await errorMessageOf(grant('exact', '/a', '/c', 'Read'))).to.include('not a prefix');

@@ -4,7 +4,7 @@ import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
 import { backUpAndRestore, clientAs, logIn, startHeldAt } from '../../../shared/features.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -92,18 +92,28 @@ describe(
       expect(await keysOf(client)).to.deep.equal(KEYS);
     });
 
-    it('import reads them from etcd, export --base64 prints their bytes, and export --to rejects them', async () => {
-      await start();
-      const kvs = [{ key: btoa('/\xff'), value: btoa('v') }];
-      const response = cluster.write('etcd.json', JSON.stringify({ header: { revision: 2 }, kvs, count: 1 }));
-      expect(await cluster.run('import', response)).to.include({ status: 0 });
-      const { out, err } = await cluster.run('export', '--base64');
-      expect(JSON.parse(out)).to.deep.equal({ key: '/\udcff', base64: btoa('v'), keyBase64: btoa('/\xff') });
-      expect(err).to.include('keyBase64');
-      expect((await cluster.run('list', '/')).out).to.equal('"/\\udcff"\n');
-      const toFiles = await cluster.run('export', '--to', cluster.path('files'));
-      expect(toFiles.err).to.include('"/\\udcff" cannot be a file');
-    });
+    slow.it(
+      'import reads them from etcd, export --base64 prints their bytes, and export --to rejects them',
+      async () => {
+        await start();
+        const kvs = [{ key: btoa('/\xff'), value: btoa('v') }];
+        const response = cluster.write(
+          'etcd.json',
+          JSON.stringify({ header: { revision: 2 }, kvs, count: 1 }),
+        );
+        expect(await cluster.run('import', response)).to.include({ status: 0 });
+        const { out, err } = await cluster.run('export', '--base64');
+        expect(JSON.parse(out)).to.deep.equal({
+          key: '/\udcff',
+          base64: btoa('v'),
+          keyBase64: btoa('/\xff'),
+        });
+        expect(err).to.include('keyBase64');
+        expect((await cluster.run('list', '/')).out).to.equal('"/\\udcff"\n');
+        const toFiles = await cluster.run('export', '--to', cluster.path('files'));
+        expect(toFiles.err).to.include('"/\\udcff" cannot be a file');
+      },
+    );
 
     long.it('a permission covers the keys that start with its bytes, and no others', async () => {
       await startWithKeys();

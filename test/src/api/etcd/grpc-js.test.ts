@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { Etcd3 } from 'etcd3';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
 import { addUsers, asRoot, ONE_NODE, PASSWORD } from './etcd-cluster.ts';
@@ -22,14 +22,14 @@ describe('the etcd port with grpc-js and the package etcd3', () => {
     client.close();
   });
 
-  it('an election implemented in the client library can be won on an empty store', async () => {
+  slow.it('an election implemented in the client library can be won on an empty store', async () => {
     expect((await cluster.request('n1', { op: 'ping' })).rev).to.equal(0);
     const first = etcd.election('first', 600).campaign('one');
     await first.wait();
     await first.resign();
   });
 
-  it('a watch of a prefix gets the puts and deletes of the client', async () => {
+  slow.it('a watch of a prefix gets the puts and deletes of the client', async () => {
     const watcher = await etcd.watch().prefix('/library/').create();
     const received = new Promise(resolve => {
       const events: string[] = [];
@@ -59,7 +59,7 @@ describe('the etcd port with grpc-js and the package etcd3', () => {
     expect(await client.outcome('Leader', { name: 'boss' })).to.nested.include({ 'kv.value': 'me' });
   });
 
-  it('the Cluster and Maintenance services name the only member as the leader', async () => {
+  slow.it('the Cluster and Maintenance services name the only member as the leader', async () => {
     const { members } = await etcd.cluster.memberList({});
     expect(members.map(({ ID }) => ID)).to.deep.equal([(await etcd.maintenance.status()).leader]);
   });

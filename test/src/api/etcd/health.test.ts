@@ -4,6 +4,7 @@ import { loadSync } from '@grpc/proto-loader';
 import { expect } from 'chai';
 import { protoPath } from 'grpc-health-check';
 import { eventually } from '../../../shared/cluster.ts';
+import { slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -49,7 +50,7 @@ describe(
       expect(await get('/readyz')).to.equal('503 this node knows no leader\n');
     });
 
-    it('health checks need no login', async () => {
+    slow.it('health checks need no login', async () => {
       await cluster.initialise('n1');
       const user = { op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true };
       expect(await cluster.request('n1', user)).to.include({ ok: true });

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { withSeed } from '../../../../tools/shared/random.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { sendHttp } from '../http/http-client.ts';
@@ -64,7 +64,7 @@ describe(
       withSeed(random => compareWithModel(client, random, 150)),
     );
 
-    it('requests that etcd rejects get its status codes and messages', async () => {
+    slow.it('requests that etcd rejects get its status codes and messages', async () => {
       for (const [method, request, code, text] of REJECTED) {
         const reply = await client.outcome(method, request);
         expect(reply, `${method} ${JSON.stringify(request)}`).to.deep.equal({
@@ -131,7 +131,7 @@ describe(
       });
     });
 
-    it('a binary value survives a round trip, and is a data URL for native clients', async () => {
+    slow.it('a binary value survives a round trip, and is a data URL for native clients', async () => {
       const url = 'data:application/octet-stream;base64,/wA=';
       const values = ['\xff\x00', url, 'text', '\xc3'];
       for (const [index, value] of values.entries())
@@ -209,7 +209,7 @@ describe(
       expect((await kv.range({ key: Buffer.from('owned') })).kvs[0]?.lease).to.equal(lease);
     });
 
-    it('the compaction revision is the oldest revision that can be watched and read', async () => {
+    slow.it('the compaction revision is the oldest revision that can be watched and read', async () => {
       const { revision: before } = (await client.outcome('Put', { key: 'c', value: '1' })) as {
         revision: number;
       };

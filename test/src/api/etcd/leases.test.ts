@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -70,7 +70,7 @@ describe(
       expect(await detailsOf(tooLongGrant)).to.equal('11 etcdserver: too large lease TTL');
     });
 
-    it('a lease can have a negative id and etcd’s maximum TTL', async () => {
+    slow.it('a lease can have a negative id and etcd’s maximum TTL', async () => {
       const client = simulatedEtcd3(cluster.etcdAddress('n1'));
       const { leaseClient } = client;
       const ids = ['-9223372036854775808', '-9007199254740992', '-1'];
@@ -116,7 +116,7 @@ describe(
       expect(await detailsOf(secondRevoke)).to.equal('5 etcdserver: requested lease not found');
     });
 
-    it('keep-alives from many clients share log entries, and an unknown lease gets TTL 0', async () => {
+    slow.it('keep-alives from many clients share log entries, and an unknown lease gets TTL 0', async () => {
       const ids = [];
       for (let count = 0; count < 20; count += 1) ids.push((await leases.call('LeaseGrant', { TTL: 30 })).ID);
       const replies: unknown[] = [];

@@ -5,7 +5,7 @@ import { WaitQueue } from '../../../../src/api/etcd/queue.ts';
 import { failure } from '../../../../src/wire/errors.ts';
 import type { Request } from '../../../../src/wire/ops.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -77,7 +77,7 @@ describe(
       expect(await keysOf('jobs')).to.deep.equal([]);
     });
 
-    it('a repeated Lock call by the holder succeeds at once', async () => {
+    slow.it('a repeated Lock call by the holder succeeds at once', async () => {
       const lease = await grant();
       const first = await lock('twice', lease);
       const second = await lock('twice', lease, 'n2');
@@ -95,23 +95,26 @@ describe(
       await unlock(key);
     });
 
-    it('a cancelled call does not remove the queue entry of a later call with the same lease', async () => {
-      const { key } = await lock('moved', await grant());
-      const lease = await grant();
-      const firstLock = lock('moved', lease, 'n2');
-      await eventually('the client is queued', async () => (await keysOf('moved')).length === 2);
-      const version = async () =>
-        (await cluster.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
-      const secondLock = lock('moved', lease, 'n3');
-      await eventually('the later one waits, too', async () => (await version()) === 2);
-      firstLock.cancel();
-      await firstLock.catch(() => {});
-      await unlock(key);
-      expect(await keysOf('moved')).to.deep.equal([String((await secondLock).key)]);
-      await unlock((await secondLock).key);
-    });
+    slow.it(
+      'a cancelled call does not remove the queue entry of a later call with the same lease',
+      async () => {
+        const { key } = await lock('moved', await grant());
+        const lease = await grant();
+        const firstLock = lock('moved', lease, 'n2');
+        await eventually('the client is queued', async () => (await keysOf('moved')).length === 2);
+        const version = async () =>
+          (await cluster.request('n1', { op: 'get', key: `moved/${lease.toString(16)}` })).version;
+        const secondLock = lock('moved', lease, 'n3');
+        await eventually('the later one waits, too', async () => (await version()) === 2);
+        firstLock.cancel();
+        await firstLock.catch(() => {});
+        await unlock(key);
+        expect(await keysOf('moved')).to.deep.equal([String((await secondLock).key)]);
+        await unlock((await secondLock).key);
+      },
+    );
 
-    it('a waiter whose lease is revoked gets an error without waiting for the lock', async () => {
+    slow.it('a waiter whose lease is revoked gets an error without waiting for the lock', async () => {
       const { key } = await lock('ended', await grant());
       const lease = await grant();
       const waiter = lock('ended', lease, 'n2').catch(error => error);

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { addUsers, asRoot, base64, JsonGateway, ONE_NODE } from './etcd-cluster.ts';
@@ -43,7 +43,7 @@ describe(
         await eventually('the waiter has left the queue', async () => (await queue()).length === 1);
       });
 
-    it('a delete whose condition fails cannot be repeated above the rate limit', async () => {
+    slow.it('a delete whose condition fails cannot be repeated above the rate limit', async () => {
       const { key } = await gateway.call('lock/lock', { name, lease }, ann);
       const compare = [{ key, target: 'CREATE', create_revision: 987_654 }];
       const remove = () =>

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
+import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -24,7 +25,7 @@ describe(
 
     const commitIndex = async (): Promise<number> => (await asRoot(cluster, { op: 'status' })).commit;
 
-    it('it gets the same reply as through the log', async () => {
+    slow.it('it gets the same reply as through the log', async () => {
       const targets = [
         { target: 0, version: 2 },
         { target: 1, createRevision: 0 },

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { runScript } from '../../../../tools/compat/scripts.ts';
+import { slow } from '../../../shared/long.ts';
 import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { ONE_NODE } from './etcd-cluster.ts';
@@ -15,7 +16,7 @@ const RECORDED = fileURLToPath(new URL('../../../../../test/src/api/etcd/apisix.
 
 describe('requests recorded against etcd', () => {
   const cluster = TestCluster.forSuite(ONE_NODE);
-  it('JSON requests as APISIX sends them get the replies recorded from etcd', async function () {
+  slow.it('JSON requests as APISIX sends them get the replies recorded from etcd', async function () {
     if (spawnSync('curl', ['--version']).error) skip(this, 'needs curl');
     const output = await runScript('apisix.sh', {
       ENDPOINT: cluster.etcdAddress('n1'),

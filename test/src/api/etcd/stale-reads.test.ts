@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
+import { slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
@@ -49,7 +50,7 @@ describe(
         expect(await reply).to.nested.include(latest);
       });
 
-      it(`${description} fails at a deposed leader that still takes itself for the leader`, async () => {
+      slow.it(`${description} fails at a deposed leader that still takes itself for the leader`, async () => {
         const [deposed = '', ...others] = await cluster.idsFromLeader();
         const [successor = ''] = others;
         const client = await missWrite(deposed, successor, async () => {

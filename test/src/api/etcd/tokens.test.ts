@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
+import { slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -28,7 +29,7 @@ describe(
 
     const create = { key: Buffer.from('/ann/db') };
 
-    it('calls keep a token valid, and an idle token gets etcd’s error', async () => {
+    slow.it('calls keep a token valid, and an idle token gets etcd’s error', async () => {
       for (let count = 0; count < 3; count += 1) {
         await advance(TOKEN_TTL_MS / 2);
         expect(await read(token)).to.have.property('header');
@@ -38,7 +39,7 @@ describe(
       expect(await read(await gateway.logIn('ann'))).to.have.property('header');
     });
 
-    it('a stream renews a lease however rarely it does so, until the password changes', async () => {
+    slow.it('a stream renews a lease however rarely it does so, until the password changes', async () => {
       const ID = Number((await gateway.call('lease/grant', { TTL: 3_600 }, token)).ID);
       const stream = new EtcdClient(cluster.etcdAddress('n1'), token).stream('LeaseKeepAlive');
       const renew = async () => {
@@ -53,7 +54,7 @@ describe(
       expect(await renew()).to.include({ code: GRPC_STATUS.UNAUTHENTICATED, details: INVALID_TOKEN });
     });
 
-    it('an open watch keeps its token valid for new watches, and for a reconnect', async () => {
+    slow.it('an open watch keeps its token valid for new watches, and for a reconnect', async () => {
       const stream = new WatchStream(cluster.etcdAddress('n1'), token);
       stream.create(create);
       await stream.next();

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { EntryConverter } from '../../../../src/api/etcd/large-replies.ts';
 import { toCondition, toTxnOp, txnResponse } from '../../../../src/api/etcd/transactions.ts';
+import { slow } from '../../../shared/long.ts';
 import { type Any, requestOf } from './scripted-node.ts';
 
 const txnOf = (fields: object) => requestOf('etcdserverpb.KV', 'Txn', fields);
@@ -19,7 +20,7 @@ describe('the conversion of an etcd transaction', () => {
     expect(converting(nested([], gets(128)))).to.throw('too many operations');
   });
 
-  it('a transaction has at most 1,024 operations in all', () => {
+  slow.it('a transaction has at most 1,024 operations in all', () => {
     const full = Array(10).fill(nested(gets(100)));
     expect(converting(...full, ...gets(14))).to.not.throw();
     expect(converting(...full, ...gets(15))).to.throw('too many operations');

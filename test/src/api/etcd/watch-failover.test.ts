@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { type Any, EtcdClient } from './etcd-client.ts';
@@ -14,7 +14,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest(WITH_ETCD);
 
-    it('a watch continues at another node, and gets each change once', async () => {
+    slow.it('a watch continues at another node, and gets each change once', async () => {
       const writer = cluster.client();
       const events: string[] = [];
       let seenRev = 0;

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { createWatchService } from '../../../../src/api/etcd/watches.ts';
 import { failure } from '../../../../src/wire/errors.ts';
+import { slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import {
   type Any,
@@ -224,22 +225,25 @@ describe(
       expect(await read()).to.deep.equal([{ ...canceled, cancelReason: 'etcdserver: permission denied' }]);
     });
 
-    it('many watches that are closed at once are cancelled in batches, as the client reads', async () => {
-      for (let count = 0; count <= 600; count += 1) write({ createRequest: { key: 'a' } });
-      await read();
-      call.isFull = true;
-      for (let number = 1; number <= 600; number += 1)
-        stream.push([{ fields: { closed: failure('DENIED', 'why') } }], number);
-      write({ progressRequest: {} });
-      await advance(1_000);
-      expect(await read()).to.have.length(512);
-      call.isFull = false;
-      await advance(100);
-      const rest = await read();
-      expect(rest).to.have.length(89);
-      expect(rest.at(-1), 'the progress report').to.eql({ header: HEADER, watchId: -1 });
-      expect(node.sent('ping')).to.have.length(2);
-    });
+    slow.it(
+      'many watches that are closed at once are cancelled in batches, as the client reads',
+      async () => {
+        for (let count = 0; count <= 600; count += 1) write({ createRequest: { key: 'a' } });
+        await read();
+        call.isFull = true;
+        for (let number = 1; number <= 600; number += 1)
+          stream.push([{ fields: { closed: failure('DENIED', 'why') } }], number);
+        write({ progressRequest: {} });
+        await advance(1_000);
+        expect(await read()).to.have.length(512);
+        call.isFull = false;
+        await advance(100);
+        const rest = await read();
+        expect(rest).to.have.length(89);
+        expect(rest.at(-1), 'the progress report').to.eql({ header: HEADER, watchId: -1 });
+        expect(node.sent('ping')).to.have.length(2);
+      },
+    );
 
     it('a watch keeps no more of a long bound than decides about a key', async () => {
       const longestKey = `c${'z'.repeat(1_023)}`;

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import type { Any } from './etcd-client.ts';
@@ -98,7 +98,7 @@ describe(
       ]);
     });
 
-    it('a range watch covers the keys between its bounds, which may be any bytes', async () => {
+    slow.it('a range watch covers the keys between its bounds, which may be any bytes', async () => {
       const keys = ['/r/a', '/r/a/', '/r/a/b', '/r/b', '/r/é', '/r/ê', '/r/\u{1f600}', '/s'];
       const bytes = (...parts: (string | number)[]) =>
         Buffer.concat(parts.map(part => (typeof part === 'string' ? Buffer.from(part) : Buffer.of(part))));

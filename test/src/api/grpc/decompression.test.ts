@@ -4,6 +4,7 @@ import { Client, compressionAlgorithms, credentials, status } from '@grpc/grpc-j
 import { expect } from 'chai';
 import { Decompressor } from '../../../../src/api/grpc/decompression.ts';
 import { MAX_MESSAGE_BYTES } from '../../../../src/api/grpc/peer-stream.ts';
+import { slow } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { framed, stringFields } from '../../../shared/small-heap-node.ts';
 import { ANY_PORT } from '../../../shared/test-cluster.ts';
@@ -41,7 +42,7 @@ describe('compressed requests on the native gRPC port', () => {
     return counts;
   }
 
-  it('one turn of the event loop decompresses about 8 MiB', async () => {
+  slow.it('one turn of the event loop decompresses about 8 MiB', async () => {
     expect(await countsPerTurn(7, 3_000_000)).to.eql([3, 3, 1]);
   });
 
@@ -49,7 +50,7 @@ describe('compressed requests on the native gRPC port', () => {
     expect(await countsPerTurn(600, 20)).to.eql([512, 88]);
   });
 
-  it('a message that fails gets the status of grpc-js, and the next one is served', async () => {
+  slow.it('a message that fails gets the status of grpc-js, and the next one is served', async () => {
     const outcomes = [
       decompress(Buffer.from('not gzip')),
       decompress(gzipSync(Buffer.alloc(MAX_MESSAGE_BYTES + 1))),
@@ -65,7 +66,7 @@ describe('compressed requests on the native gRPC port', () => {
     ]);
   });
 
-  it('a node serves a client that compresses its requests', async () => {
+  slow.it('a node serves a client that compresses its requests', async () => {
     const node = await startNode(0, { grpcListen: ANY_PORT });
     const client = new Client(node.grpcAddress ?? '', credentials.createInsecure(), {
       'grpc.default_compression_algorithm': compressionAlgorithms.gzip,

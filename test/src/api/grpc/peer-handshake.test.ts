@@ -18,7 +18,7 @@ import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient, toPlain } from '../../../shared/grpc-client.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { allowWarnings } from '../../../shared/warnings.ts';
 import { frame, headers, TYPE, uint32 } from '../../net/http2-frames.ts';
@@ -72,20 +72,23 @@ describe('peer calls over gRPC', () => {
   }
 
   for (const contentType of ['application/grpc', 'text/plain'])
-    it(`the node survives a first packet that opens and cancels an unknown call of ${contentType}`, async () => {
-      const fields = {
-        ':method': 'POST',
-        ':scheme': 'http',
-        ':authority': 'n1',
-        ':path': '/unknown.Service/Call',
-      };
-      const call = headers(1, Object.entries({ ...fields, 'content-type': contentType }));
-      const cancellation = frame(TYPE.RST_STREAM, 0, 1, uint32(constants.NGHTTP2_CANCEL));
-      const socket = connect(parseAddress(node.address)).resume();
-      socket.end(Buffer.concat([PREFACE, frame(TYPE.SETTINGS, 0, 0), call, cancellation]));
-      await once(socket, 'close');
-      await expectHealthy();
-    });
+    slow.it(
+      `the node survives a first packet that opens and cancels an unknown call of ${contentType}`,
+      async () => {
+        const fields = {
+          ':method': 'POST',
+          ':scheme': 'http',
+          ':authority': 'n1',
+          ':path': '/unknown.Service/Call',
+        };
+        const call = headers(1, Object.entries({ ...fields, 'content-type': contentType }));
+        const cancellation = frame(TYPE.RST_STREAM, 0, 1, uint32(constants.NGHTTP2_CANCEL));
+        const socket = connect(parseAddress(node.address)).resume();
+        socket.end(Buffer.concat([PREFACE, frame(TYPE.SETTINGS, 0, 0), call, cancellation]));
+        await once(socket, 'close');
+        await expectHealthy();
+      },
+    );
 
   it('the node closes an HTTP/2 connection when the remote side closes its end', async () => {
     const { host, port } = parseAddress(node.address);
@@ -110,7 +113,7 @@ describe('peer calls over gRPC', () => {
     await expectHealthy();
   });
 
-  it('a connection that ends before its transport is known is closed', async () => {
+  slow.it('a connection that ends before its transport is known is closed', async () => {
     for (const sent of ['', 'PRI * HT']) {
       const socket = connect(Number(node.address.split(':')[1]), '127.0.0.1', () => socket.end(sent));
       socket.resume();
@@ -134,7 +137,7 @@ describe('peer calls over gRPC', () => {
     ['without any field', {}, /speaks version 1/],
   ];
   for (const [title, greeting, message] of invalidHandshakes) {
-    it(`a handshake ${title} is rejected with the reason`, async () => {
+    slow.it(`a handshake ${title} is rejected with the reason`, async () => {
       const { closed } = call({ greeting });
       const error = await closed;
       const rejection = failureFromTrailers(error?.details ?? '', name =>
@@ -169,7 +172,7 @@ describe('peer calls over gRPC', () => {
     }
   });
 
-  it('a node that cannot connect to a peer replies on that peer’s gRPC call', async () => {
+  slow.it('a node that cannot connect to a peer replies on that peer’s gRPC call', async () => {
     const { received, stream } = call({ greeting: GREETING });
     stream.write({
       messages: [{ forward: { number: 7, patience: 1_000, request: { list: { values: true } } } }],
@@ -179,7 +182,7 @@ describe('peer calls over gRPC', () => {
     stream.cancel();
   });
 
-  it('a new gRPC call from a peer replaces that peer’s previous call', async () => {
+  slow.it('a new gRPC call from a peer replaces that peer’s previous call', async () => {
     const first = call({ greeting: GREETING });
     await eventually('the first handshake is accepted', () => first.received.length > 0);
     const second = call({ greeting: GREETING });
@@ -210,7 +213,7 @@ describe('peer calls over gRPC', () => {
     expect((await client.call('Get', { key: '/http' })).reply.value).to.equal(null);
   });
 
-  it('an unfinished HTTP/2 preface times out', async () => {
+  slow.it('an unfinished HTTP/2 preface times out', async () => {
     await node.close();
     node = await startNode(3, { nodes: NODES, partialLineTimeoutMs: 300 });
     const { host, port } = parseAddress(node.address);

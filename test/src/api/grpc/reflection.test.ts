@@ -15,7 +15,7 @@ import descriptor, {
   type IFileDescriptorProto,
 } from 'protobufjs/ext/descriptor/index.js';
 import type { RunningNode } from '../../../../src/node/options.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { framed, openCall } from '../../../shared/small-heap-node.ts';
 
@@ -91,7 +91,7 @@ describe('gRPC server reflection', () => {
     return loadFileDescriptorSetFromBuffer(Buffer.from(set), options);
   }
 
-  it('reflection lists the client services, but not the peer service', async () => {
+  slow.it('reflection lists the client services, but not the peer service', async () => {
     expect(await services()).to.have.members([
       'raftline.v1.Kv',
       'raftline.v1.Cluster',
@@ -121,7 +121,7 @@ describe('gRPC server reflection', () => {
     expect(error?.metadata.get('raftline-code')).to.deep.equal(['CONFLICT']);
   });
 
-  it('reflection marks optional fields, as strict clients require', async () => {
+  slow.it('reflection marks optional fields, as strict clients require', async () => {
     const [file] = await filesOf('raftline.v1.SetRequest');
     const messages = new Map(file?.messageType?.map(message => [message.name, message]));
     const fields = (messages.get('SetRequest')?.field ?? []) as { name: string; proto3Optional?: boolean }[];
@@ -129,13 +129,13 @@ describe('gRPC server reflection', () => {
     expect(fields.find(field => field.name === 'if')?.proto3Optional ?? false).to.equal(false);
   });
 
-  it('reflection names map entry types as strict clients require', async () => {
+  slow.it('reflection names map entry types as strict clients require', async () => {
     const [file] = await filesOf('grpc.health.v1.Health');
     const nested = (file?.messageType ?? []).flatMap((message: IDescriptorProto) => message.nestedType ?? []);
     expect(nested.map(({ name }) => name)).to.deep.equal(['StatusesEntry']);
   });
 
-  it('a client that sends all its requests before it reads gets every reply in order', async () => {
+  slow.it('a client that sends all its requests before it reads gets every reply in order', async () => {
     const { path, requestSerialize, responseDeserialize } = reflection as NonNullable<typeof reflection>;
     const stream = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
     const hosts = Array.from({ length: 50 }, (_, index) => `host-${index}`);
@@ -144,7 +144,7 @@ describe('gRPC server reflection', () => {
     expect(replies.map(reply => reply.valid_host)).to.deep.equal(hosts);
   });
 
-  it('requests that arrive in one frame are decoded only as their replies are read', async () => {
+  slow.it('requests that arrive in one frame are decoded only as their replies are read', async () => {
     const { path, requestSerialize } = reflection as NonNullable<typeof reflection>;
     const settings = { initialWindowSize: 0 };
     const session = connectHttp2(`http://${node.grpcAddress}`, { settings }).on('error', () => {});
@@ -160,7 +160,7 @@ describe('gRPC server reflection', () => {
     }
   });
 
-  it('a request above 1 KiB gets an error that names the limit', async () => {
+  slow.it('a request above 1 KiB gets an error that names the limit', async () => {
     const reply = await reflect({ host: 'h'.repeat(1_025), list_services: '*' }).catch(String);
     expect(reply).to.include('the request exceeds 1024 bytes');
   });

@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { deliverMessagesSingly } from '../../../../src/api/grpc/stream-guard.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { withSeed } from '../../../../tools/shared/random.ts';
+import { slow } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { framed, openCall, replySize, stringFields } from '../../../shared/small-heap-node.ts';
@@ -59,35 +60,41 @@ describe('native gRPC streams that take memory before they are admitted', () => 
   });
   afterEach(() => node.close());
 
-  it('a request in very many frames disconnects its client only while the heap is exhausted', async () => {
-    async function sendBytewise(): Promise<number> {
-      const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
-      const call = openCall(session, '/raftline.v1.Kv/Get');
-      const size = replySize(call);
-      for (const byte of framed(stringFields('k'.repeat(600))))
-        await new Promise(sent => call.write(Buffer.of(byte), sent));
-      call.end();
-      return size.finally(() => session.destroy());
-    }
-    expect(await sendBytewise()).to.be.at.least(0);
-    fakeRoom(() => false);
-    expect(await sendBytewise().finally(resetRoom)).to.equal(-1);
-  });
+  slow.it(
+    'a request in very many frames disconnects its client only while the heap is exhausted',
+    async () => {
+      async function sendBytewise(): Promise<number> {
+        const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
+        const call = openCall(session, '/raftline.v1.Kv/Get');
+        const size = replySize(call);
+        for (const byte of framed(stringFields('k'.repeat(600))))
+          await new Promise(sent => call.write(Buffer.of(byte), sent));
+        call.end();
+        return size.finally(() => session.destroy());
+      }
+      expect(await sendBytewise()).to.be.at.least(0);
+      fakeRoom(() => false);
+      expect(await sendBytewise().finally(resetRoom)).to.equal(-1);
+    },
+  );
 
-  it('a burst of calls to an unknown method disconnects its client only while the heap is exhausted', async () => {
-    async function statusesOfBurst(): Promise<Set<unknown>> {
-      const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
-      const calls = Array.from({ length: 100 }, async () => {
-        const call = openCall(session, '/unknown.Service/Call').end().resume();
-        let code: unknown;
-        call.once('response', headers => (code = headers['grpc-status']));
-        await new Promise(closed => call.once('close', closed));
-        return code;
-      });
-      return new Set(await Promise.all(calls).finally(() => session.destroy()));
-    }
-    expect(await statusesOfBurst()).to.eql(new Set([String(status.UNIMPLEMENTED)]));
-    fakeRoom(() => false);
-    expect(await statusesOfBurst().finally(resetRoom)).to.include(undefined);
-  });
+  slow.it(
+    'a burst of calls to an unknown method disconnects its client only while the heap is exhausted',
+    async () => {
+      async function statusesOfBurst(): Promise<Set<unknown>> {
+        const session = connectHttp2(`http://${node.grpcAddress}`).on('error', () => {});
+        const calls = Array.from({ length: 100 }, async () => {
+          const call = openCall(session, '/unknown.Service/Call').end().resume();
+          let code: unknown;
+          call.once('response', headers => (code = headers['grpc-status']));
+          await new Promise(closed => call.once('close', closed));
+          return code;
+        });
+        return new Set(await Promise.all(calls).finally(() => session.destroy()));
+      }
+      expect(await statusesOfBurst()).to.eql(new Set([String(status.UNIMPLEMENTED)]));
+      fakeRoom(() => false);
+      expect(await statusesOfBurst().finally(resetRoom)).to.include(undefined);
+    },
+  );
 });

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { failureFromTrailers, type Message } from '../../../../src/wire/grpc.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 
 describe('watches over gRPC', function () {
@@ -32,7 +32,7 @@ describe('watches over gRPC', function () {
 
   const codeOf = ({ metadata }: ServiceError) => metadata.get('raftline-code')[0];
 
-  it('a watch confirms its creation, sends each revision, and can be cancelled', async () => {
+  slow.it('a watch confirms its creation, sends each revision, and can be cancelled', async () => {
     const stream = client.stream('Watch', { prefix: '/a/' });
     const { messages, closed } = collect(stream);
     await eventually('the watch has started', () => messages.length === 1);
@@ -60,7 +60,7 @@ describe('watches over gRPC', function () {
       expect(metrics).to.include(`raftline_requests_total{${labels}} 1\n`);
   });
 
-  it('an invalid watch ends with the same error as over the line protocol', async () => {
+  slow.it('an invalid watch ends with the same error as over the line protocol', async () => {
     const { closed } = collect(client.stream('Watch', { prefix: '', from: 1_000_000 }));
     const error = await closed;
     expect(error.code).to.equal(status.OUT_OF_RANGE);
@@ -113,7 +113,7 @@ describe('watches over gRPC', function () {
     },
   );
 
-  it('WatchCluster sends the leader and the members', async () => {
+  slow.it('WatchCluster sends the leader and the members', async () => {
     const { messages } = collect(client.stream('WatchCluster'));
     await eventually('the cluster state arrives', () => messages.length >= 2);
     const [leader, members] = (messages[1]?.events ?? []) as Message[];

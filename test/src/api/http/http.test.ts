@@ -8,7 +8,7 @@ import { parseAddress } from '../../../../src/wire/address.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../../shared/certificates.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
@@ -42,7 +42,7 @@ describe(
       expect(now() - startedAt).to.be.below(1_000);
     });
 
-    it('a long poll whose client has gone reads nothing', async () => {
+    slow.it('a long poll whose client has gone reads nothing', async () => {
       const countGets = async () =>
         /^raftline_requests_total\{op="get".*/m.exec((await get('/metrics')).text)?.[0];
       const rev = await set('/app/idle', '');
@@ -62,29 +62,32 @@ describe(
         .that.equals(before);
     });
 
-    it('with hundreds of connections and a short heap, keys get 503 before the line protocol is refused', async () => {
-      const idle: LineClient[] = [];
-      while (idle.length <= 256) idle.push(await LineClient.connect(node.address));
-      async function answersWithRoom(freeBytes: number) {
-        fakeRoom(bytes => bytes <= freeBytes);
-        const { error } = await LineClient.request(node.address, { op: 'get', key: '/app/db' });
-        return {
-          keys: (await get('/keys/app/db')).status,
-          probe: (await get('/livez')).status,
-          lines: error?.code ?? 'ok',
-          openLines: (await client.request({ op: 'get', key: '/app/db' })).ok,
-        };
-      }
-      try {
-        const served = { keys: 200, probe: 200, lines: 'ok', openLines: true };
-        expect(await answersWithRoom(0)).to.eql({ ...served, keys: 503 });
-        expect(await answersWithRoom(-1)).to.eql({ ...served, keys: 503, lines: 'BUSY' });
-        expect(await answersWithRoom(Number.POSITIVE_INFINITY)).to.eql(served);
-      } finally {
-        resetRoom();
-        await Promise.all(idle.map(connection => connection.close()));
-      }
-    });
+    slow.it(
+      'with hundreds of connections and a short heap, keys get 503 before the line protocol is refused',
+      async () => {
+        const idle: LineClient[] = [];
+        while (idle.length <= 256) idle.push(await LineClient.connect(node.address));
+        async function answersWithRoom(freeBytes: number) {
+          fakeRoom(bytes => bytes <= freeBytes);
+          const { error } = await LineClient.request(node.address, { op: 'get', key: '/app/db' });
+          return {
+            keys: (await get('/keys/app/db')).status,
+            probe: (await get('/livez')).status,
+            lines: error?.code ?? 'ok',
+            openLines: (await client.request({ op: 'get', key: '/app/db' })).ok,
+          };
+        }
+        try {
+          const served = { keys: 200, probe: 200, lines: 'ok', openLines: true };
+          expect(await answersWithRoom(0)).to.eql({ ...served, keys: 503 });
+          expect(await answersWithRoom(-1)).to.eql({ ...served, keys: 503, lines: 'BUSY' });
+          expect(await answersWithRoom(Number.POSITIVE_INFINITY)).to.eql(served);
+        } finally {
+          resetRoom();
+          await Promise.all(idle.map(connection => connection.close()));
+        }
+      },
+    );
 
     it('GET returns the value of a key unchanged, with its revisions in the headers', async () => {
       const mod = await set('/app/new', 'pö\r\nSet-Cookie: a=b\n');
@@ -113,7 +116,7 @@ describe(
       expect((await get('/keys/app/?bytes')).text).to.include('bytes applies only to a single key');
     });
 
-    it('a path is taken literally: it is not normalised, and is percent-decoded once', async () => {
+    slow.it('a path is taken literally: it is not normalised, and is percent-decoded once', async () => {
       for (const [path, key] of [
         ['/a%2Fb', '/a/b'],
         ['/a/../b', '/a/../b'],
@@ -270,7 +273,7 @@ describe(
       expect(await get('/changes/past/?wait=1')).to.include({ status: 400 });
     });
 
-    it('/metrics reports measurements in the Prometheus format', async () => {
+    slow.it('/metrics reports measurements in the Prometheus format', async () => {
       await client.request({ op: 'get', key: '/app/db' });
       for (let count = 0; count < 10; count += 1) await set('/app/counted', `${count}`);
       const { headers, text } = await get('/metrics');
@@ -309,7 +312,7 @@ describe(
       }
     });
 
-    it('with access control on, a request needs a user with permission for the key', async () => {
+    slow.it('with access control on, a request needs a user with permission for the key', async () => {
       const basic = (user: string) => ({
         authorization: `Basic ${Buffer.from(`${user}:secret of ${user}`).toString('base64')}`,
       });

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
+import { slow } from '../../../shared/long.ts';
 import { advance, now, simulated, simulation } from '../../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 import { dial } from './http-client.ts';
@@ -41,24 +42,30 @@ describe(
         return socket;
       };
 
-      it(`${port} port: requests behind an unfinished response are neither parsed nor read`, async () => {
-        const socket = send(waitingRequest().repeat(10_000)).resume();
-        await advance(1_000);
-        expect(await watches()).to.equal(1);
-        const accepted = simulation()
-          .network.socketsOf('n1')
-          .find(({ remotePort }) => remotePort === socket.localPort);
-        expect(accepted?.bytesRead).to.be.at.most(3 * 65_536);
-        socket.resetAndDestroy();
-        await cluster.node('n1').restart();
-        await cluster.leader();
-      });
+      slow.it(
+        `${port} port: requests behind an unfinished response are neither parsed nor read`,
+        async () => {
+          const socket = send(waitingRequest().repeat(10_000)).resume();
+          await advance(1_000);
+          expect(await watches()).to.equal(1);
+          const accepted = simulation()
+            .network.socketsOf('n1')
+            .find(({ remotePort }) => remotePort === socket.localPort);
+          expect(accepted?.bytesRead).to.be.at.most(3 * 65_536);
+          socket.resetAndDestroy();
+          await cluster.node('n1').restart();
+          await cluster.leader();
+        },
+      );
 
-      it(`${port} port: every pipelined request gets its response in order, also after a half-close`, async () => {
-        const requests = get('/livez') + get('/nothing') + get('/livez', 'Expect: more\r\n');
-        const replies = await text(send(requests.repeat(150)).end());
-        expect(statusesOf(replies)).to.deep.equal(Array(150).fill([200, 404, 417]).flat());
-      });
+      slow.it(
+        `${port} port: every pipelined request gets its response in order, also after a half-close`,
+        async () => {
+          const requests = get('/livez') + get('/nothing') + get('/livez', 'Expect: more\r\n');
+          const replies = await text(send(requests.repeat(150)).end());
+          expect(statusesOf(replies)).to.deep.equal(Array(150).fill([200, 404, 417]).flat());
+        },
+      );
 
       it(`${port} port: a malformed request is rejected after the responses before it`, async () => {
         expect(statusesOf(await text(send(`${get('/livez').repeat(2)}?\r\n`)))).to.deep.equal([
@@ -80,7 +87,7 @@ describe(
         }
       });
 
-      it(`${port} port: a request that trickles in gets status 408 after 30 seconds`, async () => {
+      slow.it(`${port} port: a request that trickles in gets status 408 after 30 seconds`, async () => {
         const socket = send('GET /livez HTTP/1.1\r\n');
         const startedAt = now();
         const timer = simulation().main.clock.every(4_000, () => socket.write('A: b\r\n'));
@@ -90,18 +97,21 @@ describe(
         expect(now() - startedAt).to.be.within(30_000, 30_010 + SWEEP_MS);
       });
 
-      it(`${port} port: an idle connection is closed after 6 seconds, and one that awaits a response is not`, async () => {
-        const waiting = send(waitingRequest()).resume();
-        const startedAt = now();
-        await once(send(get('/livez')).resume(), 'close');
-        expect(now() - startedAt).to.be.within(6_000, 6_010 + SWEEP_MS);
-        await advance(30_000);
-        expect(waiting.destroyed).to.equal(false);
-        waiting.destroy();
-      });
+      slow.it(
+        `${port} port: an idle connection is closed after 6 seconds, and one that awaits a response is not`,
+        async () => {
+          const waiting = send(waitingRequest()).resume();
+          const startedAt = now();
+          await once(send(get('/livez')).resume(), 'close');
+          expect(now() - startedAt).to.be.within(6_000, 6_010 + SWEEP_MS);
+          await advance(30_000);
+          expect(waiting.destroyed).to.equal(false);
+          waiting.destroy();
+        },
+      );
     }
 
-    it('pipelined writes take effect in order, whatever lines their bodies have', async () => {
+    slow.it('pipelined writes take effect in order, whatever lines their bodies have', async () => {
       const put = (value: string, headers = '') =>
         post('/v3/kv/put', `{"key":"${btoa('/p')}",${'\n'.repeat(600)}"value":"${btoa(value)}"}`, headers);
       const socket = dial(cluster.etcdAddress('n1'));

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { eventually } from '../../../shared/cluster.ts';
 import { ledgerWith } from '../../../shared/ledger.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import type { TestOptions } from '../../../shared/nodes.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -14,20 +14,23 @@ describe(
     const cluster = TestCluster.forEachTest();
     const start = (options: TestOptions = {}) => cluster.start('n1', { stage: 0, ...options });
 
-    it('a node stops reading from a client that does not read its replies, and serves others meanwhile', async () => {
-      await start();
-      const [bystander, nonReader] = [await connect(), await connect()];
-      await fillPage(bystander);
-      nonReader.socket.pause();
-      nonReader.sendBytes(LIST_PAGE.repeat(50_000));
-      await advance(10_000);
-      expect(nonReader.socket.writableLength, 'requests that the node has not taken').to.be.greaterThan(0);
-      expect((await bystander.request('ping')).pong).to.equal(true);
-      nonReader.socket.resume();
-      expect((await nonReader.readReply()).entries).to.have.length(2);
-    });
+    slow.it(
+      'a node stops reading from a client that does not read its replies, and serves others meanwhile',
+      async () => {
+        await start();
+        const [bystander, nonReader] = [await connect(), await connect()];
+        await fillPage(bystander);
+        nonReader.socket.pause();
+        nonReader.sendBytes(LIST_PAGE.repeat(50_000));
+        await advance(10_000);
+        expect(nonReader.socket.writableLength, 'requests that the node has not taken').to.be.greaterThan(0);
+        expect((await bystander.request('ping')).pong).to.equal(true);
+        nonReader.socket.resume();
+        expect((await nonReader.readReply()).entries).to.have.length(2);
+      },
+    );
 
-    it('a node stops processing the queued requests of a disconnected client', async () => {
+    slow.it('a node stops processing the queued requests of a disconnected client', async () => {
       await start();
       const [bystander, disconnecting] = [await connect(), await connect()];
       await fillPage(bystander);

@@ -5,7 +5,7 @@ import { Notification } from '../../../../src/ports/requests.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { ledgerWith } from '../../../shared/ledger.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 
@@ -354,22 +354,25 @@ describe(
       expect(pendingRequests()).to.deep.equal(['a']);
     });
 
-    it('a server disconnects a client that does not read its last replies or does not close', async () => {
-      const client = await start();
-      client.socket.pause();
-      client.send(...Array.from({ length: 20 }, (_, n) => ({ ...get, id: n })), 'quit');
-      await waitForPending(21);
-      const largeValue = 'x'.repeat(500_000);
-      for (const { responder } of service.pending) responder.reply({ ok: true, rev: 0, big: largeValue });
-      const idleClient = await LineClient.connect(address, { halfOpen: true });
-      clients.push(idleClient);
-      idleClient.sendBytes(Uint8Array.of(0xff, 0x0a));
-      expect((await idleClient.readReply()).error?.code).to.equal('BAD_ENCODING');
-      await advance(2_100);
-      expect(service.server.connections, 'the client that does not close is gone').to.equal(1);
-      await advance(IDLE_TIMEOUT_MS);
-      expect(service.server.connections).to.equal(0);
-    });
+    slow.it(
+      'a server disconnects a client that does not read its last replies or does not close',
+      async () => {
+        const client = await start();
+        client.socket.pause();
+        client.send(...Array.from({ length: 20 }, (_, n) => ({ ...get, id: n })), 'quit');
+        await waitForPending(21);
+        const largeValue = 'x'.repeat(500_000);
+        for (const { responder } of service.pending) responder.reply({ ok: true, rev: 0, big: largeValue });
+        const idleClient = await LineClient.connect(address, { halfOpen: true });
+        clients.push(idleClient);
+        idleClient.sendBytes(Uint8Array.of(0xff, 0x0a));
+        expect((await idleClient.readReply()).error?.code).to.equal('BAD_ENCODING');
+        await advance(2_100);
+        expect(service.server.connections, 'the client that does not close is gone').to.equal(1);
+        await advance(IDLE_TIMEOUT_MS);
+        expect(service.server.connections).to.equal(0);
+      },
+    );
 
     it('a connection that pauses in the middle of a line is closed after 30 seconds', async () => {
       const idle = await start();

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { connectorTo, MEBIBYTE } from './line-helpers.ts';
@@ -119,18 +119,21 @@ describe(
       expect((await client.request({ op: 'get', key: '/slow' })).value).to.equal(value);
     });
 
-    it('a line with a million white space characters gets BAD_JSON, and other clients are still served', async () => {
-      const [client, other] = [await connect(), await connect()];
-      for (const [start, space] of [
-        ['x', ' '],
-        ['{', '\t'],
-        ['x', '\r'],
-      ]) {
-        client.sendBytes(`${start}${space?.repeat(1_000_000)}x\n`);
-        expect((await other.request({ op: 'ping' })).pong).to.equal(true);
-        expect((await client.readReply()).error?.code).to.equal('BAD_JSON');
-      }
-    });
+    slow.it(
+      'a line with a million white space characters gets BAD_JSON, and other clients are still served',
+      async () => {
+        const [client, other] = [await connect(), await connect()];
+        for (const [start, space] of [
+          ['x', ' '],
+          ['{', '\t'],
+          ['x', '\r'],
+        ]) {
+          client.sendBytes(`${start}${space?.repeat(1_000_000)}x\n`);
+          expect((await other.request({ op: 'ping' })).pong).to.equal(true);
+          expect((await client.readReply()).error?.code).to.equal('BAD_JSON');
+        }
+      },
+    );
 
     it('a valid line after invalid ones is executed', async () => {
       const client = await connect();

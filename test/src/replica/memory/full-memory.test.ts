@@ -7,6 +7,7 @@ import { hasMemoryForEntries } from '../../../../src/replica/memory/entry-admiss
 import { checkMemory, describeMemoryUse, isMemoryFull } from '../../../../src/replica/memory/full-memory.ts';
 import { StoreMemory } from '../../../../src/replica/memory/store-memory.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
+import { slow } from '../../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { FakeNode } from '../fake-node.ts';
 
@@ -207,7 +208,7 @@ describe('metadata in a full memory', () => {
     expect(check(node, LISTING)).to.equal('ok');
   });
 
-  it('a retry is accepted, and so is a write that acknowledges as much as it retains', () => {
+  slow.it('a retry is accepted, and so is a write that acknowledges as much as it retains', () => {
     const first = { ...txn(1, { op: 'list', prefix: '/k/', values: true }), seq: 1, at: 0 };
     const isAccepted = (request: object) => check(fullNodeWith(0, 0.91, first), request) === 'ok';
     expect([first, LISTING, { ...LISTING, answered: 1 }].map(isAccepted)).to.eql([true, false, true]);

@@ -4,7 +4,7 @@ import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { MAX_LARGE_RESULT_CHARACTERS } from '../../../../src/wire/limits.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { set, storeAfter } from '../../state/stores.ts';
 
@@ -20,7 +20,7 @@ describe('the results of a transaction that reads the keys that it creates', () 
     return { reply: results.replyFor(apply(store, results.command)), hash: store.hash };
   }
 
-  it('are in the reply while the heap has room', () => {
+  slow.it('are in the reply while the heap has room', () => {
     expect(replyAndHash().reply).to.have.nested.property('results[199].entries.length', 100);
   });
 
@@ -43,7 +43,7 @@ describe('the results of a transaction that reads the keys that it creates', () 
 });
 
 describe('a filtered range in a write', () => {
-  it('offers its first entries before it has visited all keys, so that a node can drop them', () => {
+  slow.it('offers its first entries before it has visited all keys, so that a node can drop them', () => {
     const store = storeAfter();
     for (let index = 0; index < 5_000; index += 1) store.put(`/${index}`, '');
     store.commit();

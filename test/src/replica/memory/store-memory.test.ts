@@ -10,7 +10,7 @@ import { apply } from '../../../../src/state/commands.ts';
 import type { HistoryBounds } from '../../../../src/state/history.ts';
 import { ImageReader, serializeStore } from '../../../../src/state/image.ts';
 import { Store } from '../../../../src/state/store.ts';
-import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../../shared/long.ts';
 import { FakeNode } from '../fake-node.ts';
 
 const BOUNDS: HistoryBounds = { revisions: 100, characters: 200_000, extendedTime: 300_000 };
@@ -34,7 +34,7 @@ function startStore(freeBytes: number, bounds = BOUNDS) {
 }
 
 describe('the extended history of a node with an etcd port', () => {
-  it('spare memory holds five minutes of history, and no more', () => {
+  slow.it('spare memory holds five minutes of history, and no more', () => {
     const { write, seconds, retention } = startStore(100_000_000);
     write(400);
     expect(seconds()).to.be.within(300, 305);
@@ -62,7 +62,7 @@ describe('the extended history of a node with an etcd port', () => {
     expect(store.history.characters).to.be.within(BOUNDS.characters - 2_000, BOUNDS.characters);
   });
 
-  it('a lagging watcher does not make the history outgrow the spare memory', () => {
+  slow.it('a lagging watcher does not make the history outgrow the spare memory', () => {
     const { store, write } = startStore(4_000_000);
     store.history.setWatchProgress(Number.POSITIVE_INFINITY, 0);
     write(290);
@@ -122,7 +122,7 @@ describe('committed entries on a nearly full heap', () => {
     return memory;
   }
 
-  it('entries that may fit cause one warning, and larger ones stop a node whose state grows', () => {
+  slow.it('entries that may fit cause one warning, and larger ones stop a node whose state grows', () => {
     const warnings: string[] = [];
     const removeListener = addEventsListener(({ message }) => warnings.push(message));
     try {
@@ -159,7 +159,7 @@ describe('the applied entries that a leader keeps for a lagging follower', () =>
     return (300 * log.cachedLength) / capacityBytes;
   }
 
-  it('tiny ones are limited by the heap that they take', () => {
+  slow.it('tiny ones are limited by the heap that they take', () => {
     expect(cachedShareAt(0)).to.be.within(2 / 64, 3 / 64);
   });
 

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { RangeReads } from '../../../../src/replica/reads/range-reads.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { setThresholds } from '../../../../src/tuning/thresholds.ts';
-import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../../shared/long.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { FakeClient } from '../fake-client.ts';
@@ -73,7 +73,7 @@ describe('the queue of long range reads', () => {
     expect(next?.result).to.equal('BUSY');
   });
 
-  it('a paused read that is cancelled frees its copy of the store at once', async () => {
+  slow.it('a paused read that is cancelled frees its copy of the store at once', async () => {
     node.apply({ op: 'set', key: '/other', value: '' });
     const entry = new WeakRef(node.store.get('/other') as object);
     node.clock.cost = 100;

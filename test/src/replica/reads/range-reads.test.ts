@@ -13,7 +13,7 @@ import { Store } from '../../../../src/state/store.ts';
 import { MAX_QUEUED_READS } from '../../../../src/wire/limits.ts';
 import type { ReadRequest } from '../../../../src/wire/ops.ts';
 import type { Outcome } from '../../../../src/wire/reply.ts';
-import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../../shared/long.ts';
 import { responderOf } from '../../../shared/responders.ts';
 
 const ALL = { op: 'range', key: '/k', to: '/l', read: 'stale' } as const;
@@ -83,7 +83,7 @@ describe('expensive reads', () => {
   };
 
   for (const [kind, request] of Object.entries(requests)) {
-    it(`a slow ${kind} range read yields to the event loop, and does not see concurrent writes`, () => {
+    slow.it(`a slow ${kind} range read yields to the event loop, and does not see concurrent writes`, () => {
       const node = new Node();
       const expected = readStore(node.store, request);
       node.read(request);
@@ -113,7 +113,7 @@ describe('expensive reads', () => {
     expect(node.results).to.deep.equal([1, 4, 2, 5, 3]);
   });
 
-  it('a read that has run for half a second lets another client go first, and then continues', () => {
+  slow.it('a read that has run for half a second lets another client go first, and then continues', () => {
     const node = new Node(100);
     node.sort({ isClosed: false }, 1);
     node.read({ ...ALL, to: '/k2', minMod: 1e9 });

@@ -4,7 +4,7 @@ import { UNLIMITED_HEAP } from '../../../../src/ports/memory.ts';
 import { bytesOfEvents, EventSerializer } from '../../../../src/replica/watches/event-serializer.ts';
 import type { KeyEvent } from '../../../../src/state/history.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
-import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../../shared/long.ts';
 import { withThresholds } from '../../../shared/thresholds.ts';
 
 describe('the serialisation of watch events', () => {
@@ -102,12 +102,15 @@ describe('the serialisation of watch events', () => {
     expect(serialized).to.equal(3_000);
   });
 
-  it('events count in bytes, with their previous values only on request, and are large above 8 MiB', () => {
-    const events = [eventOf('x'.repeat(80), 'я'.repeat(80))];
-    expect([false, true].map(withPrev => bytesOfEvents(events, withPrev))).to.deep.equal([120, 296]);
-    const isLarge = (length: number) => serialize([eventOf('x'.repeat(length))]).revision?.isLarge;
-    expect([8_380_000, 8_390_000].map(isLarge)).to.deep.equal([false, true]);
-  });
+  slow.it(
+    'events count in bytes, with their previous values only on request, and are large above 8 MiB',
+    () => {
+      const events = [eventOf('x'.repeat(80), 'я'.repeat(80))];
+      expect([false, true].map(withPrev => bytesOfEvents(events, withPrev))).to.deep.equal([120, 296]);
+      const isLarge = (length: number) => serialize([eventOf('x'.repeat(length))]).revision?.isLarge;
+      expect([8_380_000, 8_390_000].map(isLarge)).to.deep.equal([false, true]);
+    },
+  );
 
   it('a chunk ends after 1,024 events or 1 MB of the values that it carries', () => {
     const sizesOf = (events: readonly KeyEvent[], withPrev: boolean) =>

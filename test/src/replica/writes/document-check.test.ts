@@ -5,6 +5,7 @@ import { Lookahead } from '../../../../src/replica/writes/lookahead.ts';
 import { addedViolations } from '../../../../src/schema/document-validation.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { runToCompletion } from '../../../../src/state/work.ts';
+import { slow } from '../../../shared/long.ts';
 import { FakeNode } from '../fake-node.ts';
 
 /** A node with the keys `a` and `b`, and with the keys `1`, `2` and so on, each of which has the lease of that id. */
@@ -58,15 +59,18 @@ describe('checking the documents of a write while other entries are proposed', (
   const verdictsOf = (key: string, schema: object) =>
     [0, 1].map(revocations => checkWrite(nodeWith(1, schema), key, revocations).rule);
 
-  it('a write is checked again if a revocation has removed the key that it would have overwritten', () => {
-    expect(verdictsOf('/p/1', { maxProperties: 2 })).to.deep.equal([undefined, 'maxProperties']);
-  });
+  slow.it(
+    'a write is checked again if a revocation has removed the key that it would have overwritten',
+    () => {
+      expect(verdictsOf('/p/1', { maxProperties: 2 })).to.deep.equal([undefined, 'maxProperties']);
+    },
+  );
 
-  it('a rejected write is checked again if a revocation has made room for its key', () => {
+  slow.it('a rejected write is checked again if a revocation has made room for its key', () => {
     expect(verdictsOf('/p/new', { maxProperties: 3 })).to.deep.equal(['maxProperties', undefined]);
   });
 
-  it('a valid write is checked again if a revocation has removed a key that it needs', () => {
+  slow.it('a valid write is checked again if a revocation has removed a key that it needs', () => {
     expect(verdictsOf('/p/new', { dependencies: { new: ['1'] } })).to.deep.equal([undefined, 'dependencies']);
   });
 

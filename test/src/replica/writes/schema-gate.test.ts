@@ -9,7 +9,7 @@ import { Store } from '../../../../src/state/store.ts';
 import type { Findings } from '../../../../src/state/violations.ts';
 import { setThresholds } from '../../../../src/tuning/thresholds.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { Call, FakeNode } from '../fake-node.ts';
 
 const [ANN, ROOT] = [1, 2];
@@ -100,7 +100,7 @@ describe('the time that the validation of proposals takes', () => {
     value: JSON.stringify([...Array(5_000).fill(1), last]),
   });
 
-  it('a long validation continues in later cycles, and restarts for another write or schema', () => {
+  slow.it('a long validation continues in later cycles, and restarts for another write or schema', () => {
     node.clock.cost = 4;
     const finish = (request: object) => {
       for (;;) {
@@ -285,7 +285,7 @@ describe('the validation of a document at the end of the log', () => {
       }
     });
 
-  it('a steady stream of other entries does not starve a write', () => {
+  slow.it('a steady stream of other entries does not starve a write', () => {
     node.clock.cost = 0.3;
     const write = { op: 'txn', then: Array(3).fill({ op: 'txn', then: Array(100).fill(set('/p/c')) }) };
     const rule = ruleOf(write, (type, count) => {

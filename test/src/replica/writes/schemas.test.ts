@@ -6,7 +6,7 @@ import { type Client, type ClientError, connect } from '../../../../client/clien
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { backUpAndRestore, clientAs, logIn, waitForLatestLevel } from '../../../shared/features.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { failureOf } from '../../../shared/scripted-server.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { skip } from '../../../shared/skip.ts';
@@ -29,17 +29,23 @@ describe(
       await client.set('/p/size', '499');
     });
 
-    it('a transaction is rejected as a whole, but only if it executes the violating operation', async () => {
-      const branches = { then: [set('/p/other', '1')], else: [set('/p/other', '2'), set('/p/size', '501')] };
-      expect(await client.txn({ if: { key: '/p/size', exists: true }, ...branches })).to.include({
-        succeeded: true,
-      });
-      const error = await failureOf<ClientError>(
-        client.txn({ if: { key: '/p/size', absent: true }, ...branches }),
-      );
-      expect(error.failure).to.include({ rule: 'maximum', index: 1 });
-      expect((await client.get('/p/other')).value).to.equal('1');
-    });
+    slow.it(
+      'a transaction is rejected as a whole, but only if it executes the violating operation',
+      async () => {
+        const branches = {
+          then: [set('/p/other', '1')],
+          else: [set('/p/other', '2'), set('/p/size', '501')],
+        };
+        expect(await client.txn({ if: { key: '/p/size', exists: true }, ...branches })).to.include({
+          succeeded: true,
+        });
+        const error = await failureOf<ClientError>(
+          client.txn({ if: { key: '/p/size', absent: true }, ...branches }),
+        );
+        expect(error.failure).to.include({ rule: 'maximum', index: 1 });
+        expect((await client.get('/p/other')).value).to.equal('1');
+      },
+    );
 
     long.it('a transaction with many violations of long keys is logged without growing', async () => {
       await client.setPolicy('/closed/', { schema: { additionalProperties: false } });
@@ -168,14 +174,17 @@ describe(
       expect((await admin.range('/p/', { to: '/p0' })).count).to.equal(0);
     });
 
-    it('a user may read a prefix whose end is not text, in a transaction that is validated', async () => {
-      await admin.setPolicy('/тип', { schema: SCHEMA });
-      await logIn(cluster, { write: ['/тип'] });
-      const write = { then: [{ op: 'range', key: '/тип', to: '/тир' }, set('/тип/size', '1')] };
-      expect(await clientAs(cluster, 'app').request('txn', write)).to.include({ succeeded: true });
-    });
+    slow.it(
+      'a user may read a prefix whose end is not text, in a transaction that is validated',
+      async () => {
+        await admin.setPolicy('/тип', { schema: SCHEMA });
+        await logIn(cluster, { write: ['/тип'] });
+        const write = { then: [{ op: 'range', key: '/тип', to: '/тир' }, set('/тип/size', '1')] };
+        expect(await clientAs(cluster, 'app').request('txn', write)).to.include({ succeeded: true });
+      },
+    );
 
-    it('the value of the key that a prefix names is validated as its document', async () => {
+    slow.it('the value of the key that a prefix names is validated as its document', async () => {
       await admin.set('/app/config', '{"size":501}');
       const { violations } = await admin.setPolicy('/app/config/', { schema: SCHEMA });
       expect(violations?.map(({ key, reason }) => `${key} ${reason}`)).to.deep.equal([
@@ -270,7 +279,7 @@ describe(
       });
     });
 
-    it('edit keeps the text that was rejected', async function () {
+    slow.it('edit keeps the text that was rejected', async function () {
       if (process.platform === 'win32') skip(this, 'the editor is a shell command');
       await admin.setPolicy('/p/', { schema: SCHEMA });
       cluster.env.VISUAL = 'echo 5O >';
@@ -306,7 +315,7 @@ describe(
       await txn([set('/p/a', '1'), set('/p/small', 'true'), set('/p/count', '1')]);
     });
 
-    it('every kind of write is judged by the document that it leaves', async () => {
+    slow.it('every kind of write is judged by the document that it leaves', async () => {
       const removeA = { op: 'remove', key: '/p/a' };
       const writes: [write: () => Promise<unknown>, rule: string][] = [
         [() => client.remove('/p/a'), 'anyOf'],

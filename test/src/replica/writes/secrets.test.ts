@@ -2,6 +2,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { CIPHERTEXT, RECIPIENT } from '../../../../sim/generator/secrets.ts';
+import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from '../../api/etcd/etcd-client.ts';
@@ -52,7 +53,7 @@ describe(
       }
     });
 
-    it('plain text is rejected in every operation, branch and condition', async () => {
+    slow.it('plain text is rejected in every operation, branch and condition', async () => {
       await expectOk(encrypting('/a/'));
       const key = '/a/db/password';
       const json = JSON.stringify({ db: { password: SECRET } });
@@ -76,7 +77,7 @@ describe(
       expect(await cluster.status(follower)).to.deep.include({ encrypted: ['/a/'] });
     });
 
-    it('a client of etcd cannot write plain text either', async () => {
+    slow.it('a client of etcd cannot write plain text either', async () => {
       await expectOk(encrypting('/b/'));
       const etcd = new EtcdClient(cluster.etcdAddress(follower));
       const put = { key: '/b/db/password', value: SECRET };
@@ -95,20 +96,23 @@ describe(
       await expectRule(set('/c/db/password'), 'encrypt');
     });
 
-    it('a new policy lists the plain keys, and the retry of an earlier write keeps its result', async () => {
-      const write = { ...set('/d/db/password', 'old'), session: await openSession(), seq: 1 };
-      const { mod } = await send(write);
-      await expectOk(set('/d', '{"x":{"password":1}}'));
-      const { violations } = await send(encrypting('/d/'));
-      expect(violations).to.deep.equal([
-        { key: '/d', prefix: '/d/', rule: 'encrypt', reason: 'at "/x/password" must be encrypted' },
-        { key: '/d/db/password', prefix: '/d/', rule: 'encrypt', reason: 'must be encrypted' },
-      ]);
-      expect(await send(write)).to.include({ ok: true, mod });
-      await expectRule({ ...write, seq: 2 }, 'encrypt');
-    });
+    slow.it(
+      'a new policy lists the plain keys, and the retry of an earlier write keeps its result',
+      async () => {
+        const write = { ...set('/d/db/password', 'old'), session: await openSession(), seq: 1 };
+        const { mod } = await send(write);
+        await expectOk(set('/d', '{"x":{"password":1}}'));
+        const { violations } = await send(encrypting('/d/'));
+        expect(violations).to.deep.equal([
+          { key: '/d', prefix: '/d/', rule: 'encrypt', reason: 'at "/x/password" must be encrypted' },
+          { key: '/d/db/password', prefix: '/d/', rule: 'encrypt', reason: 'must be encrypted' },
+        ]);
+        expect(await send(write)).to.include({ ok: true, mod });
+        await expectRule({ ...write, seq: 2 }, 'encrypt');
+      },
+    );
 
-    it('a policy cannot encrypt without a valid recipient, and a secret key is not echoed', async () => {
+    slow.it('a policy cannot encrypt without a valid recipient, and a secret key is not echoed', async () => {
       const secretKey = `AGE-SECRET-KEY-1${SECRET}`;
       for (const [recipients, message] of [
         [undefined, 'without "recipients"'],
@@ -126,7 +130,7 @@ describe(
       });
     });
 
-    it('a schema takes a ciphertext as present and valid, but only at an encrypted key', async () => {
+    slow.it('a schema takes a ciphertext as present and valid, but only at an encrypted key', async () => {
       const isAdmin = { properties: { password: { const: 0 } }, required: ['password'] };
       const db = {
         properties: { password: { type: 'integer' }, port: { type: 'integer' } },
@@ -155,7 +159,7 @@ describe(
         schema,
       });
 
-      it('is not logged, and conditions and branches still decide first', async () => {
+      slow.it('is not logged, and conditions and branches still decide first', async () => {
         await expectOk(sensitive('/g/'));
         const invalid = set('/g/password');
         await expectRule(invalid, 'maxLength');
@@ -169,7 +173,7 @@ describe(
         expect(await send({ op: 'get', key: '/g/password' })).to.include({ value: 'ok' });
       });
 
-      it('is not logged by a retry, which gets the first reply', async () => {
+      slow.it('is not logged by a retry, which gets the first reply', async () => {
         await expectOk(sensitive('/h/'));
         const session = await openSession();
         const write = { ...set('/h/token'), session, seq: 1 };
@@ -180,7 +184,7 @@ describe(
         expect((await send({ ...write, key: '/h/other' })).error).to.include({ field: 'seq' });
       });
 
-      it('keeps the result that it had before the schema was set', async () => {
+      slow.it('keeps the result that it had before the schema was set', async () => {
         const write = { ...set('/i/password', 'too long'), session: await openSession(), seq: 1 };
         const { mod } = await send(write);
         await expectOk(sensitive('/i/'));

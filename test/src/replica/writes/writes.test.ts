@@ -15,7 +15,7 @@ import { Store } from '../../../../src/state/store.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { failed } from '../../../../src/wire/reply.ts';
-import { IS_MUTATION_RUN, long } from '../../../shared/long.ts';
+import { IS_MUTATION_RUN, long, slow } from '../../../shared/long.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { Call, FakeNode, type Fields, ROOT } from '../fake-node.ts';
@@ -379,14 +379,14 @@ describe('writes at the leader', () => {
     });
 
     for (const command of [REMOVAL, { op: 'revoke', lease: 1 }, { op: 'time', at: 2_000, most: 1 }])
-      it(`is applied in place by ${command.op}, with the result of a copy`, () => {
+      slow.it(`is applied in place by ${command.op}, with the result of a copy`, () => {
         const copy = new Store(node.store);
         apply(copy, command as Command);
         expect(node.applyEntry(entryOf(command))).to.equal(true);
         expect(node.store).to.include({ size: 0, hash: copy.hash });
       });
 
-    it('is rolled back with the hashes and owners of its keys', () => {
+    slow.it('is rolled back with the hashes and owners of its keys', () => {
       const { hash } = node.store;
       const entries = [...node.store.ownedEntries()];
       const failing = { op: 'remove', key: '/0', if: [{ key: '/0', value: 'other' }] };
@@ -407,42 +407,42 @@ describe('writes at the leader', () => {
       });
       const keepVersions = () => apply(node.store, { op: 'set-policy', prefix: '/', keepVersions: 2 });
 
-      it('stops the node with advice if it adds versions', () => {
+      slow.it('stops the node with advice if it adds versions', () => {
         keepVersions();
         expect(() => node.applyEntry(entryOf(REMOVAL))).to.throw(/start it with NODE_OPTIONS=/);
       });
 
-      it('goes on if it frees keys', () => {
+      slow.it('goes on if it frees keys', () => {
         expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
       });
 
-      it('goes on if its versions fit in the margin of the heap', () => {
+      slow.it('goes on if its versions fit in the margin of the heap', () => {
         keepVersions();
         expect(node.applyEntry(entryOf({ op: 'remove', prefix: '/1' }))).to.equal(true);
       });
     });
 
-    it('makes a snapshot urgent, and waits for it', () => {
+    slow.it('makes a snapshot urgent, and waits for it', () => {
       startSnapshot();
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(false);
       node.memory.snapshot = 'none';
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
     });
 
-    it('is applied in place if a backlog in the log takes the room', () => {
+    slow.it('is applied in place if a backlog in the log takes the room', () => {
       node.heap.fill(0.8);
       node.ledger.accounts.log.set(0.2 * node.heap.capacityBytes);
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(true);
     });
 
-    it('does not count the keys of a lease that only a later entry expires', () => {
+    slow.it('does not count the keys of a lease that only a later entry expires', () => {
       apply(node.store, { op: 'grant', ttl: 0.5, at: 0 });
       for (let n = 0; n < 2_048; n += 1) node.store.put(`/early/${n}`, '', 2);
       node.store.commit();
       expect(node.applyEntry(entryOf({ op: 'time', at: 2_000, most: 512 }))).to.equal(false);
     });
 
-    it('is applied in time slices once there is room', () => {
+    slow.it('is applied in time slices once there is room', () => {
       node.heap.fill(0.5);
       expect(node.applyEntry(entryOf(REMOVAL))).to.equal(false);
     });
