@@ -50,8 +50,10 @@ export async function encryptSecret(invocation: Invocation, { isPrompt }: Comman
 
 async function readSecret(key: string): Promise<string> {
   const input = process.stdin.isTTY
-    ? await promptSecret(`Secret for ${quoteIfNeeded(key)}: `)
+    ? await promptSecret(`Secret for ${quoteIfNeeded(key)} (one line): `)
     : decodeTextFile(await readStdin(COMMAND, LIMITS.value), 'standard input');
+  if (process.stdin.isTTY && /^(?:-----BEGIN [A-Z ]+-----|\{)$/.test(input))
+    reject('the prompt has read only the first line of a file; pass the file on standard input');
   // `echo` and editors end a password with a newline. A text of several lines, such as a PEM file, needs its own.
   const secret = input.replace(/^([^\r\n]*)\r?\n$/, '$1');
   if (secret.trim() === '') reject('the secret is blank; if there is none, write null in the file');
