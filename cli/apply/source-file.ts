@@ -97,8 +97,6 @@ export function locate(file: SourceFile, path: string): string {
 export function describeFileError(error: unknown, path: string): string {
   if (error instanceof SettingsError) return `${path}: ${error.message}`;
   if (error instanceof RaftlineError) return error.message;
-  if (!isSystemError(error)) throw error;
-  return (
-    describeSystemError(error, path) + (error.code === 'ENOENT' ? '; create it, or correct the path' : '')
-  );
+  if (isSystemError(error)) return describeSystemError(error, path);
+  throw error;
 }
