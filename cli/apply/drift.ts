@@ -8,20 +8,22 @@ import { pagesOf } from '../program/command-context.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 
 export async function describeDrift(client: Client, plan: LayerPlan<LayerFile>): Promise<string[]> {
-  const { layer, drift, appliedRev, storedPolicy } = plan;
-  const { prefix, location, file } = layer;
+  const { layer, drift, changes, appliedRev } = plan;
+  const { prefix, location, file, recipients } = layer;
   const history = await latestChanges(client, prefix, appliedRev + 1);
   const lines = drift.settings.map(
     change => `${location}: "${change.path}" in the policy of ${prefix} was ${verbOf(change)} the store`,
   );
+  // A token claims to be for the layer's recipients, which an age file does not name.
+  const knowsRecipients =
+    appliedRev > 0 && recipients.length > 0 && changes.settings.every(({ path }) => path !== 'recipients');
   for (const change of drift.members) {
     const { path, before, after } = change;
     const key = prefix + path;
     const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
     lines.push(`${locateKey(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
     // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
-    const { recipients } = storedPolicy ?? {};
-    for (const token of recipients === undefined ? [] : tokensOfStored(key, before?.text ?? '', recipients))
+    for (const token of knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [])
       lines.push(`the token of the stored ${token.key} is ${token.text}`);
   }
   if (drift.isReordered)

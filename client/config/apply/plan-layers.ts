@@ -18,7 +18,6 @@ export interface WantedLayer {
 
 export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan {
   readonly layer: Layer;
-  readonly storedPolicy: ListedPolicy | undefined;
   readonly changes: LayerChanges;
   /** Those of `changes` that undo a change made in the store. */
   readonly drift: LayerChanges;
@@ -88,7 +87,6 @@ function planLayer<Layer extends WantedLayer>(
     ...planned,
     writes,
     layer,
-    storedPolicy,
     changes,
     drift: driftOf(record, stored, wanted),
     appliedRev: record.mod,

@@ -196,6 +196,13 @@ describe(
           expect(JSON.stringify(await render('/canary/'))).to.equal(applied);
         });
 
+      long.it('offers no token for ciphertext that may be for earlier recipients', async () => {
+        await client.setPolicy('/prod/', { encrypt: ['*password'], recipients: [repo.otherRecipient] });
+        await cluster.run('set', '/prod/password', 'hunter2');
+        await client.setPolicy('/prod/', { recipients: [repo.recipient] });
+        expect(await expectStop(1, '/prod/password was set')).not.to.include('encrypted:');
+      });
+
       long.it('prints the token with which a file keeps a password that was set in the store', async () => {
         await repo.apply();
         await cluster.run('set', '/canary/password', 'hunter2');
