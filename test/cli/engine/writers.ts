@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
+import { applyAround } from './apply.ts';
 import {
   type Document,
   isObject,
@@ -219,7 +220,14 @@ const rotate: Writer = async (team, layer, { document, stored }) => {
   return { isQuiet, named: encrypted.map(([path]) => layer + path), expected: [document] };
 };
 
+const apply: Writer = async (team, layer) => {
+  const other = team.rng.pick([importFile, edit, set, update, rollBack, rotate]);
+  const document = await applyAround(team, layer, async () => other(team, layer, await team.observe(layer)));
+  return { isQuiet: true, named: whole(layer), released: whole(layer), expected: [document] };
+};
+
 export const WRITERS = {
+  apply,
   importFile,
   importConcurrently,
   rearrangeList,
