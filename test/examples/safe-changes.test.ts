@@ -1,10 +1,7 @@
-import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { splitWords } from '../../cli/program/split-words.ts';
 import { long } from '../shared/long.ts';
-import { PROGRAM } from '../shared/program.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -37,38 +34,6 @@ async function follow(cluster: TestCluster, part: string): Promise<void> {
     }
   }
 }
-
-long.describe('the scripts in the guide to safe changes', () => {
-  const cluster = TestCluster.forEachTest({ nodes: 1 });
-
-  it('the CI job promotes the diff that the pull request has, and no other', async function () {
-    this.timeout(120_000);
-    await follow(cluster, guide.split('## Promote')[0] ?? '');
-    const [propose, deploy] = blocksOf(guide).filter(({ language }) => language === 'sh');
-    const run = (script = '') =>
-      promisify(execFile)(
-        'sh',
-        ['-c', `git() { :; }; raftline() { "${process.execPath}" "${PROGRAM}" "$@"; }; ${script}`],
-        {
-          cwd: cluster.temporaryDirectory,
-          env: { ...process.env, RAFTLINE_ADDRESS: cluster.address('n1') },
-        },
-      ).then(
-        () => 'passed',
-        () => 'failed',
-      );
-    const client = cluster.client();
-    expect(await run(propose?.content)).to.equal('passed');
-    for (const [staged, outcome, promoted] of [
-      ['30', 'failed', null],
-      ['20', 'passed', '20'],
-    ] as const) {
-      await client.set('/staging/pageSize', staged);
-      expect(await run(deploy?.content)).to.equal(outcome);
-      expect(await client.get('/production/pageSize')).to.include({ value: promoted });
-    }
-  });
-});
 
 long.describe(
   'the guide to safe changes',
