@@ -45,11 +45,10 @@ describe('the peer message codec', () => {
     );
   });
 
-  it('a large entry with non-Latin text stays encoded until its command is needed', () => {
+  it('a large entry with non-Latin text arrives with its command and its record', () => {
     const command = { op: 'set', key: 'k', value: '€'.padEnd(200_000, 'v') };
     const line = encodeRecord([1, 1, command]);
     const [decoded] = (raftCodec.decode(APPEND, [line]) as AppendEntries).entries as [Entry];
-    expect(decoded).not.to.have.own.property('command');
     expect(decoded).to.deep.include({ index: 1, term: 1, size: Buffer.byteLength(line), command });
     expect(encodeEntryBytes(decoded)).to.deep.equal(Buffer.from(`${line}\n`));
   });
@@ -132,7 +131,6 @@ function receivedFrom(bytes: Buffer, size: number): AppendEntries['entries'] {
   return message?.entries ?? [];
 }
 
-/** The fields are named, since those of an `EncodedEntry` are getters, which a spread would omit. */
-function recordOf({ index, term, command, size, line, bytes }: Entry): string {
-  return Buffer.from(encodeEntryBytes({ index, term, command, size, line, bytes })).toString();
+function recordOf(entry: Entry): string {
+  return Buffer.from(encodeEntryBytes({ ...entry })).toString();
 }

@@ -34,7 +34,7 @@ describe(
         if (outcome !== undefined) pending.reply(outcome);
       };
       const ledger = { accounts: { replies: { maxBytes: 9 } } };
-      const flowControl = { abandoned: { add: () => {} } };
+      const flowControl = { addAbandoned: () => {} };
       bridge = new RequestBridge({ service, serve, now, timedRequests, ledger, flowControl } as Any, 'n1');
     });
 
