@@ -1,6 +1,6 @@
 # The example of docs/guides/config-in-git.md. Replace each RECIPIENT here, and each TOKEN in the other files.
 schema: schema.json
-encrypt: ['*password', '*Password', '*Token']
+encrypt: ['*password', '*Password', '*PASSWORD', '*Token', '*_TOKEN']
 layers:
   /shop/common/:
     file: common.yaml
