@@ -88,7 +88,7 @@ export function describeFault({ prefix, recipients }: Layer, { key, code }: Secr
     case 'blank':
       return `${key} is a blank secret; write null if there is none, or else ${token}`;
     case 'damaged':
-      return `${key} has a damaged token, or other text around it; paste it again, or use ${token}`;
+      return `${key} has a damaged token, or quotes or other text around it; paste it again, or use ${token}`;
     case 'other-recipients':
       return `${key} has a token for other recipients than those of ${prefix}; if they have changed, run raftline secrets rotate --file raftline.yaml --identity FILE, and otherwise use ${token}`;
     case 'other-scope':
