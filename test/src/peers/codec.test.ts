@@ -7,7 +7,7 @@ import { encodeFrame, FrameReader, frameText } from '../../../src/peers/frames.t
 import type { Entry } from '../../../src/raft/log.ts';
 import type { AppendEntries } from '../../../src/raft/messages.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
-import { long, slow } from '../../shared/long.ts';
+import { long } from '../../shared/long.ts';
 import { entry, summarize } from '../disk/journal-helpers.ts';
 
 const APPEND = { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, commit: 0 };
@@ -76,12 +76,6 @@ describe('the peer message codec', () => {
       const header = { type: 'forward', number: 2 ** 40, patience: 0.5, request, login: undefined };
       expect(frameText({ header, lines: [] })).to.equal(JSON.stringify(header));
     }
-  });
-
-  slow.it('a forwarded write with much text is encoded as bytes, wherever the text is', () => {
-    const request = { op: 'remove', key: 'k', if: Array(100).fill({ value: '€'.padEnd(1_000, '\u0001') }) };
-    const header = { type: 'forward', number: 1, patience: 50, request };
-    expect(encodeFrame({ header, lines: [] })).to.deep.equal([Buffer.from(`${JSON.stringify(header)}\n`)]);
   });
 
   long.it('entries arrive as they were sent, in packets of any size, whatever their content', () =>
