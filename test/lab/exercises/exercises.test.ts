@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -134,6 +134,16 @@ describe('the exercises', () => {
       const page = readFileSync(join(PROJECT_ROOT, 'stages', stage, 'README.md'), 'utf8');
       expect(page).to.match(new RegExp(`npm run learn ${name}\\b`));
     }
+  });
+
+  slow.it("the settings for a learner's file report its type errors", () => {
+    const root = join(BUILD_COPIES_DIR, 'types');
+    mkdirSync(root, { recursive: true });
+    writeFileSync(join(root, 'tsconfig.json'), tsconfigFor('term.ts'));
+    writeFileSync(join(root, 'term.ts'), "export const term: number = '1';\n");
+    const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+    const { stdout } = spawnSync(process.execPath, [compiler, '-p', root], { encoding: 'utf8' });
+    expect(stdout).to.include('term.ts(1,14): error TS2322');
   });
 
   long.it('every starter file compiles', function () {
