@@ -1,4 +1,4 @@
-import { appendFileSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -7,7 +7,8 @@ import { instrument } from '../../tools/mutation/instrument.ts';
 import { TestRunner, type Verdict } from '../../tools/mutation/test-runner.ts';
 import { TestSelection } from '../../tools/mutation/test-selection.ts';
 import { TestThread } from '../../tools/mutation/test-thread.ts';
-import { long } from '../shared/long.ts';
+import { ROOT } from '../../tools/mutation/workspace.ts';
+import { long, slow } from '../shared/long.ts';
 
 const TEST_IMPORTS = `
   import assert from 'node:assert';
@@ -57,6 +58,14 @@ describe('mutation testing', () => {
     const names = ['Counter.add: this.n(); → (deleted)', 'Counter.add: this.n(); → (deleted) (2)'];
     expect(namesIn(source)).to.deep.equal(names);
     expect(namesIn(`const LIMIT = 2 * 3;\n\n${source}`)).to.deep.equal(names);
+  });
+
+  slow.it('every mutant that is listed as equivalent exists', () => {
+    const read = (path: string) => readFileSync(join(ROOT, path), 'utf8');
+    for (const [file, reasons] of Object.entries<object>(JSON.parse(read('tools/mutation/equivalent.json'))))
+      expect(namesIn(read(`dist/${file.replace(/ts$/, 'js')}`)), file).to.include.members(
+        Object.keys(reasons),
+      );
   });
 
   long.it('each mutant is reported as killed, endless, surviving or unreached', async () => {

@@ -31,8 +31,8 @@ export function instrument(source: string, firstId: number, selected?: ReadonlyS
   const occurrences = new Map<string, number>();
 
   function register(node: AnyNode, scope: string, replacement: string): number {
-    const original = oneLine(source.slice(node.start, node.end));
-    const change = `${scope}: ${original} → ${replacement === DELETED ? '(deleted)' : oneLine(replacement)}`;
+    const original = asInSource(source.slice(node.start, node.end));
+    const change = `${scope}: ${original} → ${replacement === DELETED ? '(deleted)' : asInSource(replacement)}`;
     const occurrence = (occurrences.get(change) ?? 0) + 1;
     occurrences.set(change, occurrence);
     const id = firstId + mutants.length;
@@ -108,6 +108,7 @@ function childrenOf(node: AnyNode): AnyNode[] {
     .sort((a, b) => a.start - b.start || b.end - a.end);
 }
 
-function oneLine(code: string): string {
-  return code.replaceAll(/\s+/g, ' ');
+/** Compiled code on one line, with the quotes and the `undefined` of its source. */
+function asInSource(code: string): string {
+  return code.replaceAll(/\s+/g, ' ').replaceAll('"', "'").replaceAll('void 0', 'undefined');
 }
