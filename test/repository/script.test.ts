@@ -355,7 +355,11 @@ long.describe('tools/build/raftline.mjs', function () {
         .and.not.match(/one per term|6-six\/b/);
     });
 
-    it('npx mocha builds, and runs a TypeScript file or all quick tests', () => {
+    it('npx mocha builds, and runs a TypeScript file or all tests but the long ones', () => {
+      write(
+        'test/quick/c.test.ts',
+        "import { slow } from '../shared/long.ts';\nslow.it('runs', () => {});\n",
+      );
       const mocha = (...args: string[]) =>
         spawnSync(process.execPath, [join(root, 'node_modules/mocha/bin/mocha.js'), ...args], {
           cwd: project,
@@ -367,7 +371,10 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(file.stdout).to.contain('slow/b: 1 passed').and.not.contain('quick/a');
       const all = mocha();
       expect(all.status, all.stderr).to.equal(0);
-      expect(all.stdout).to.contain('quick/a: 1 passed').and.not.contain('slow/b');
+      expect(all.stdout)
+        .to.contain('quick/a: 1 passed')
+        .and.contain('quick/c: 1 passed')
+        .and.not.contain('slow/b');
     });
   });
 

@@ -21,7 +21,7 @@ export const long = {
   },
 };
 
-const RUNS_SLOW_TESTS = process.env.RAFTLINE_TEST === 'selection' || RUNS_LONG_TESTS || IS_MUTATION_RUN;
+const RUNS_SLOW_TESTS = process.env.RAFTLINE_TEST !== 'quick';
 
 /**
  * `slow.it(…)` and `slow.describe(…)` declare tests that take more than about 50 ms of CPU time. They run with their

@@ -117,10 +117,10 @@ export async function test(args) {
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
   if (flags.some(isWatchFlag)) return testOnEachChange(args.filter(word => !isWatchFlag(word)));
   await buildForTests(specs);
-  // test/shared/long.ts reads this variable, and then runs the long tests.
+  // test/shared/long.ts reads this variable, and then adds the long tests or omits the slow ones.
   if (args.includes('--all') || selectors.some(selector => namesFile(all, selector)))
     process.env.RAFTLINE_TEST = 'all';
-  else if (selectors.length > 0) process.env.RAFTLINE_TEST ||= 'selection';
+  else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
   leaveCertificatesToNpm();
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
