@@ -175,6 +175,18 @@ long.describe('tools/build/raftline.mjs', function () {
     }
   });
 
+  it('the check sees current declarations after an edit was built and reverted', async () => {
+    for (const [value, command] of [
+      [1, 'check'],
+      [2, 'build'],
+      [1, 'check'],
+    ] as const) {
+      write('client/a.ts', `export const a = ${value};\n`);
+      await new Script(project, [command]).exit; // the later steps of the check need a whole clone
+      expect(readFileSync(join(project, 'dist/client/a.d.ts'), 'utf8')).to.contain(`a = ${value}`);
+    }
+  });
+
   it('a test run compiles only the edited file, and bundles the program only for a test that runs it', async () => {
     write('test/plain.test.ts', "it('runs', () => {});\n");
     write('test/path.ts', "export const path = 'dist/raftline.cjs';\n");

@@ -18,7 +18,7 @@ const PRODUCT_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bi
 const TEST_DIRECTORIES = ['tools', 'test'];
 export const SOURCE_DIRECTORIES = [...PRODUCT_DIRECTORIES, ...TEST_DIRECTORIES];
 /** The inputs of every target. */
-const SETTINGS = ['package-lock.json', 'tsconfig.json', ...filesIn('tools/build')];
+const SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', ...filesIn('tools/build')];
 
 const TARGETS = {
   modules: fileByFile(PRODUCT_DIRECTORIES),

@@ -52,8 +52,8 @@ async function runTests() {
 }
 
 async function check() {
-  await build(TOOLS);
-  // The pages have the globals of a browser. The first project also writes the declarations that the references need.
+  await build([...TOOLS, 'package']); // the references are made from the package's declarations
+  // The pages have the globals of a browser.
   for (const project of ['.', 'lab/web/page', CONSOLE_PAGE, 'tools/build'])
     await tool('typescript/bin/tsc', '-p', project);
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
