@@ -31,9 +31,7 @@ const TARGETS = {
 
 const mtime = (/** @type {string} */ file) => statSync(at(file), { throwIfNoEntry: false })?.mtimeMs ?? 0;
 const sourcesIn = (/** @type {string[]} */ directories) =>
-  directories
-    .flatMap(filesIn)
-    .filter(file => /(?<!\.d)\.c?ts$/.test(file) && !file.startsWith(`${CONSOLE_PAGE}/`));
+  directories.flatMap(filesIn).filter(file => file.endsWith('.ts') && !file.startsWith(`${CONSOLE_PAGE}/`));
 
 /**
  * Compiles the sources that have changed, and deletes the output of those that are gone.

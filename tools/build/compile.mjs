@@ -40,13 +40,8 @@ const TYPESCRIPT_IMPORT = /((?:\bfrom |\bimport[ (]\s*)"\.[^"\n]*)\.ts"/g;
  * @param {string[]} files
  */
 export async function compileModules(files) {
-  const options = { outdir: 'dist', outbase: '.', sourcemap: true };
-  const commonJs = files.filter(file => file.endsWith('.cts'));
-  await emit({ ...options, entryPoints: files.filter(file => file.endsWith('.ts')) }, code =>
-    code.replace(TYPESCRIPT_IMPORT, '$1.js"'),
-  );
-  if (commonJs.length > 0)
-    await emit({ ...options, entryPoints: commonJs, outExtension: { '.js': '.cjs' } }, code => code);
+  const options = { entryPoints: files, outdir: 'dist', outbase: '.', sourcemap: true };
+  await emit(options, code => code.replace(TYPESCRIPT_IMPORT, '$1.js"'));
 }
 
 /**

@@ -16,7 +16,7 @@ if (major < 20 || (major === 20 && minor < 19)) {
 }
 
 /** @typedef {import('./build.mjs').Target} Target */
-/** What `npm start` and `npx raftline` run. It builds although a test or a tool does not. @type {Target[]} */
+/** What `npm start` and `npx raftline` run. An error in a test or a tool does not stop them. @type {Target[]} */
 const PRODUCT = ['modules', 'program', 'page', 'console'];
 /** @type {Target[]} */
 const PACKAGE = [...PRODUCT, 'package'];
