@@ -11,15 +11,14 @@ import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 import { hasNetcat, hasTerminal, NO_NETCAT, NO_TERMINAL, ROOT, RunningLab } from './servers/lab-terminal.ts';
 
-const VALUE = '"value":"pg"';
-
 /** The README up to its picture: two blocks of shell commands, and a paragraph of commands for the lab's prompt. */
 function readFirstScreen() {
   const [screen = ''] = readFileSync(join(ROOT, 'README.md'), 'utf8').split('![');
   const [, npmBlock = '', , transcript = '', paragraph = '', ...otherBlocks] = screen.split('```\n');
-  const [start = '', test = '', ...otherLines] = npmBlock.trim().split('\n');
+  const [start = '', suite, test = '', ...otherLines] = npmBlock.trim().split('\n');
+  expect(suite, 'the command that runs this suite').to.match(/^npm test +#/);
   expect([...otherBlocks, ...otherLines], 'commands that no test runs').to.deep.equal([]);
-  const steps = Array.from(transcript.matchAll(/^\$ (.*)\n([^$]*)/gm), ([, command = '', shown]) => ({
+  const steps = Array.from(transcript.matchAll(/^\$ (.*)\n([^$]*)/gm), ([, command = '', shown = '']) => ({
     command,
     shown,
   }));
@@ -85,12 +84,10 @@ long.describe('the first steps in a fresh clone', function () {
         'telnet',
       ]);
       for (const { command, shown } of steps) {
-        const [, ...typed] = /# type (.*), and then (.*)/.exec(command) ?? [];
-        const output = await lab.runInShell(
-          lab.withOwnPorts(command),
-          typed.map(line => `${line}\n`).join(''),
-        );
-        if (typed.length > 0) expect(output, command).to.include(VALUE);
+        const [request, reply, quit] = shown.split('\n');
+        const typed = command.startsWith('telnet') ? `${request}\n${quit}\n` : '';
+        const output = await lab.runInShell(lab.withOwnPorts(command), typed);
+        if (typed !== '') expect(output, command).to.include(reply);
         else expect(output, command).to.equal(shown);
       }
       await pasteBanner(lab);

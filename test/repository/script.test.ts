@@ -367,6 +367,11 @@ long.describe('tools/build/raftline.mjs', function () {
         .and.not.match(/one per term|6-six\/b/);
     });
 
+    it('a comment that the shell passes on selects nothing', async () => {
+      const script = new Script(project, ['test', 'quick', '#', 'one', 'directory'], env);
+      expect(await script.exit, script.output).to.equal(0);
+    });
+
     it('npx mocha builds, and runs a TypeScript file or all tests but the long ones', () => {
       write(
         'test/quick/c.test.ts',

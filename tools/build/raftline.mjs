@@ -23,7 +23,8 @@ const PACKAGE = [...PRODUCT, 'package'];
 /** @type {Target[]} */
 const TOOLS = ['modules', 'tests', 'program'];
 
-const [command = '', ...rest] = process.argv.slice(2);
+// An interactive zsh and cmd.exe pass on the comment of a line that was pasted from the manual.
+const [command = '', ...rest] = process.argv.slice(2, [...process.argv, '#'].indexOf('#'));
 const load = (/** @type {string} */ path) => import(pathToFileURL(at('dist', path)).href);
 
 /** Exits when npm exits, since npm does not always forward signals. The `raftline` binary does this on its own. */
