@@ -47,7 +47,9 @@ function compareWithModel(workload: Workload): Set<string> {
     }
     const read = generator.requests.read();
     const login = generator.requests.login(read);
-    check({ ...read, login }, readStore(store, read, login), model.read(read, login));
+    // The model has no audit log, from which this bound comes.
+    const { recipientsRev: _, ...reply } = { recipientsRev: 0, ...readStore(store, read, login) };
+    check({ ...read, login }, reply, model.read(read, login));
     if (index % COMMANDS_PER_STATE_CHECK === 0) checkState(context, store, model);
   }
   return codes;
