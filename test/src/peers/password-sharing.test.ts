@@ -9,7 +9,8 @@ import { TestCertificates } from '../../shared/certificates.ts';
 import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
+import { sendHttp } from '../api/http/http-client.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: partial fakes
 type Any = any;
@@ -101,7 +102,8 @@ describe(
     beforeEach(async () => {
       const secretFile = cluster.write('secret', SECRET);
       const ids = ['n1', 'n2', 'n3'];
-      for (const id of ids) await cluster.start(id, { security: new Security(id, { secretFile }) });
+      for (const id of ids)
+        await cluster.start(id, { http: ANY_PORT, security: new Security(id, { secretFile }) });
       await cluster.initialise(...ids);
     });
 
@@ -164,6 +166,33 @@ describe(
         expect(text).to.include(hash).and.not.to.include(fingerprint);
       }
     });
+
+    long.it('logins that reach a restarted node before its peers do are not hashed one by one', async () => {
+      const users = Array.from({ length: 10 }, (_, n) => `app${n}`);
+      for (const user of users) await cluster.request('n1', { op: 'set-user', user, password: user });
+      const [, follower = ''] = await cluster.idsFromLeader();
+      await cluster.stop(follower);
+      cluster.delay(follower, 20);
+      await cluster.node(follower).start();
+      const startedAt = now();
+      const logins = users.map(user => cluster.request(follower, { op: 'auth', user, password: user }));
+      for (const login of logins) expect(await login).to.include({ ok: true });
+      expect(now() - startedAt).to.be.within(HASH_MS, 3 * HASH_MS);
+      await advance(1_000); // A node that stops during a handshake makes its peer log a warning.
+    });
+
+    long.it(
+      'no password is hashed again if each node stops as soon as the previous one is ready',
+      async () => {
+        await change({ op: 'set-user', password: 'first' });
+        for (const id of cluster.ids) cluster.delay(id, 5);
+        for (const id of [...cluster.ids, ...cluster.ids]) {
+          await cluster.node(id).restart();
+          while ((await sendHttp(cluster.httpAddress(id), '/readyz')).status !== 200) await advance(1);
+          expect(await logIn(id, 'first'), id).to.deep.equal({ ok: true, isHashed: false });
+        }
+      },
+    );
 
     long.it('200 users keep their locks through a rolling restart, and a crash after it', async () => {
       const users = Array.from({ length: 200 }, (_, n) => `app${n}`);
