@@ -206,9 +206,12 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(readFileSync(join(project, 'dist/serve.cjs'), 'utf8')).to.contain('edited');
   });
 
-  it('--watch runs the tests after each save, also after a syntax error', async () => {
+  it('--watch runs the tests after each save, also during a run and after a syntax error', async () => {
     write('src/title.ts', "export const title = 'first title';\n");
-    write('test/a.test.ts', "import { title } from '../src/title.ts';\nit(title, () => {});\n");
+    write(
+      'test/a.test.ts',
+      "import { title } from '../src/title.ts';\nit(title, () => {});\nit('hangs', done => void setTimeout(done, 100_000)).timeout(0);\n",
+    );
     const script = new Script(project, ['test', 'a', '--watch']);
     const prints = (text: string) => eventually(text, () => script.output.includes(text), 60_000);
     try {

@@ -43,11 +43,13 @@ export const npm = isWindows
  * Ctrl-C reaches each process of a console, and children end with their parent.
  * @param {string} command
  * @param {string[]} args
+ * @param {{ isGroup?: boolean, until?: Promise<void> }} options the command is stopped when `until` resolves
  * @returns {Promise<number>}
  */
-export function run(command, args, { isGroup = false } = {}) {
+export function run(command, args, { isGroup = false, until } = {}) {
   return new Promise(resolve => {
     const child = spawn(command, args, { cwd: root, stdio: 'inherit', detached: isGroup && !isWindows });
+    void until?.then(() => child.kill());
     /** @type {NodeJS.Signals | undefined} */
     let forwarded;
     const forward = (/** @type {NodeJS.Signals} */ signal) => {

@@ -27,7 +27,7 @@ async function nextChange() {
 }
 
 /**
- * Runs the tests, and again after each change, until this process is interrupted.
+ * Runs the tests, and starts over after each change, until this process is interrupted.
  * @param {string[]} args those of `npm test`
  * @returns {Promise<never>}
  */
@@ -36,9 +36,9 @@ export async function testOnEachChange(args) {
   for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP']))
     process.on(signal, () => setImmediate(() => process.exit(128 + constants.signals[signal])));
   for (;;) {
-    const change = nextChange(); // a file that is saved during the run counts too
-    await run(process.execPath, [at('tools/build/raftline.mjs'), 'test', ...args]);
-    log('save a file to run the tests again, or press Ctrl-C to stop');
+    const change = nextChange();
+    await run(process.execPath, [at('tools/build/raftline.mjs'), 'test', ...args], { until: change });
+    log('the tests run again after each save; Ctrl-C stops');
     await change;
     await sleep(SETTLE_MS);
   }
