@@ -46,7 +46,7 @@ export function formatBanner(
     'from another terminal:',
     ...connectionExamples({ addresses, contact, certificate }).map(line => `  ${line}`),
     ...(certificate === undefined
-      ? [`or type such JSON lines yourself: telnet ${hostAndPortOf(contact)}`]
+      ? [`or type such JSON lines yourself, and leave with Ctrl-] and quit: telnet ${hostAndPortOf(contact)}`]
       : []),
     `here: help lists the commands, ${isInteractive ? 'and quit stops the cluster' : 'quit ends it all'}`,
     '',

@@ -59,10 +59,9 @@ export class LiveCluster implements LiveFeed {
 
   /** Called after each command, from the prompt or from a page, with its output. */
   recordCommand(line: string, reply: string): void {
-    const errorCode = /"ok":false,"error":\{"code":"(\w+)"/.exec(reply)?.[1];
-    const outcome = errorCode ?? (reply.includes('{"ok":true') ? 'done' : undefined);
+    const outcome = outcomeOf(reply);
     const truncated = truncateText(line, MAX_COMMAND_CHARS);
-    const text = outcome === undefined ? truncated : `${truncated}: ${outcome}`;
+    const text = outcome === '' ? truncated : `${truncated}: ${outcome}`;
     const command = { number: (this.#recentCommands.at(-1)?.number ?? 0) + 1, text };
     this.#recentCommands.push({ ...command, at: this.#now });
     if (this.#recentCommands.length > MAX_RECENT_COMMANDS) this.#recentCommands.shift();
@@ -103,4 +102,10 @@ export class LiveCluster implements LiveFeed {
     const text = JSON.stringify({ ...event, now: this.#now });
     for (const listener of this.#watchers) listener(text);
   }
+}
+
+/** The error code of a reply, or `done`. A read during a partition has a reply from each side. */
+export function outcomeOf(output: string): string {
+  const replies = [...output.matchAll(/^(\S+) .*?"ok":(?:true|false,"error":\{"code":"(\w+)")/gm)];
+  return replies.map(([, id, code = 'done']) => (replies.length > 1 ? `${code} at ${id}` : code)).join(', ');
 }

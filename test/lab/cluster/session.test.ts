@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
+import { outcomeOf } from '../../../lab/cluster/live.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 
@@ -100,6 +101,14 @@ describe('a request during a partition', () => {
 
   it('a read that goes to the minority goes to the majority too', async () => {
     expect(await execute('get /a', 'n1')).to.match(/^n1 {2}get\n.*minority.*\nn2 {2}get$/);
+  });
+
+  it('the page names the outcome on each side', () => {
+    const minority = 'n1  {"ok":false,"error":{"code":"NO_LEADER"}}';
+    expect(outcomeOf(minority)).to.equal('NO_LEADER');
+    expect(outcomeOf(`${minority}\nThe majority replies:\nn3  {"ok":true}`)).to.equal(
+      'NO_LEADER at n1, done at n3',
+    );
   });
 
   it('a write that goes to the minority is not repeated, but says how to reach the majority', async () => {
