@@ -80,7 +80,7 @@ class PerFileReporter extends Base {
       this.#flushTally();
       this.#printSkipped();
       this.epilogue();
-      if (!RUNS_LONG_TESTS) print('  Long tests run with npm test -- --all\n');
+      if (!RUNS_LONG_TESTS) print('  Long tests run with npm test [STAGE] -- --all\n');
     });
   }
 

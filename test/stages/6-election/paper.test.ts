@@ -113,7 +113,7 @@ describe('stage 6: terms (§5.1)', () => {
     { type: 'read-index-answer', term: 0, number: 1, index: 1 },
     { type: 'timeout-now', term: 0 },
   ] as const) {
-    it(`a ${message.type} message from an earlier term changes nothing (§5.1)`, () => {
+    it(`the message ${message.type} from an earlier term changes nothing (§5.1)`, () => {
       const cluster = clusterWithLeader();
       cluster.read('n1', 1);
       for (const id of ['n2', 'n3']) cluster.drop('n1', id);
