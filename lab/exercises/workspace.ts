@@ -131,7 +131,7 @@ function hashOf(exercise: Exercise): string {
 /** The tsconfig.json for the learner's editor: the project's settings, without output. */
 export function tsconfigFor(...files: readonly string[]): string {
   const { compilerOptions } = JSON.parse(readFileSync(join(PROJECT_ROOT, 'tsconfig.json'), 'utf8'));
-  const { composite, tsBuildInfoFile, outDir, rootDir, declaration, emitDeclarationOnly, ...options } =
+  const { composite, tsBuildInfoFile, outDir, paths, rootDir, declaration, emitDeclarationOnly, ...options } =
     compilerOptions;
   // Removing a rule can leave variables unused.
   Object.assign(options, { noEmit: true, noUnusedLocals: false, noUnusedParameters: false });
