@@ -140,6 +140,7 @@ describe(
 
       it('--prune is rejected if it would delete a whole store or directory', async () => {
         mkdirSync(pathOf('nothing'));
+        await client.set('/one/kept', 'x');
         const before = await contentOf('');
         for (const [args, message] of [
           [['--prune'], 'the whole store'],
