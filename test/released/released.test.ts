@@ -29,7 +29,7 @@ function expectMatchesDocumented(found: string, expected: string): void {
       for (const [name, part] of Object.entries(expected))
         if (name !== 'message') check((value as Readonly<Record<string, unknown>> | undefined)?.[name], part);
   };
-  check(JSON.parse(found), JSON.parse(expected));
+  check(JSON.parse(found), JSON.parse(expected.replace(/…}$/, '}')));
 }
 
 async function startReadyCluster(data: string): Promise<NodeProcess> {
