@@ -437,7 +437,7 @@ export function validateEncoding(
           rejectRequest('BAD_ENCODING', `"${field.jsonName}" is not UTF-8`, { field: field.jsonName });
         }
         if (field.messageType !== undefined) validateEncoding(field.messageType, content, counts);
-        else if (field.type !== 'bytes') counts.scalars += size; // a packed list
+        else if (field.type !== 'bytes' && field.type !== 'string') counts.scalars += size; // a packed list
         break;
       }
       default:

@@ -48,6 +48,14 @@ describe('a request with very many parts', () => {
     expect(() => parseRequestJson(listOf('34'))).to.throw('no memory');
   });
 
+  it('the characters of its strings need no room over gRPC either', () => {
+    const method = methodOf('Set');
+    const fields = { key: '/k', value: 'v'.repeat(300_000) };
+    const bytes = method.definition.requestSerialize(toMessage(method.request, fields));
+    fakeRoom(() => false);
+    expect(new IncomingRequest(bytes).decode(method)).to.have.property('fields');
+  });
+
   slow.it('it gets BUSY over gRPC too', () => {
     const method = methodOf('Txn');
     const bytes = method.definition.requestSerialize(
