@@ -67,8 +67,7 @@ long.describe('the guide to encrypted values', function () {
       await Runbook.follow(['encryption', 'Read'], async steps => {
         for (let count = 0; count < 3; count += 1) expect(await sh(steps.next())).to.include(`${SECRET}-1`);
       });
-      await client.set('/production/mail', JSON.stringify({ password: `${SECRET}-5` }));
-      const { rev } = await client.ping();
+      const { rev } = await client.set('/production/mail', JSON.stringify({ password: `${SECRET}-5` }));
 
       const schema = { properties: { db: { properties: { password: { maxLength: 20 } } } } };
       await client.setPolicy('/staging/', { encrypt: ['*/password'], recipients: [recipient], schema });
