@@ -571,6 +571,23 @@ describe('the client-only package', function () {
     },
   );
 
+  long.it('the declarations of the client package are complete, and leave out the internal types', () => {
+    expect(existsSync(join(installAlone(), 'dist/src/config/read.d.ts'))).to.equal(false);
+    const files = ['use.mts', 'use.cts'];
+    for (const file of files)
+      writeFileSync(
+        join(directory, file),
+        `import { connect, type Entry } from 'raftline-client';
+        export const size: number = connect().settings('/app/', { size: 1 }).size;
+        // @ts-expect-error: a key is a string
+        export const wrong: Entry['key'] = 1;`,
+      );
+    const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
+    const args = [compiler, '--noEmit', '--strict', '--module', 'nodenext', ...files];
+    const { status, stdout } = run(process.execPath, args, directory);
+    expect(status, stdout).to.equal(0);
+  });
+
   long.it('require() loads the client in environments without ES module support, such as Jest', async () => {
     const store = await startStore();
     try {

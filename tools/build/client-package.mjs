@@ -4,6 +4,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 import { transformSync } from 'esbuild';
+import { publicTypesOf } from './public-types.mjs';
 
 const NAME = 'raftline-client';
 const ENTRY = 'dist/client/client';
@@ -72,14 +73,16 @@ function withPackage(root, use) {
 /** @param {string} root @param {string} directory */
 function writePackage(root, directory) {
   const code = importGraph(root, `${ENTRY}.js`);
-  const types = importGraph(root, `${ENTRY}.d.ts`);
+  const types = publicTypesOf(root, `${ENTRY}.d.ts`);
   const commonJs = [`${ENTRY}.cjs`, `${ENTRY}.d.cts`];
-  for (const file of [...code.files, ...types.files, ...commonJs]) {
+  for (const file of [...code.files, ...types.keys(), ...commonJs]) {
     mkdirSync(dirname(join(directory, file)), { recursive: true });
     // The source maps are larger than everything else, and are in the package `raftline`.
     const built = readFileSync(join(root, file), 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
     // Editors show the comments of the declarations, so those of the code are left out. Names stay, for stack traces.
-    const text = file.endsWith('.js') ? transformSync(built, COMPACT).code : withoutHelpTypes(built);
+    const text = file.endsWith('.js')
+      ? transformSync(built, COMPACT).code
+      : withoutHelpTypes(types.get(file) ?? built);
     writeFileSync(join(directory, file), /\.c?js$/.test(file) ? hideOptionalImports(text) : text);
   }
   // The client only loads the definitions. Their comments, which are most of the file, are in the package `raftline`.
@@ -165,10 +168,8 @@ function importGraph(root, entry) {
     if (name.startsWith('.')) visit(relative(root, resolve(root, dirname(from), name)));
     else if (!name.startsWith('node:')) packages.add(/^(?:@[^/]+\/)?[^/]+/.exec(name)?.[0] ?? name);
   };
-  /** @param {string} path */
-  const visit = path => {
-    // Declaration files import each other by their source names.
-    const file = path.replace(/(?<!\.d)\.ts$/, '.d.ts');
+  /** @param {string} file */
+  const visit = file => {
     if (files.has(file)) return;
     files.add(file);
     const text = readFileSync(join(root, file), 'utf8');
