@@ -72,7 +72,8 @@ function mergeMembers<Value>(
   if (object === undefined) return undefined;
 
   const base = lower.base ?? lower.source;
-  if (base !== undefined && maySealObject(base))
+  // A setting with a null default takes any value, so its members replace a secret that it cannot read.
+  if (base !== undefined && names !== 'exact' && maySealObject(base))
     return { members, object, base, secrets: secretsInValue(base.key, base.text) };
   return { members, object, base: isLowerObject ? base : undefined };
 }

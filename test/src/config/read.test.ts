@@ -174,4 +174,12 @@ describe('reading layers', () => {
       { key: '/0/db', ciphertext: secret('y') },
     ]);
   });
+
+  it('a null default does not need a secret that the members of a later layer replace', () => {
+    const lower = { ...exact({}), db: '-----BEGIN AGE ENCRYPTED FILE-----\nunreadable' };
+    const reading = read(layersOf(lower, exact({ db: { host: 'pg' } })), READERS.settings);
+    const reader = new SettingReader('db', null, undefined);
+    expect(reader.findSecrets(reading)).to.deep.equal([]);
+    expect(reader.read(reading)).to.deep.equal({ host: 'pg' });
+  });
 });
