@@ -23,6 +23,8 @@ export class Environment {
   constructor(layers: readonly Layer[], keepsCase = false) {
     this.#keepsCase = keepsCase;
     this.#reading = read(layers, READERS.env);
+    // The findings need this search. It comes first, so that its document and the variables are not in memory together.
+    this.#reading.hiddenKeys();
     for (const value of this.#reading.values()) this.sources.set(nameOf(value, keepsCase), value);
   }
 

@@ -75,6 +75,7 @@ export class Reading {
   /** The merged document. Throws a `DocumentError` if it is nested too deeply. */
   document(): Member {
     this.#document ??= merge(this.#root, interpreterOf(this.#options, this.#parseJson));
+    for (const layer of this.#layers) layer.forgetSubtrees();
     return this.#document ?? { members: new Map() };
   }
 
@@ -131,7 +132,10 @@ export class Reading {
 
   #hidersIn(layerIndex: number): ReadonlyMap<string, Hider> {
     const keeps = (value: StoredValue) => keepsKeysBelow(value, this.#options, this.#parseJson);
-    this.#hiders ??= findHiders(this.#root, this.#layers.length, keeps);
+    if (this.#hiders === undefined) {
+      this.#hiders = findHiders(this.#root, this.#layers.length, keeps);
+      for (const layer of this.#layers) layer.forgetSubtrees();
+    }
     return this.#hiders[layerIndex] as Map<string, Hider>;
   }
 }
@@ -179,5 +183,6 @@ function valuesInOrder(layer: TypedLayer): LayerEntry[] {
     if (place.value !== undefined) ranks.set(place.value.key, ranks.size);
     for (const [, member] of [...place.members()].reverse()) pending.push(member);
   }
+  layer.forgetSubtrees();
   return entries.sort((a, b) => (ranks.get(a.key) ?? -1) - (ranks.get(b.key) ?? -1));
 }

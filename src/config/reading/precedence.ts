@@ -93,7 +93,8 @@ export class Place {
 
   /** The last layer that has an object here, with its key. */
   get lastObject(): LayerKey | undefined {
-    return this.#sites.findLast(site => subtreeOf(site).members !== undefined);
+    const last = this.#sites.findLast(site => subtreeOf(site).members !== undefined);
+    return last && { layer: last.layer, key: last.key };
   }
 
   /** Looks one name up, usually without scanning the layers. */

@@ -88,6 +88,11 @@ export class TypedLayer {
     return node;
   }
 
+  /** The nodes take more memory than the entries, and a result refers to its layers for as long as it is used. */
+  forgetSubtrees(): void {
+    this.#subtrees.clear();
+  }
+
   /** The keys of the values below a key. This scans the layer. */
   keysBelow(key: string): string[] {
     const nodes = [...(this.subtreeAt(key).members?.values() ?? [])];
