@@ -17,8 +17,8 @@ import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { resolvePast } from '../changes/past.ts';
 import { type ClusterPolicy, policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
-import { documentMaskingOf, type Masking, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { IDENTITY_FLAG, identityOptionOf, tolerateDefaultIdentity } from '../keys/identity.ts';
+import { documentMaskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -74,7 +74,8 @@ a warning. With --bytes, every file gets the exact bytes of its value, and impor
 time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
 memory. If the history does not reach back to that point, nothing is exported and the exit status is 1.
 
-With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document.
+With --identity or RAFTLINE_IDENTITY, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked
+in a document.
 
 --from reads the keys from a backup file, without contacting a node.
 
@@ -163,9 +164,7 @@ async function exportAll(
   const { identity } = identityOptionOf(invocation);
   const decrypter = identity === undefined ? undefined : new Decrypter(identity);
   const decryptedKeys = decrypter?.decryptedKeys ?? [];
-  const read: EntryReader = prefix =>
-    decrypter?.decryptEach(readStored(prefix), error => tolerateDefaultIdentity(invocation, error)) ??
-    readStored(prefix);
+  const read: EntryReader = prefix => decrypter?.decryptEach(readStored(prefix)) ?? readStored(prefix);
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -188,6 +187,11 @@ async function exportAll(
     ? printLines(invocation, read, progress)
     : writeFiles(String(to), invocation, read, progress, decryptedKeys));
   if (to === undefined) warnOfOutput(decryptedKeys);
+  if (decryptedKeys.length > 0 && invocation.flags.identity === undefined)
+    printNote(
+      invocation,
+      'export: secrets are in plain text; for a backup or a copy, unset RAFTLINE_IDENTITY',
+    );
   if (leasedCount > 0 && !invocation.flags.quiet)
     printError(
       `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
@@ -210,12 +214,7 @@ async function exportDocument(
     escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
   const policies = await readPolicies();
-  const masking = (isDecrypted: boolean) =>
-    documentMaskingOf(policies, invocation.flags.reveal === true, isDecrypted);
-  const [masksPlain, masksCiphertext] = [masking(decrypts), masking(false)];
-  // The identity of RAFTLINE_IDENTITY may have left some values encrypted.
-  const isMasked: Masking = (key, value) =>
-    (mayHoldCiphertext(value) ? masksCiphertext : masksPlain)(key, value);
+  const isMasked = documentMaskingOf(policies, invocation.flags.reveal === true, decrypts);
   const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
   const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;

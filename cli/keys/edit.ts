@@ -21,7 +21,7 @@ import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program
 import { printError, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { editFile } from './editor.ts';
-import { IDENTITY_FLAG, identityOptionOf, withIdentityFallback } from './identity.ts';
+import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
 
 export const edit = clientCommand({
   name: 'edit',
@@ -70,11 +70,7 @@ every copy. A closed terminal removes that file, with your edits.
 
 async function editKey(invocation: Invocation, client: Client): Promise<number> {
   const [key = ''] = invocation.args;
-  const {
-    entry,
-    text: original,
-    review,
-  } = await withIdentityFallback(invocation, () => loadValue(client, key, identityOptionOf(invocation)));
+  const { entry, text: original, review } = await loadValue(client, key, identityOptionOf(invocation));
   const { value, mod, lease } = entry;
   if (mod === 0 && key.endsWith('/'))
     printNote(
@@ -118,10 +114,8 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
   const { args, flags } = invocation;
   for (const name of ['bytes', 'keep-lease'])
     if (flags[name]) throw new UsageError(`edit: --${name} and --format are mutually exclusive`);
-  const { identity, document } = await withIdentityFallback(invocation, async () => {
-    const options = { format, reveal: flags.reveal === true, ...identityOptionOf(invocation) };
-    return { identity: options.identity, document: await readDocument(client, args[0] ?? '', options) };
-  });
+  const options = { format, reveal: flags.reveal === true, ...identityOptionOf(invocation) };
+  const document = await readDocument(client, args[0] ?? '', options);
   checkDocumentSize(document.text);
   for (const note of describeOmissions(document)) printNote(invocation, `edit: ${note}`);
   const name = quoteIfNeeded(document.prefix);
@@ -137,7 +131,7 @@ async function editDocument(invocation: Invocation, client: Client, format: Docu
       findings = [],
       violations = [],
       warnings = [],
-    } = text === document.text ? {} : await planDocument(client, document, text, identity);
+    } = text === document.text ? {} : await planDocument(client, document, text, options.identity);
     for (const warning of warnings) printNote(invocation, `edit: ${warning}`);
     findingPrinter('edit')(findings);
     if (violations.length > 0) return rejectViolations('edit', violations);

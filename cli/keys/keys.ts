@@ -37,7 +37,7 @@ import {
 } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
-import { decryptingCommand, IDENTITY_FLAG, identityOptionOf } from './identity.ts';
+import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
 import { containsName, directoryPrefix } from './prefix.ts';
 
 const MAX_UNCONFIRMED_REMOVALS = 10;
@@ -51,7 +51,7 @@ function readMode(isStale: unknown): string | undefined {
   return isStale ? 'stale' : undefined;
 }
 
-export const get = decryptingCommand({
+export const get = clientCommand({
   name: 'get',
   about: 'prints the value of a key',
   usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale] [--identity FILE]',

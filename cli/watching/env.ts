@@ -4,12 +4,11 @@ import type { View } from '../../client/recipes/view.ts';
 import { isOutline, type Layer } from '../../src/config/read.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';
-import { decryptingCommand } from '../keys/identity.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { CHILD_COMMAND_HINT } from '../program/arguments.ts';
 import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
 import { sleep } from '../program/clock.ts';
-import { reportNoResult } from '../program/command-context.ts';
+import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
@@ -33,7 +32,7 @@ interface WatchedKeys {
   readonly report: FindingPrinter;
 }
 
-export const env = decryptingCommand({
+export const env = clientCommand({
   name: 'env',
   staysConnected: true,
   about: 'runs a command with keys as its environment',

@@ -4,10 +4,14 @@ import type { View } from '../../client/recipes/view.ts';
 import { withAnySignal } from '../../client/signals.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../files/readable-file.ts';
-import { decryptingCommand } from '../keys/identity.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { ChildCommand } from '../program/child-command.ts';
-import { printConfirmation, runUntilStopped, whenAborted } from '../program/command-context.ts';
+import {
+  clientCommand,
+  printConfirmation,
+  runUntilStopped,
+  whenAborted,
+} from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
@@ -20,7 +24,7 @@ import { TemplateRenderer } from './template-renderer.ts';
 /** Changes that follow each other within this time cause one rendering. */
 const DEBOUNCE_MS = 50;
 
-export const render = decryptingCommand({
+export const render = clientCommand({
   name: 'render',
   staysConnected: true,
   about: 'writes a file from layers of keys, or from a template',

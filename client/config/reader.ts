@@ -62,15 +62,11 @@ export class Decrypter {
     this.#identity = new Identity(identity);
   }
 
-  /** An entry that cannot be decrypted stays as it is, unless `onError` throws. */
-  async *decryptEach<Item extends Value>(
-    entries: AsyncIterable<Item>,
-    onError: (error: unknown) => void,
-  ): AsyncGenerator<Item> {
-    for await (const entry of entries) {
-      const value = entry.value && (await this.#identity.decrypt(entry.key, entry.value).catch(onError));
-      yield typeof value === 'string' ? this.#withValue(entry, value) : entry;
-    }
+  async *decryptEach<Item extends Value>(entries: AsyncIterable<Item>): AsyncGenerator<Item> {
+    for await (const entry of entries)
+      yield entry.value
+        ? this.#withValue(entry, await this.#identity.decrypt(entry.key, entry.value))
+        : entry;
   }
 
   /** Decrypts only what the policies will encrypt again when the value is written back. */

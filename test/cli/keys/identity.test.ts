@@ -39,24 +39,25 @@ long.describe(
           cluster.path('app.key'),
         ]);
         expect(out).to.include('hunter2');
-        expect(await runWith(cluster.path('app.key'), args)).to.include({ status: 0, out, err: '' });
+        const result = await runWith(cluster.path('app.key'), args);
+        expect(result).to.include({ status: 0, out });
+        expect(result.err).not.to.include('warning');
       }
     });
 
-    it('causes only a warning if it cannot decrypt a value, unlike --identity', async () => {
+    it('makes export say that a copy of the keys has plain text, and has no effect if it is empty', async () => {
+      expect((await runWith(cluster.path('app.key'), ['export'])).err).to.include('unset RAFTLINE_IDENTITY');
+      const { out, err } = await runWith('', ['export']);
+      expect(out).to.include('BEGIN AGE').and.not.include('hunter2');
+      expect(err).to.equal('');
+    });
+
+    it('fails a reader if it cannot decrypt a value, so that no application gets ciphertext', async () => {
       for (const args of [...READERS, ['edit', '/app/password'], ['edit', '/app/', '--format', 'yaml']]) {
-        const { out } = await runWith('', args);
-        const result = await runWith(cluster.path('other.key'), args);
-        expect(result, args.join(' ')).to.include({ status: 0, out });
-        expect(result.err.match(/RAFTLINE_IDENTITY: "\/app\/password" cannot be decrypted/g)).to.have.length(
-          1,
-        );
-        const explicit = await runWith(cluster.path('app.key'), [
-          ...args,
-          '--identity',
-          cluster.path('other.key'),
-        ]);
-        expect(explicit.status, args.join(' ')).not.to.equal(0);
+        const { status, out, err } = await runWith(cluster.path('other.key'), args);
+        expect(status, args.join(' ')).not.to.equal(0);
+        expect(out).not.to.include('BEGIN AGE');
+        expect(err).to.include('"/app/password" cannot be decrypted');
       }
     });
 
@@ -70,8 +71,7 @@ long.describe(
         expect(await runWith(cluster.path('other.key'), args), args[0]).to.include({ status: 0 });
     });
 
-    it('is ignored if it names no identity file, with a warning that shows no secret key', async () => {
-      const { out } = await runWith('', GET);
+    it('must name an identity file, and the error shows no secret key', async () => {
       const secretKey = readFileSync(cluster.path('app.key'), 'utf8');
       for (const value of [
         cluster.path('missing'),
@@ -80,8 +80,8 @@ long.describe(
         secretKey,
       ]) {
         const result = await runWith(value, GET);
-        expect(result).to.include({ status: 0, out });
-        expect(result.err).to.include('warning: RAFTLINE_IDENTITY').and.not.include('AGE-SECRET-KEY');
+        expect(result).to.include({ status: 2, out: '' });
+        expect(result.err).to.include('RAFTLINE_IDENTITY').and.not.include('AGE-SECRET-KEY');
       }
     });
   }),
