@@ -578,7 +578,7 @@ describe('the client-only package', function () {
       writeFileSync(
         join(directory, file),
         `import { connect, type Entry } from 'raftline-client';
-        export const size: number = connect().settings('/app/', { size: 1 }).size;
+        export const size: number = connect('localhost').settings('/app/', { size: 1 }).size;
         // @ts-expect-error: a key is a string
         export const wrong: Entry['key'] = 1;`,
       );
