@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
-import { Decrypter } from '../../client/config/reader.ts';
+import { decryptEach } from '../../client/config/secret-keys.ts';
 import { hasCode } from '../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../client/recipes/history.ts';
 import type { Finding } from '../../src/config/findings.ts';
@@ -162,9 +162,9 @@ async function exportAll(
   readPolicies: PolicyReader,
 ): Promise<number> {
   const { identity } = identityOptionOf(invocation);
-  const decrypter = identity === undefined ? undefined : new Decrypter(identity);
-  const decryptedKeys = decrypter?.decryptedKeys ?? [];
-  const read: EntryReader = prefix => decrypter?.decryptEach(readStored(prefix)) ?? readStored(prefix);
+  const decryptedKeys: string[] = [];
+  const read: EntryReader =
+    identity === undefined ? readStored : prefix => decryptEach(identity, readStored(prefix), decryptedKeys);
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'])
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);

@@ -1,8 +1,9 @@
 /* A prefix as the text of one YAML or JSON document, and back. `export`, `edit` and the console share it. */
 
 import { createHash } from 'node:crypto';
-import type { Client } from '../../client/client.ts';
-import { Decrypter, loadPrefix } from '../../client/config/reader.ts';
+import type { Client, Entry } from '../../client/client.ts';
+import { decryptForEditing } from '../../client/config/reader.ts';
+import { loadStateAt } from '../../client/config/states.ts';
 import { isOutline, layerOf, READERS, read } from '../../src/config/read.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -129,10 +130,10 @@ export async function readDocument(
     shape: shapeOfPrefix(policies, prefix),
     isMasked: documentMaskingOf(policies, reveal, identity !== undefined),
   };
-  const decrypter = identity === undefined ? undefined : new Decrypter(identity);
-  const shown: StoredEntry[] = [];
-  for (const entry of entries) shown.push((await decrypter?.decryptForEditing(entry, policies)) ?? entry);
-  const isDecrypted = decrypter !== undefined && decrypter.decryptedKeys.length > 0;
+  const shown: Entry[] = [];
+  for (const entry of entries)
+    shown.push(identity ? { ...entry, value: await decryptForEditing(identity, policies, entry) } : entry);
+  const isDecrypted = shown.some(({ value }, index) => value !== entries[index]?.value);
   return { ...(await documentOf(prefix, shown, view)), prefix, format, version, isDecrypted };
 }
 
@@ -145,11 +146,11 @@ export function checkDocumentSize({ length }: string): void {
 export async function readPrefix(
   client: Client,
   prefix: string,
-): Promise<{ readonly rev: number; readonly version: string; readonly entries: readonly StoredEntry[] }> {
-  const { rev, entries } = await loadPrefix(client, prefix);
+): Promise<{ readonly version: string; readonly entries: readonly Entry[] }> {
+  const entries = [...(await loadStateAt(client, prefix, prefix, 0)).entries.values()];
   const hash = createHash('sha256');
   for (const { key, mod, lease } of entries) if (lease === undefined) hash.update(JSON.stringify([key, mod]));
-  return { rev, version: hash.digest('hex'), entries };
+  return { version: hash.digest('hex'), entries };
 }
 
 /** Rejects with CONFLICT if the prefix has changed since its document was read. */

@@ -186,7 +186,12 @@ With --ttl, the key expires after that time unless it is set again.
       // An extra read is cheaper than a redundant write.
       const entry = await context.client.get(key);
       const isSame =
-        entry.value === value || (await isStoredEncrypted(invocation, context.client, key, entry, value));
+        entry.value === value ||
+        (await isEncryptedFormOf(
+          context.client,
+          { key, stored: entry.value ?? '', value },
+          identityOptionOf(invocation),
+        ));
       // Skip the write only if the lease is the same too, because a different lease changes when the key expires.
       if (isSame && entry.lease === lease && ttl === undefined) {
         if (json) await print(JSON.stringify(entry));
@@ -215,19 +220,6 @@ With --ttl, the key expires after that time unless it is set again.
     return 0;
   },
 });
-
-async function isStoredEncrypted(
-  invocation: Invocation,
-  client: Client,
-  key: string,
-  entry: Entry,
-  value: string,
-): Promise<boolean> {
-  const { identity } = identityOptionOf(invocation);
-  return (
-    identity !== undefined && isEncryptedFormOf(client, identity, { key, stored: entry.value ?? '', value })
-  );
-}
 
 /** Like `client.set` with a `ttl`, but `write` sends the request, so that `--json` can print its reply. */
 async function writeWithTtl(

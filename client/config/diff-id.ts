@@ -1,10 +1,9 @@
 import type { Version, Write } from '../../src/config/plan.ts';
 import { comparableValue } from '../../src/document/outline-changes.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
-import { ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext } from '../recipes/context.ts';
-import { listPolicies } from '../recipes/policies.ts';
+import { loadPolicies } from './target.ts';
 
 /** 128 bits. With a shorter id, someone who can edit the source could search for a collision. */
 export const DIFF_ID_LENGTH = 32;
@@ -19,7 +18,7 @@ export async function diffIdOf(
   writes: readonly Write[],
   options: CallOptions,
 ): Promise<string> {
-  const policies = (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
+  const policies = await loadPolicies(context, options);
   const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
   let needsSalt = false;
   for (const { key, before, after } of writes) {

@@ -1,6 +1,5 @@
 import type { Finding } from '../../src/config/findings.ts';
-import type { PlanPolicy, Version } from '../../src/config/plan.ts';
-import { plan } from '../../src/config/plan.ts';
+import { type PlanPolicy, plan, type Version } from '../../src/config/plan.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { readState } from '../recipes/key-state.ts';
 import type { Entry } from '../results.ts';

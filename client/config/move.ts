@@ -1,7 +1,6 @@
 import { partitionPoint } from '../../src/collections/partition-point.ts';
 import type { Finding } from '../../src/config/findings.ts';
-import type { Plan, Version, Write } from '../../src/config/plan.ts';
-import { plan } from '../../src/config/plan.ts';
+import { type Plan, plan, type Version, type Write } from '../../src/config/plan.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';

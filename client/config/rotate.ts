@@ -1,6 +1,5 @@
 import type { Finding } from '../../src/config/findings.ts';
-import type { Version } from '../../src/config/plan.ts';
-import { plan } from '../../src/config/plan.ts';
+import { plan, type Version } from '../../src/config/plan.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { encryptedParts, recipientsOf } from '../../src/document/encrypted.ts';
 import { excerpt } from '../../src/wire/text.ts';

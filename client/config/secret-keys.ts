@@ -18,7 +18,7 @@ import { valueFieldsOf } from '../encryption/value-fields.ts';
 import { ClientError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
-import { contextOfClient } from './target.ts';
+import { contextOfClient, type IdentityOption } from './target.ts';
 
 export function createIdentity(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
   return generateKeyPair();
@@ -28,12 +28,27 @@ export function decryptEntry(identity: string, key: string, entry: Entry): Promi
   return new Identity(identity).decryptAll(entry, key);
 }
 
+/** Adds the keys that were encrypted to `decryptedKeys`. */
+export async function* decryptEach<Item extends Pick<Entry, 'key' | 'value'>>(
+  identity: string,
+  entries: AsyncIterable<Item>,
+  decryptedKeys: string[],
+): AsyncGenerator<Item> {
+  const decrypter = new Identity(identity);
+  for await (const entry of entries) {
+    const value = entry.value && (await decrypter.decrypt(entry.key, entry.value));
+    if (value !== entry.value) decryptedKeys.push(entry.key);
+    yield value === entry.value ? entry : { ...entry, value };
+  }
+}
+
 /** Whether `stored` is the properly encrypted form of `value`. */
 export async function isEncryptedFormOf(
   client: Client,
-  identity: string,
   { key, stored, value }: { readonly key: string; readonly stored: string; readonly value: string },
+  { identity }: IdentityOption,
 ): Promise<boolean> {
+  if (identity === undefined) return false;
   return new Identity(identity).isStored(await policiesAround(client, [key]), key, stored, value);
 }
 

@@ -1,4 +1,4 @@
-import { armouredParts, isArmoured, mayHoldCiphertext } from '../../src/config/secrets.ts';
+import { armouredParts, isArmoured, isContainer, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import {
   type EncryptionPolicy,
   encryptedParts,
@@ -6,7 +6,7 @@ import {
   replaceParts,
   type ValuePart,
 } from '../../src/document/encrypted.ts';
-import { isJsonList, isJsonObject } from '../../src/document/json-members.ts';
+import { isJsonObject } from '../../src/document/json-members.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
@@ -122,7 +122,7 @@ export class Identity {
       if (!mayHoldCiphertext(part.text) || (part.span !== undefined && !isArmoured(part.text))) continue;
       // An object keeps its encrypted members when a later policy encrypts it as a whole.
       const outer = isArmoured(part.text) ? await this.#decryptFile(key, part) : part.text;
-      const hasMembers = part.span === undefined && (isJsonObject(outer) || isJsonList(outer));
+      const hasMembers = part.span === undefined && isContainer(outer);
       const text = hasMembers ? await this.decrypt(key, outer) : outer;
       replacements.push({ ...part, text, isJson: part.span !== undefined && parseJson(text) !== undefined });
     }

@@ -110,7 +110,7 @@ export function leavesOf(
 }
 
 /** The leaves one by one. If their keys turn out to be too long, the last is the whole value. */
-export function* eachLeafOf(key: string, value: string | null | undefined): Generator<ValuePart, void> {
+function* eachLeafOf(key: string, value: string | null | undefined): Generator<ValuePart, void> {
   if (typeof value !== 'string' || isOutline(key, value)) return;
   if (!isContainer(value)) return yield { key, text: value };
   let keyChars = 0;

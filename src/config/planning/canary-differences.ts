@@ -9,7 +9,7 @@ import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf, rootKeyOf } from '../../document/paths.ts';
 import { type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
 import { layerOf, type Member, membersOf, READERS, type ReadOptions, read } from '../read.ts';
-import { overriddenProperties } from '../reading/property-names.ts';
+import { findOverriddenInSpring, listProperties } from '../reading/property-names.ts';
 import { type Change, nullsOf, type ResolvedChange } from './merge-outlines.ts';
 import type { PlanFinding } from './warnings.ts';
 
@@ -147,7 +147,8 @@ function staleProperties(prefix: string, change: Change, writes: ResolvedChange[
   const candidates = staying.filter(key => overlapsSource(propertyPathOf(key)));
   const [current, goal] = partsNear(candidates, change, propertyPathOf);
   const copied = new Map([...goal].filter(([key]) => !keeps(key)));
-  const overridden = overriddenProperties(documentOf(prefix, [current, copied], READERS.properties));
+  const properties = listProperties(documentOf(prefix, [current, copied], READERS.properties));
+  const overridden = [...findOverriddenInSpring(properties)];
   return [...new Set(overridden.map(({ source }) => source.key))].filter(mayBeStale);
 }
 

@@ -17,8 +17,7 @@ import { copyOuterOutlines, type ListedMember, OutlineIndex } from '../../docume
 import { rootKeyOf } from '../../document/paths.ts';
 import type { Draft, MoveGoal, Target, Write } from './goals.ts';
 import { withOrder } from './member-order.ts';
-import type { HiddenKey } from './warnings.ts';
-import { findingsOfHidden } from './warnings.ts';
+import { findingsOfHidden, type HiddenKey } from './warnings.ts';
 
 export function planMove(target: Target, goal: MoveGoal): Draft {
   const { base, entries } = target;

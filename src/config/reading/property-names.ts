@@ -33,10 +33,6 @@ const LIST_INDEX = /^\[(?:0|[1-9]\d*)\]$/;
 export const SPRING_IDS = [relaxedIdOf, mapKeyIdOf];
 
 /** The properties that a later layer overrides for Spring, from another path. */
-export function overriddenProperties(document: Member): Property[] {
-  return [...findOverriddenInSpring(listProperties(document))];
-}
-
 export function findOverriddenInSpring(all: readonly Property[]): Set<Property> {
   return new Set(SPRING_IDS.flatMap(idOf => [...findOverridden(all, idOf)]));
 }
