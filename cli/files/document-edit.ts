@@ -9,7 +9,7 @@ import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
 import { findViolations, plannedWritesOf } from '../changes/violations.ts';
 import { SettingsError } from './formats/tree.ts';
-import { checkDocumentSize, type DocumentOrigin, hasName, readUnchanged } from './prefix-document.ts';
+import { checkDocumentSize, checkUnchanged, type DocumentOrigin, hasName } from './prefix-document.ts';
 import { KEPT_VALUE, parseSettings, rejectKeptValue, violationOf } from './settings.ts';
 
 /** The differences of the plan are not masked. */
@@ -37,7 +37,7 @@ export async function planDocument(
   const policies = await policiesOf(client);
   const document = await loadDocument(client, prefix, hasName, { identity }).finally(() =>
     // The plan detects only the conflicts after its own revision.
-    readUnchanged(client, origin),
+    checkUnchanged(client, origin),
   );
   const stored = document.texts;
   const settings = await parseSettings(text, format, {

@@ -154,16 +154,9 @@ export async function readPrefix(
 }
 
 /** Rejects with CONFLICT if the prefix has changed since its document was read. */
-export async function readUnchanged(
-  client: Client,
-  { prefix, version }: DocumentOrigin,
-): ReturnType<typeof readPrefix> {
-  const state = await readPrefix(client, prefix);
-  if (state.version === version) return state;
-  return rejectRequest(
-    'CONFLICT',
-    `${excerpt(prefix)} has changed since it was opened, so nothing was written`,
-  );
+export async function checkUnchanged(client: Client, { prefix, version }: DocumentOrigin): Promise<void> {
+  if ((await readPrefix(client, prefix)).version === version) return;
+  rejectRequest('CONFLICT', `${excerpt(prefix)} has changed since it was opened, so nothing was written`);
 }
 
 export function hasName(path: string): boolean {

@@ -158,8 +158,8 @@ export class View {
   ): Promise<{ result: Result; saveCache: (notes?: ReaderNotes) => void }> {
     this.#reader = reader;
     for (;;) {
-      const { result, targets } = traceLookups(reader, id => {
-        const feed = this.#feeds.get(id);
+      const { result, targets } = traceLookups(reader, target => {
+        const feed = this.#feeds.get(idOfTarget(target));
         return feed?.isLoaded ? feed.entries : undefined;
       });
       const isClosed = this.#stopController.signal.aborted;
@@ -414,13 +414,7 @@ export class View {
     const file = this.#file as CacheFile;
     const { sections, notes, ...confirmation } = saved;
     const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
-    const revealedById = new Map(
-      [...entriesById].map(([id, entries]) => [
-        id,
-        new Map(entries.map(entry => [entry.key, this.#secrets?.reveal(entry) ?? entry])),
-      ]),
-    );
-    const { targets } = traceLookups(this.#reader, id => revealedById.get(id));
+    const { targets } = traceLookups(this.#reader, lookupIn(sections, this.#secrets));
     if (!hasTargets(saved, [...targets.values()])) {
       file.warnOfOtherTargets();
       return false;
@@ -443,11 +437,11 @@ export class View {
   }
 }
 
-function lookupIn(sections: readonly SavedSection[]): EntryLookup {
+function lookupIn(sections: readonly SavedSection[], secrets?: ViewSecrets): EntryLookup {
   const entriesById = new Map(
     sections.map(({ target, entries }) => [
       idOfTarget(target),
-      new Map(entries.map(entry => [entry.key, entry])),
+      new Map(entries.map(entry => [entry.key, secrets?.reveal(entry) ?? entry])),
     ]),
   );
   return target => entriesById.get(idOfTarget(target));
@@ -456,13 +450,12 @@ function lookupIn(sections: readonly SavedSection[]): EntryLookup {
 /** Calls a reader, and records what it looks up, by id. */
 function traceLookups<Result>(
   reader: (entriesOf: EntryLookup) => Result,
-  entriesOf: (id: string) => ReadonlyMap<string, Entry> | undefined,
+  entriesOf: EntryLookup,
 ): { result: Result; targets: ReadonlyMap<string, WatchTarget> } {
   const targets = new Map<string, WatchTarget>();
   const result = reader(target => {
-    const id = idOfTarget(target);
-    targets.set(id, target);
-    return entriesOf(id);
+    targets.set(idOfTarget(target), target);
+    return entriesOf(target);
   });
   return { result, targets };
 }

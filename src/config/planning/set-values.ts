@@ -2,9 +2,9 @@
 
 import { isPinned } from '../../document/encrypted.ts';
 import { isOutline } from '../../document/outline.ts';
-import { OutlineIndex } from '../../document/outline-index.ts';
 import { PathPatterns } from '../../document/path-patterns.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
+import { layerOf, READERS, read } from '../read.ts';
 import { SecretKeeper } from '../secrets/keep-secrets.ts';
 import { hasEncryptedPart, mayHoldCiphertext } from '../secrets.ts';
 import { reviewPromotion } from './canary-differences.ts';
@@ -67,18 +67,12 @@ function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>
 /** An editor does not show the keys that a value of an exact document hides. They stay as long as that value does. */
 function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal {
   if (goal.kind !== 'edit' || goal.isVerbatim) return goal;
-  const index = new OutlineIndex(unleasedTextsOf(entries));
-  const hides = (key: string) =>
-    key.startsWith(base) &&
-    index.values.has(key) &&
-    (index.isExactAt(key) || index.directories.has(`${key}/`));
-  const stays = (key: string) => goal.values.has(key) || goal.keeps?.(key) === true;
-  const hidden = new Set(
-    [...index.values.keys()].filter(key => {
-      const hiddenBy = [...index.parentsOf(key)].findLast(hides);
-      return hiddenBy !== undefined && stays(hiddenBy);
-    }),
+  const shown = [...unleasedTextsOf(entries)].flatMap(([key, value]) =>
+    key.startsWith(base) ? { key, value } : [],
   );
+  const hiders = read([layerOf(base, shown)], READERS.export).hiddenKeys();
+  const stays = (key: string) => goal.values.has(key) || goal.keeps?.(key) === true;
+  const hidden = new Set([...hiders].flatMap(([key, hiddenBy]) => (stays(hiddenBy) ? key : [])));
   return { ...goal, keeps: key => hidden.has(key) || goal.keeps?.(key) === true };
 }
 
