@@ -15,6 +15,7 @@ export type WorkKind = 'lasting' | 'brief' | 'urgent';
 
 /** Lasting work leaves this fraction of the heap, so that the requests that end it find room, and no client is closed. */
 const SPARE_RATIO = 1 / 64;
+const MAX_SPARE_BYTES = 64 * 1_048_576;
 /** Reading the size of the heap costs a good part of what a small request does. */
 const ADMISSIONS_PER_CHECK = 32;
 
@@ -29,7 +30,7 @@ export class HeapGuard {
   #uncheckedCount = 0;
 
   constructor(heapBytes: number, isCrowded: () => boolean, growthBytes: () => number = () => 0) {
-    this.spareBytes = SPARE_RATIO * heapBytes;
+    this.spareBytes = Math.min(SPARE_RATIO * heapBytes, MAX_SPARE_BYTES);
     this.#isCrowded = isCrowded;
     this.#growthBytes = growthBytes;
   }

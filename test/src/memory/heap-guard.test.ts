@@ -40,6 +40,11 @@ describe(
       expect(admitted).to.eql([KINDS, ['brief', 'urgent'], ['urgent']]);
     });
 
+    it('a guard for an unlimited heap asks for bounded spare room', () => {
+      leaveRoom(100 * MB);
+      expect(new HeapGuard(Number.POSITIVE_INFINITY, () => true).admit('lasting')).to.equal(true);
+    });
+
     it('without a crowd, nothing is rejected and the heap is not measured', () => {
       leaveRoom(NONE);
       const guard = createGuard(false);
