@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
 import { type Layer, mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
+import { parentsOf } from '../../src/document/paths.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';
@@ -104,8 +105,9 @@ export function settings<Values extends object>(
 
   /** The settings that these keys may affect. */
   function readersOf(keys: readonly string[]): ReadonlyMap<string, SettingReader> {
+    // The key `a/b` has the paths `a` and `a/b`.
     const paths = directories.flatMap(prefix =>
-      keys.flatMap(key => (key.startsWith(prefix) ? pathsOf(key.slice(prefix.length)) : [])),
+      keys.flatMap(key => (key.startsWith(prefix) ? parentsOf(`${key.slice(prefix.length)}/`) : [])),
     );
     if (paths.some(mayAffectAnyMember)) return readers;
     const names = [...new Set(paths)].flatMap(path => namesByPath.get(path) ?? []);
@@ -162,11 +164,6 @@ function directoriesOf(prefixes: string | readonly string[]): string[] {
     throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'prefix' });
   }
   return list.map(prefix => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`));
-}
-
-/** `a/b/c` has the paths `a`, `a/b` and `a/b/c`. */
-function pathsOf(name: string): string[] {
-  return name.split('/').map((_, index, parts) => parts.slice(0, index + 1).join('/'));
 }
 
 /** Rejects a default from which no type can be inferred. */
