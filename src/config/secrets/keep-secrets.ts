@@ -110,8 +110,8 @@ export class SecretKeeper {
     const { policies } = this.#target;
     const byPosition = new Map(stored.map(item => [item.key, item]));
     // Without --prune, a file may have only the members that it changes.
+    const stays = ({ key }: ValuePart) => !this.#goal.values.has(key) && !this.#goal.removes?.(key);
     const completed = wanted.map(item => {
-      const stays = ({ key }: ValuePart) => !this.#goal.values.has(key) && !this.#goal.removes?.(key);
       const { leaves = [], strings = [] } = byPosition.get(item.key) ?? {};
       return {
         ...item,
@@ -121,11 +121,17 @@ export class SecretKeeper {
     });
     const matches = matchItems(policies, inOrderOf(completed, stored), inOrderOf(completed, completed));
     const matched = new Set(matches.map(index => stored[index ?? -1]));
+    const mayStay = ({ key, leaves }: ListItem) => {
+      const secrets = leaves.filter(leaf => isSecret(policies, leaf));
+      // A secret that was set before the first import has no item yet.
+      if (secrets.length === leaves.length) return true;
+      // Without a name, the item may only have changed. An import without --keep-secrets would not remove these either.
+      return secrets.every(stays) && !leaves.some(leaf => leaf.key.slice(key.length + 1) === 'name');
+    };
     for (const [index, item] of wanted.entries()) {
       const [match, old] = [stored[matches[index] ?? -1], byPosition.get(item.key)];
       if (match !== undefined) yield [match, item];
-      // A secret that was set before the first import has no item yet.
-      else if (!matched.has(old) && old?.leaves.every(leaf => isSecret(policies, leaf))) {
+      else if (old !== undefined && !matched.has(old) && mayStay(old)) {
         this.#report('secret-misplaced', old.leaves);
         yield [old, item];
       }

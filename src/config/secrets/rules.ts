@@ -4,6 +4,7 @@
  */
 
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
+import { isOutline } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { isSensitive } from '../../document/sensitive.ts';
@@ -14,6 +15,7 @@ import {
   filledKeysOf,
   hasEncryptedPart,
   isBlankText,
+  isContainer,
   isEncryptedAgain,
   leavesOf,
   looksSecret,
@@ -97,8 +99,15 @@ function* replacedSecrets({ goal, policies, writes, draft }: Change): Iterable<S
     ...next.flatMap(({ key, text }) => (isCiphertext(text) && !oldTexts.has(text) ? key : [])),
     ...draft.findings.flatMap(({ code, keys }) => (code === 'secret-unmatched' ? keys : [])),
   ]);
-  const keys = old.flatMap(({ key, text }) => (texts.has(text) || explained.has(key) ? [] : key));
-  yield { code: 'secret-replaced', keys };
+  for (const { key, before } of writes) {
+    const gone = filledSecretsOf(policies, key, before).filter(({ text }) => !texts.has(text));
+    const keys = gone.map(secret => secret.key).filter(name => !explained.has(name));
+    yield { code: 'secret-replaced', keys, jsonKey: jsonKeyOf(key, before) };
+  }
+}
+
+function jsonKeyOf(key: string, version: Version | undefined): string | undefined {
+  return isContainer(version?.value ?? '') && !isOutline(key, version?.value) ? key : undefined;
 }
 
 /** Such a file has a blank or a null where there is no secret to keep. */
@@ -108,11 +117,11 @@ function* emptySecrets({ goal, policies, writes }: Change): Iterable<SecretFindi
     ...leavesOf(key, version?.value, ({ text }) => ['', 'null'].includes(text.trim())).map(leaf => leaf.key),
     ...nullsOf(new OutlineIndex([[key, version?.value ?? '']])),
   ];
-  const keys = writes.flatMap(({ key, before, after }) => {
+  for (const { key, before, after } of writes) {
     const known = new Set(blanksOf(key, before));
-    return blanksOf(key, after).filter(name => !known.has(name) && isSensitive(policies, name));
-  });
-  yield { code: 'secret-empty', keys };
+    const keys = blanksOf(key, after).filter(name => !known.has(name) && isSensitive(policies, name));
+    yield { code: 'secret-empty', keys, jsonKey: jsonKeyOf(key, after) };
+  }
 }
 
 /** A promotion or a rollback leaves a secret out, and the target has none of its own. */
@@ -124,14 +133,14 @@ function* missingSecrets({ goal, stored, draft }: Change): Iterable<SecretFindin
     isFilled(key) ||
     !isBlankText(stored.get(key)?.value ?? '') ||
     parentsOf(key).some(parent => isCiphertext(stored.get(parent)?.value ?? ''));
-  const keys = [...(draft.skipped?.keys() ?? [])].filter(key => {
+  for (const [key, reason] of draft.skipped ?? []) {
     const value = goal.values.get(key)?.value;
     const ciphertexts = ciphertextsOf(key, value);
-    const isPlainSecret = ciphertexts.length === 0 && draft.skipped?.get(key) === 'encrypted';
+    const isPlainSecret = ciphertexts.length === 0 && reason === 'encrypted';
     const secrets = isPlainSecret ? [{ key, text: value ?? '' }] : ciphertexts;
-    return secrets.some(secret => !isBlankText(secret.text) && !isStored(secret));
-  });
-  yield { code: 'secret-missing', keys, by: goal.kind };
+    if (secrets.some(secret => !isBlankText(secret.text) && !isStored(secret)))
+      yield { code: 'secret-missing', keys: [key], by: goal.kind, isJson: isContainer(value ?? '') };
+  }
 }
 
 /** A secret such as `db[0].password` is left alone, while another item takes that position. */

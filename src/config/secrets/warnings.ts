@@ -4,9 +4,10 @@ import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 type Facts =
   | { readonly code: 'secret-unmatched' }
   | { readonly code: 'secret-misplaced' }
-  | { readonly code: 'secret-replaced' }
-  | { readonly code: 'secret-empty' }
-  | { readonly code: 'secret-missing'; readonly by: 'promote' | 'rollback' }
+  // If the secrets are members of a JSON value, a command must name the key of that value.
+  | { readonly code: 'secret-replaced'; readonly jsonKey: string | undefined }
+  | { readonly code: 'secret-empty'; readonly jsonKey: string | undefined }
+  | { readonly code: 'secret-missing'; readonly by: 'promote' | 'rollback'; readonly isJson: boolean }
   | { readonly code: 'secret-lost'; readonly by: 'import' | 'copy' | 'edit' }
   | { readonly code: 'secret-exposed'; readonly into: string }
   | { readonly code: 'secret-copied'; readonly into: readonly string[] }
@@ -25,7 +26,10 @@ export type SecretFinding = Facts & { readonly keys: readonly string[] };
 
 /** A classic recipient has 62 characters, and a post-quantum one about 2,000. */
 const MAX_SHOWN_CHARS = 62;
-const RESTORE = 'raftline rollback KEY --rev REV --include-encrypted';
+
+function restoreCommandOf(key?: string): string {
+  return `raftline rollback ${key ? quoteKey(key) : 'KEY'} --rev REV --include-encrypted`;
+}
 
 function listSecrets(keys: readonly string[]): string {
   return `${keys.length === 1 ? 'secret' : 'secrets'} ${listKeys(keys)}`;
@@ -33,22 +37,22 @@ function listSecrets(keys: readonly string[]): string {
 
 export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'secret-unmatched': ({ keys }) =>
-    `this drops the ${listSecrets(keys)}, because no list item in the file matches the stored item one to one; if the item still exists, set its secret again, and give each item a unique "name"`,
+    `this drops the ${listSecrets(keys)}, because no list item in the file matches the item that was stored there one to one; unless you have removed that item, import its secret again, and give each item a unique "name"`,
   'secret-misplaced': ({ keys }) =>
-    `this leaves the ${listSecrets(keys)} in place, but the list item there is not the one that was stored; if the item needs another secret, store that with raftline set`,
-  'secret-replaced': ({ keys }) =>
-    `the text of the file replaces the stored ${listSecrets(keys)}; leave a placeholder blank in the file, and restore a secret with ${RESTORE}`,
-  'secret-empty': ({ keys }) =>
-    `this creates the empty ${listSecrets(keys)}, which readers will use, even over a lower layer; store a value with raftline set or edit, or remove the blank from the file and the store`,
-  'secret-missing': ({ keys, by }) =>
+    `this leaves the ${listSecrets(keys)} in place, but the list item there may not be the one that was stored; if the item needs another secret, store that with raftline set`,
+  'secret-replaced': ({ keys, jsonKey }) =>
+    `the text of the file replaces the stored ${listSecrets(keys)}; if it is a placeholder, leave it blank, find the previous revision with raftline history, and run ${restoreCommandOf(jsonKey)}`,
+  'secret-empty': ({ keys, jsonKey }) =>
+    `this creates the empty ${listSecrets(keys)}, which readers will use, even over a lower layer; store a value with raftline ${jsonKey ? `edit ${quoteKey(jsonKey)}` : 'set'}, or remove the blank from the file and the store`,
+  'secret-missing': ({ keys, by, isJson }) =>
     by === 'promote'
-      ? `the target lacks a secret in ${listKeys(keys)}, which a promotion does not copy; give it a value of its own with raftline set KEY -`
-      : `the target lacks a secret in ${listKeys(keys)}, which this rollback does not restore; restore each key with ${RESTORE}`,
+      ? `the target lacks a secret in ${listKeys(keys)}, which a promotion does not copy; ${isJson ? 'write the whole JSON value, with secrets of its own, in raftline edit KEY' : 'give it a value of its own with raftline set KEY -'}`
+      : `the target lacks a secret in ${listKeys(keys)}, which this rollback does not restore; restore each key with ${restoreCommandOf()}`,
   'secret-lost': ({ keys, by }, audience) => {
     const remedy = {
       import: 'to keep stored secrets, import with --keep-secrets',
       copy: `to keep a secret, ${audience === 'cli' ? 'name it in --exclude' : 'exclude its key'}`,
-      edit: `if that is a mistake, set the value again, or run ${RESTORE}`,
+      edit: `if that is a mistake, set the value again, or run ${restoreCommandOf()}`,
     }[by];
     return `this empties or removes the ${listSecrets(keys)}; ${remedy}`;
   },

@@ -123,7 +123,7 @@ describe(
       async () => {
         await cluster.client().set('/p/db[0]/password', 'p0');
         expect(await importText('properties', FORMATS.properties(withBlanks([A])))).to.include(
-          'is not the one that was stored',
+          'may not be the one that was stored',
         );
         expect(await stored('db[0]/password')).to.equal('p0');
       },

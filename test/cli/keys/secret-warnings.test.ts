@@ -68,6 +68,34 @@ describe('the warnings about secrets of get, set and policy set', function () {
     expect(await setRecipients('/trial/', first)).not.to.include('can still read');
   });
 
+  const importInto = (prefix: string, name: string, text: string) =>
+    errorsOf('import', cluster.write(name, text), '--prefix', prefix, '--keep-secrets');
+
+  long.it('the remedy for a secret in a list applies to the key of the whole list', async () => {
+    for (const prefix of ['/list/', '/list-copy/']) await setRecipients(prefix, first);
+    const importPassword = (password: string) =>
+      importInto('/list/', 'app.yaml', `db: [{ name: a, password: "${password}" }]`);
+    expect(await importPassword('')).to.include('raftline edit "/list/db"');
+    expect(await importPassword('hunter2')).to.equal('');
+    expect(await importPassword('changeme')).to.include('raftline rollback "/list/db" --rev');
+    expect(await errorsOf('promote', '/list/', '/list-copy/'))
+      .to.include('the whole JSON value')
+      .and.not.include('raftline set');
+  });
+
+  slow.it(
+    'without --prune, an item without a name keeps its secret when its URL changes, with a warning',
+    async () => {
+      await setRecipients('/url/', first);
+      await importInto('/url/', 'app.properties', 'db[0].url=jdbc:one\ndb[0].password=hunter2');
+      const { value } = await cluster.client().get('/url/db[0]/password');
+      expect(await importInto('/url/', 'app.properties', 'db[0].url=jdbc:one?ssl')).to.include(
+        'leaves the secret "/url/db[0]/password" in place',
+      );
+      expect(await cluster.client().get('/url/db[0]/password')).to.include({ value });
+    },
+  );
+
   slow.it('set warns of ciphertext, unless the key has it already', async () => {
     await setRecipients('/pasted/', first);
     await errorsOf('set', '/pasted/db', '{"password":"hunter2","pool":1}');

@@ -248,7 +248,9 @@ describe('the plan of a promotion', () => {
     const planned = planOf(stored, goal, [{ ...POLICY, pinned: ['host', 'port'] }]);
     expect(findingsOf(planned)).to.deep.equal([
       'pin-missing /p/port',
-      'secret-missing /p/b/password,/p/c/password,/p/longer',
+      'secret-missing /p/b/password',
+      'secret-missing /p/c/password',
+      'secret-missing /p/longer',
     ]);
     expect(describeFindings(planned.findings, 'cli').join()).not.to.include('--include-encrypted');
   });
