@@ -33,6 +33,7 @@ import { describeDrift } from './drift.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { type LayerFile, locateKey, readLayerFiles } from './layer-files.ts';
 import { type Layer, MANIFEST_FLAG, readManifest } from './manifest.ts';
+import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems } from './problems.ts';
 import { checkSchemas } from './schema-checks.ts';
 import { checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
@@ -87,10 +88,11 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     const layers = await readManifest(invocation, problems);
     const selected = selectLayers(layers, invocation.args);
     const files = await readLayerFiles(selected, problems);
+    for (const file of files.values()) checkMisspeltPatterns(file, problems);
     checkSchemas(files, problems);
     const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
     if (flags.check) {
-      for (const file of wanted) printFileWarnings(file);
+      for (const file of wanted) printFileWarnings(file, [...file.values.keys()]);
       await printConfirmation(invocation, `${formatCount(wanted.length, 'layer')} checked: no problems`);
       return 0;
     }
@@ -142,18 +144,31 @@ async function planAndShow(
   problems.stopIfAny();
   for (const plan of plans) await printLayerDiff(invocation, plan, policies);
   for (const { layer, writes, leased = [] } of plans) {
-    if (writes.length > 0) printFileWarnings(layer);
+    if (writes.length > 0)
+      printFileWarnings(
+        layer,
+        writes.map(({ key }) => key),
+      );
     for (const key of leased.filter(key => layer.values.has(key)))
-      printError(
-        `apply: warning: ${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
+      warn(
+        `${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
       );
   }
-  findingPrinter('apply')(plans.flatMap(({ findings }) => findings));
+  for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
+  // Plain secrets are reported above. Their finding advises `policy set`, which would be a change in the store.
+  findingPrinter('apply')(
+    plans.flatMap(({ findings }) => findings).filter(({ code }) => code !== 'plain-secret'),
+  );
   return plans;
 }
 
-function printFileWarnings({ source }: LayerFile): void {
-  for (const warning of source.warnings) printError(`apply: warning: ${source.path}: ${warning}`);
+function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
+  for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
+  for (const warning of describeLikelySecrets(file, keys)) warn(warning);
+}
+
+function warn(message: string): void {
+  printError(`apply: warning: ${message}`);
 }
 
 /** Resolves with the exit status. */

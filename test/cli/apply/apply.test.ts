@@ -146,6 +146,19 @@ describe(
       await expectStop(2, 'prod.yaml:2: the policy of another prefix encrypts /prod/db/host');
     });
 
+    long.it('warns once of a plain secret, and of its history when it becomes a token', async () => {
+      for (const [text, warning] of [
+        ['hunter2', 'looks like a secret'],
+        [await repo.token('hunter2'), 'was plain text'],
+      ]) {
+        repo.write({ 'canary.yaml': `apiKey: ${text}` });
+        const { out, err } = await repo.run(['apply']);
+        expect(err).to.include(`canary.yaml:1: /canary/apiKey ${warning}`);
+        expect(out + err).not.to.match(/hunter2|policy set/);
+        await repo.apply();
+      }
+    });
+
     describe('after a change in the store', () => {
       long.it('stops at other data on the first run, without showing a plain password', async () => {
         await client.set('/prod/db/password', 'hunter2');

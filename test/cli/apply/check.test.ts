@@ -191,6 +191,26 @@ describe(
       await repo.apply('--check');
     });
 
+    for (const [pattern, name, path] of [
+      ['*password', 'DB_PASSWORD', 'DB_PASSWORD'],
+      ['db.password', 'db.password', 'db/password'],
+    ] as const)
+      it(`stops at a plain ${path}, which the pattern ${pattern} nearly matches`, async () => {
+        repo.replace('raftline.yaml', '*password', pattern);
+        repo.replace('raftline.yaml', 'canary.yaml', 'app.properties');
+        repo.write({ 'app.properties': `${name}=hunter2` });
+        await expectProblem(`app.properties:1: /canary/${path} is plain text, and the pattern ${pattern}`);
+      });
+
+    it('warns of a likely secret that no pattern matches, but not of a switch', async () => {
+      repo.write({ 'common.yaml': 'size: 1\napiKey: hunter2\nusePassword: true' });
+      const { status, err } = await repo.run(['apply', '--check']);
+      expect(err)
+        .to.include('common.yaml:2: /common/apiKey looks like a secret')
+        .and.not.match(/hunter2|usePassword/);
+      expect(status).to.equal(0);
+    });
+
     slow.it('has the same settings as the JSON Schema for editors', () => {
       const schema = JSON.parse(readProjectFile('raftline.schema.json'));
       expect(schema.properties).to.have.keys('layers', ...Object.keys(SHARED_SETTINGS));
