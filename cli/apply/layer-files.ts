@@ -1,6 +1,6 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
-import { isSecretKey, resolveTokens, type SecretFault } from '../../client/config/apply/tokens.ts';
-import { type ConfigNode, isBlank } from '../../src/document/tree.ts';
+import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/config/apply/tokens.ts';
+import { type ConfigNode, isBlank, Literal } from '../../src/document/tree.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { KEPT_VALUE } from '../files/settings.ts';
@@ -26,7 +26,7 @@ export async function readLayerFiles(
     const file = { ...layer, source, values: valuesOf(layer, source, problems) };
     const bases = layer.bases.flatMap(({ prefix }) => files.get(prefix)?.source ?? []);
     checkBareNames(file, bases, problems);
-    checkInheritedBlanks(file, bases, problems);
+    checkInheritedSecrets(file, bases, problems);
     files.set(layer.prefix, file);
   }
   problems.stopIfAny();
@@ -86,7 +86,7 @@ export function describeFault({ prefix, recipients }: Layer, { key, code }: Secr
     case 'plain':
       return `${key} matches "encrypt", but is not a token; replace it with ${token}`;
     case 'blank':
-      return `${key} is a blank secret; write null if there is none, or else ${token}`;
+      return `${key} is a blank secret; use ${token}, or if there is none, remove it or write null in YAML or JSON`;
     case 'damaged':
       return `${key} has a damaged token, or quotes or other text around it; paste it again, or use ${token}`;
     case 'other-recipients':
@@ -116,22 +116,20 @@ function hasDataAt({ texts }: SourceFile, path: string): boolean {
   return Boolean(texts.get(path)) || [...texts.keys()].some(other => other.startsWith(`${path}/`));
 }
 
-/** A base without recipients may leave a secret blank, but that blank must not reach the readers of a complete layer. */
-function checkInheritedBlanks(file: LayerFile, bases: readonly SourceFile[], problems: Problems): void {
+/** A base may have a blank or a default where a complete layer has a secret. That must not reach the layer's readers. */
+function checkInheritedSecrets(file: LayerFile, bases: readonly SourceFile[], problems: Problems): void {
   if (file.isPartial || file.recipients.length === 0) return;
   for (const [index, base] of bases.entries()) {
     const later = [...bases.slice(index + 1), file.source];
     for (const [path, { node }] of base.members) {
       const key = file.prefix + path;
-      if (
-        (node === '' || isBlank(node)) &&
-        isSecretKey(file, key) &&
-        !later.some(source => overrides(source, path))
-      )
-        problems.add(
-          locateKey(file, key),
-          `${key} inherits a blank secret from ${locate(base, path)}; set it to null, or to the token from raftline secrets encrypt ${key}`,
-        );
+      const isPlain = typeof node === 'string' ? !isToken(node) : node instanceof Literal;
+      if (!isPlain || !isSecretKey(file, key) || later.some(source => overrides(source, path))) continue;
+      const kind = node === '' || isBlank(node) ? 'blank' : 'plain';
+      problems.add(
+        locateKey(file, key),
+        `${key} inherits a ${kind} secret from ${locate(base, path)}; set it to null, or to the token from raftline secrets encrypt ${key}`,
+      );
     }
   }
 }

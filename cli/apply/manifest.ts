@@ -74,6 +74,7 @@ class ManifestReader {
   readonly #problems: Problems;
   readonly #settings = new Map<string, Settings>();
   readonly #layers = new Map<string, Layer>();
+  #shared: Settings = {};
 
   constructor(source: SourceFile, problems: Problems) {
     this.#source = source;
@@ -82,7 +83,7 @@ class ManifestReader {
 
   read(): Layer[] {
     const { root } = this.#source;
-    const shared = this.#readSettings(
+    this.#shared = this.#readSettings(
       new Map([...root].filter(([name]) => name !== 'layers')),
       '',
       SHARED_SETTINGS,
@@ -95,10 +96,7 @@ class ManifestReader {
       this.#checkPrefix(prefix);
       if (!(node instanceof Map && node.has('file')))
         this.#report(pathOf(prefix), `${prefix} needs a file, as in { file: app.yaml }`);
-      this.#settings.set(prefix, {
-        ...shared,
-        ...this.#readSettings(node, `${pathOf(prefix)}/`, LAYER_SETTINGS),
-      });
+      this.#settings.set(prefix, this.#readSettings(node, `${pathOf(prefix)}/`, LAYER_SETTINGS));
     }
     this.#problems.stopIfAny();
     const layers = [...this.#settings.keys()].map(prefix => this.#layerAt(prefix, []));
@@ -174,13 +172,16 @@ class ManifestReader {
   #layerAt(prefix: string, dependants: readonly string[]): Layer {
     const known = this.#layers.get(prefix);
     if (known !== undefined) return known;
-    const settings = this.#settings.get(prefix) as Settings;
-    const { file = '', schema, partial: isPartial = false, keepVersions = DEFAULT_KEPT_VERSIONS } = settings;
+    const own = this.#settings.get(prefix) as Settings;
+    const settings = { ...this.#shared, ...own };
+    const { file = '', partial: isPartial = false, keepVersions = DEFAULT_KEPT_VERSIONS } = settings;
     const base =
       settings.base === undefined
         ? undefined
         : this.#baseOf(prefix, directoryPrefix(settings.base), dependants);
-    const { encrypt = [], recipients = base?.recipients ?? [] } = settings;
+    const { schema = base?.policy.schema, recipients = base?.recipients ?? [] } = settings;
+    // What is secret in production is also secret in a canary over it.
+    const encrypt = own.encrypt ?? [...new Set([...(this.#shared.encrypt ?? []), ...(base?.encrypt ?? [])])];
     // Such a pattern would match nothing, and so leave its secret unprotected.
     for (const pattern of encrypt.filter(pattern => pattern.startsWith(prefix)))
       this.#report(pathOf(prefix), `patterns are relative to their layer; remove ${prefix} from ${pattern}`);

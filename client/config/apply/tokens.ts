@@ -77,6 +77,11 @@ export function resolveTokens(
   return { value: resolved, faults: [...faults].map(([key, code]) => ({ key, code })) };
 }
 
+/** It may still be damaged. */
+export function isToken(text: string): boolean {
+  return TOKEN_FRAGMENT.test(text);
+}
+
 export function isSecretKey(policy: EncryptionPolicy, key: string): boolean {
   return encryptsKey([policy], key);
 }
@@ -119,7 +124,7 @@ export async function rotateToken(
 
 function tokenPartsOf(key: string, value: string): ValuePart[] {
   return leavesOf(key, value)
-    .filter(({ text }) => TOKEN_FRAGMENT.test(text))
+    .filter(({ text }) => isToken(text))
     .map(part => ({ ...part, text: part.text.trim() }));
 }
 

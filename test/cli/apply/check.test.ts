@@ -211,6 +211,27 @@ describe(
       expect(status).to.equal(0);
     });
 
+    for (const [rule, name, text, problem] of [
+      ['a plain secret over it', 'canary.yaml', 'dsn: hunter2', 'canary.yaml:1: /canary/dsn matches'],
+      ['an invalid value over it', 'canary.yaml', 'size: 500', 'canary.yaml:1: /canary/size must be'],
+      [
+        'a placeholder in its base',
+        'common.yaml',
+        'size: 1\ndsn: hunter2',
+        'prod.yaml: /prod/dsn inherits a plain secret from common.yaml:2',
+      ],
+    ] as const)
+      it(`applies the settings of one layer to ${rule}`, async () => {
+        repo.replace('raftline.yaml', 'schema: schema.json', '');
+        repo.replace(
+          'raftline.yaml',
+          'base: /common/',
+          'base: /common/, schema: schema.json, encrypt: [dsn]',
+        );
+        repo.write({ [name]: text });
+        await expectProblem(problem);
+      });
+
     slow.it('has the same settings as the JSON Schema for editors', () => {
       const schema = JSON.parse(readProjectFile('raftline.schema.json'));
       expect(schema.properties).to.have.keys('layers', ...Object.keys(SHARED_SETTINGS));
