@@ -36,7 +36,7 @@ import { type Layer, MANIFEST_FLAG, readManifest } from './manifest.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems } from './problems.ts';
 import { checkSchemas } from './schema-checks.ts';
-import { checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
+import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
 
 type Plans = readonly LayerPlan<LayerFile>[];
 
@@ -138,6 +138,7 @@ async function planAndShow(
       `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
     );
   const policies = await policiesOf(client);
+  checkBlankFiles(plans, problems);
   checkSize(client, plans, problems);
   await checkOtherPolicies(client, plans, policies, problems);
   await checkUnselectedLayers(client, plans, layers, problems);

@@ -23,6 +23,8 @@ type Lines = Map<Parent, Map<string | number, number>>;
 export interface SourceFile {
   readonly path: string;
   readonly bytes: Buffer;
+  /** Whether it has nothing but white space, not even a comment. */
+  readonly isBlank: boolean;
   readonly root: ConfigMap;
   /** By path, such as `users/0/name`. Objects and lists are members too. */
   readonly members: ReadonlyMap<string, SourceMember>;
@@ -67,7 +69,15 @@ export async function readSourceFile(path: string, format = formatOf(path)): Pro
   });
   const root = (first?.root ?? new Map()) as ConfigMap;
   const members = new Map(membersBelow(root, '', lines));
-  return { path, bytes, root, members, texts: root.size === 0 ? new Map() : texts, warnings };
+  return {
+    path,
+    bytes,
+    isBlank: text.trim() === '',
+    root,
+    members,
+    texts: root.size === 0 ? new Map() : texts,
+    warnings,
+  };
 }
 
 export function formatOf(path: string): SettingFormat | undefined {

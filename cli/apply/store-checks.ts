@@ -24,6 +24,16 @@ export function checkSize(client: Client, plans: Plans, problems: Problems): voi
     );
 }
 
+/** A failed command such as `generate > production.yaml` leaves a blank file. */
+export function checkBlankFiles(plans: Plans, problems: Problems): void {
+  for (const { layer, changes } of plans)
+    if (layer.source.isBlank && changes.members.length > 0)
+      problems.add(
+        layer.file,
+        `the file is blank, which would remove everything under ${layer.prefix}; if you mean that, write a comment in it, or {} in JSON`,
+      );
+}
+
 /** An administrator may have set policies above or inside a layer. */
 export async function checkOtherPolicies(
   client: Client,

@@ -128,7 +128,7 @@ describe(
       await repo.apply('/common');
       expect(await policyOf('/prod/')).to.equal(undefined);
       await repo.apply('/prod/');
-      repo.write({ 'common.yaml': '', 'prod.yaml': 'size: 1' });
+      repo.write({ 'common.yaml': '{}', 'prod.yaml': 'size: 1' });
       await expectStop(2, 'with /prod/ as in the store, /prod/size is required', '/common/');
       await expectStop(2, '"" is not one of the layers', '');
     });
@@ -157,6 +157,18 @@ describe(
         expect(out + err).not.to.match(/hunter2|policy set/);
         await repo.apply();
       }
+    });
+
+    long.it('empties a layer for a file with a comment, but not for a blank one', async () => {
+      repo.write({ 'canary.yaml': '' });
+      await repo.apply();
+      repo.write({ 'canary.yaml': 'a: 1' });
+      await repo.apply();
+      repo.write({ 'canary.yaml': '\n' });
+      await expectStop(2, 'canary.yaml: the file is blank', '--overwrite');
+      repo.write({ 'canary.yaml': '# no experiment' });
+      await repo.apply();
+      expect(await client.get('/canary/a')).to.include({ value: null });
     });
 
     describe('after a change in the store', () => {
