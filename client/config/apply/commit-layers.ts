@@ -5,13 +5,15 @@
  * the run holds a lock on each layer, or one run's policies could end up with another's data.
  */
 import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { Write } from '../../../src/config/plan.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import type { Client } from '../../client.ts';
+import { localError } from '../../errors.ts';
 import { type ApplyOptions, commit, dryRun, fitsOneRevision } from '../commit.ts';
 import { DIFF_ID_LENGTH } from '../diff-id.ts';
 import { contextOfClient } from '../target.ts';
-import { MANAGED_SETTINGS } from './members.ts';
+import { flatSettingsOf, MANAGED_SETTINGS } from './members.ts';
 import type { LayerPlan } from './plan-layers.ts';
 import { lockKeyOf } from './record.ts';
 
@@ -49,6 +51,7 @@ export async function commitLayers(
   options: ApplyOptions,
   onPolicySet: (prefix: string) => void,
 ): Promise<{ readonly rev: number }> {
+  await checkPoliciesUnchanged(client, plans);
   const context = contextOfClient(client);
   const writes = writesOf(plans);
   const dataUnchanged = plans.flatMap(({ conditions }) => conditions);
@@ -75,6 +78,18 @@ export async function commitLayers(
   } finally {
     // The lease expires anyway, and this error must not replace the result.
     await lease.revoke().catch(() => {});
+  }
+}
+
+/** No condition can guard a policy, and `policy set` may have run while the user was reading the diff. */
+async function checkPoliciesUnchanged(client: Client, plans: readonly LayerPlan[]): Promise<void> {
+  const policies = await client.policies();
+  for (const { layer, storedSettings } of plans) {
+    const settings = flatSettingsOf(policies.find(({ prefix }) => prefix === layer.prefix));
+    if (!isDeepStrictEqual(settings, storedSettings))
+      throw localError('CONFLICT', `the policy of ${layer.prefix} has changed since it was compared`, {
+        op: 'txn',
+      });
   }
 }
 

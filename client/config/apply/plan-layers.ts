@@ -6,7 +6,13 @@ import type { Client } from '../../client.ts';
 import { backOff } from '../../recipes/context.ts';
 import type { Entry } from '../../results.ts';
 import { contextOfClient, loadTarget } from '../target.ts';
-import { changesBetween, flatMembersOf, flatSettingsOf, type LayerChanges } from './members.ts';
+import {
+  changesBetween,
+  type FlatMembers,
+  flatMembersOf,
+  flatSettingsOf,
+  type LayerChanges,
+} from './members.ts';
 import { driftOf, isRecorded, lockKeyOf, recordKeyOf, recordWriteOf } from './record.ts';
 
 export interface WantedLayer {
@@ -18,6 +24,7 @@ export interface WantedLayer {
 
 export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan {
   readonly layer: Layer;
+  readonly storedSettings: FlatMembers;
   readonly changes: LayerChanges;
   /** Those of `changes` that undo a change made in the store. */
   readonly drift: LayerChanges;
@@ -87,6 +94,7 @@ function planLayer<Layer extends WantedLayer>(
     ...planned,
     writes,
     layer,
+    storedSettings: stored.settings,
     changes,
     drift: driftOf(record, stored, wanted),
     appliedRev: record.mod,

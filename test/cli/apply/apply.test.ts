@@ -283,6 +283,14 @@ describe(
           }
         });
 
+      long.it('does not replace a policy that was set after the diff', async () => {
+        const run = await planRun(2, '/app/a');
+        await client.setPolicy('/app/', { recipients: [repo.recipient] });
+        const rev = await revision();
+        expect(await run().catch(error => error.code)).to.equal('CONFLICT');
+        expect(await revision()).to.equal(rev);
+      });
+
       long.it('completes a run that was killed between policies and data', async () => {
         repo.write({ 'canary.yaml': `password: ${await repo.token('hunter2')}` });
         const host = simulation().createHost('ci');
