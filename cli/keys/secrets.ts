@@ -51,6 +51,7 @@ readable with the old key.
       json: { type: 'boolean', about: 'print the result as a JSON object' },
     },
     arity: [1, 2],
+    surplusArgumentError: 'unexpected argument; a secret is read only from the prompt or standard input',
     contactsNode: ({ args, flags }) => args[0] === 'rotate' && flags.file === undefined,
   },
   {

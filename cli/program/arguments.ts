@@ -115,6 +115,8 @@ function checkArity(command: Command, positionals: readonly string[]): void {
     throw usageError(command, `missing ${missing}. Usage: ${command.usage}`);
   }
   if (positionals.length > maxArgs) {
+    if (command.surplusArgumentError !== undefined)
+      throw usageError(command, `${command.surplusArgumentError}. Usage: ${command.usage}`);
     const firstExtra = escapeInvisible(positionals[maxArgs] ?? '');
     const hint = UNICODE_DASH.test(firstExtra)
       ? `write ${firstExtra.replace(UNICODE_DASH, '--')} with two plain hyphens`

@@ -40,6 +40,8 @@ export interface Command {
   readonly hasSettings?: true;
   /** Whether a child command can follow `--` (see `childArgv`). */
   readonly takesCommand?: boolean;
+  /** Replaces the error that quotes a surplus argument, if that argument is likely to be a secret. */
+  readonly surplusArgumentError?: string;
   /** False if the invocation touches only files and so needs no login. Default: true. */
   contactsNode?(invocation: Invocation): boolean;
   /** Resolves with the exit status (see `EXIT_STATUS_HELP`). */

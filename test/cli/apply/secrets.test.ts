@@ -45,6 +45,12 @@ describe(
         expect(rest).to.deep.equal({ status: 2, out: '' });
       });
 
+    it('encrypt does not print a secret that is given as an argument', async () => {
+      const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/password', 'hunter2']);
+      expect(err).to.include('standard input').and.not.include('hunter2');
+      expect(status).to.equal(2);
+    });
+
     for (const [name, encoding, start] of [
       ['app.yaml', 'utf8', '\ufeff'],
       ['app.json', 'utf16le', '\ufeff'],
