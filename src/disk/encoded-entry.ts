@@ -8,8 +8,7 @@ let lastDecoded: { readonly entry: EncodedEntry; readonly command: unknown } | u
 
 /**
  * An entry that keeps its record outside the JavaScript heap, and decodes its command on demand. At startup a node loads
- * its whole log since the last snapshot, which can take far more memory than the running node needed. A follower
- * also keeps large entries with non-Latin text in this form.
+ * its whole log since the last snapshot, which can take far more memory than the running node needed.
  */
 export class EncodedEntry implements Entry {
   readonly index: number;

@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import { Backlog } from './backlog.ts';
-import type { DisconnectCause, FlowControl } from './flow-control.ts';
-import { ABANDONED_CALL_BYTES } from './flow-control.ts';
+import { ABANDONED_CALL_BYTES, type DisconnectCause, type FlowControl } from './flow-control.ts';
 import { Account } from './ledger.ts';
 import { type Release, ReplyQueue } from './reply-reservations.ts';
 

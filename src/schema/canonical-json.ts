@@ -1,6 +1,6 @@
 /*
- * The text by which `uniqueItems` compares values, and its cost. Each level of a value takes one stack frame here.
- * `map` and `JSON.stringify` take more for a view (see `json-view.ts`), so a verdict would depend on the free heap.
+ * The text by which `uniqueItems` compares values, and its cost. Each level of a value takes one stack frame here,
+ * since a value that overflows the stack is rejected.
  */
 
 /** Equal for equal values, whatever the order of their members. */

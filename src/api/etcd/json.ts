@@ -3,10 +3,8 @@ import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchang
 import type { Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
-
 import { problemIn, type Readiness } from '../readiness.ts';
 import { parseRequestJson } from '../request-memory.ts';
-
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
 import type { MessageType } from './codec.ts';

@@ -57,7 +57,7 @@ export function streamBackup(
   sendBackup({ text: source, ...reply }, responder, context, source);
 }
 
-/** The text of a copy of the store. A short heap takes the copy back at once, since the next entry may need its room. */
+/** The text of a copy of the store. If little heap is free, the copy is discarded, since the next entry may need its room. */
 class Source implements SnapshotStream {
   readonly #readers: StoreReaders;
   #open: { readonly frozen: FrozenStore; readonly text: SnapshotStream } | undefined;
@@ -68,7 +68,7 @@ class Source implements SnapshotStream {
     readers.add(this.release);
   }
 
-  /** Why the node has taken the copy back, if it has. */
+  /** Why the node has discarded the copy, if it has. */
   get interruption(): Failure | undefined {
     if (this.#open === undefined) return NO_MEMORY;
     return this.#open.frozen.isReleased ? FELL_BEHIND : undefined;
