@@ -1,9 +1,10 @@
 /* What a JSON text takes once it is parsed, which can be 50 times its length. `JSON.parse` cannot be stopped halfway. */
 
-/** The heap for a list or an object, for a further item, and for a name with its slots in a hash table. */
+/** The heap for a list or an object, and for a further item. */
 const CONTAINER_BYTES = 56;
 const ITEM_BYTES = 16;
-const NAME_BYTES = 64;
+/** A name with its slots in the hash table of a wide object. While that table doubles, both sizes exist. */
+const NAME_BYTES = 128;
 /** For a name such as "34", V8 allocates an array of that many elements. */
 const SMALL_INDEX_BYTES = 290;
 const SMALL_INDEX = /"(?:\d|\\u003\d){1,3}"\s*:/y;

@@ -18,7 +18,7 @@ describe('a request with very many parts', () => {
   afterEach(resetRoom);
 
   slow.it('it gets BUSY only if its parts do not fit', () => {
-    fakeRoom(bytes => bytes <= 5_000_000);
+    fakeRoom(bytes => bytes <= 8_000_000);
     expect(parse(REQUEST)).to.have.property('request');
     fakeRoom(bytes => bytes <= 1_000_000);
     expect(parse(REQUEST)).to.nested.include({ 'failure.code': 'BUSY', id: 7 });
@@ -42,7 +42,7 @@ describe('a request with very many parts', () => {
   });
 
   slow.it('names that are small integers need more room than other names', () => {
-    fakeRoom(bytes => bytes <= 10_000_000);
+    fakeRoom(bytes => bytes <= 15_000_000);
     const listOf = (name: string) => JSON.stringify(Array(50_000).fill({ [name]: 0 }));
     expect(parseRequestJson(listOf('ab'))).to.have.length(50_000);
     expect(() => parseRequestJson(listOf('34'))).to.throw('no memory');

@@ -169,10 +169,7 @@ long.describe('a large prefix on a small heap', function () {
     ))
       expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
     const names = Object.fromEntries(Array.from({ length: 360_000 }, (_, n) => [`_${n.toString(36)}`, 0]));
-    expect((await node.send({ op: 'txn', large: true, ...names })).error?.code).to.be.oneOf([
-      'BAD_REQUEST',
-      'BUSY',
-    ]);
+    expect((await node.send({ op: 'txn', large: true, ...names })).error).to.include({ code: 'BUSY' });
     // The first line of a connection may be the handshake of a peer.
     expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
   });
