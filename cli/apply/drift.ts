@@ -4,6 +4,8 @@ import type { MemberChange } from '../../client/config/apply/members.ts';
 import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
 import { tokensOfStored } from '../../client/config/apply/tokens.ts';
 import { isOutline } from '../../src/config/read.ts';
+import { isJsonList } from '../../src/document/json-members.ts';
+import { parentsOf } from '../../src/document/paths.ts';
 import { pagesOf } from '../program/command-context.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 
@@ -22,6 +24,13 @@ export async function describeDrift(client: Client, plan: LayerPlan<LayerFile>):
     const key = prefix + path;
     const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
     lines.push(`${locateKey(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
+    const list = parentsOf(key).find(parent => isJsonList(layer.values.get(parent) ?? ''));
+    if (list !== undefined && before?.key === key) {
+      lines.push(
+        `${list} is a list, which hides that key from readers; change the item in the file, and add --overwrite`,
+      );
+      continue;
+    }
     // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
     for (const token of knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [])
       lines.push(`the token of the stored ${token.key} is ${token.text}`);

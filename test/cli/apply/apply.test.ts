@@ -228,6 +228,13 @@ describe(
         expect(await expectStop(1, '/prod/password was set')).not.to.include('encrypted:');
       });
 
+      long.it('offers no token for a key that a list hides', async () => {
+        repo.write({ 'canary.yaml': `users: [{name: a, password: ${await repo.token('old')}}]` });
+        await repo.apply();
+        await client.set('/canary/users/0/password', 'hunter2');
+        expect(await expectStop(1, '/canary/users is a list, which hides')).not.to.include('encrypted:');
+      });
+
       long.it('prints the token with which a file keeps a password that was set in the store', async () => {
         await repo.apply();
         await cluster.run('set', '/canary/password', 'hunter2');
