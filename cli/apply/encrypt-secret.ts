@@ -4,17 +4,18 @@ import { createToken } from '../../client/config/apply/tokens.ts';
 import { trimName } from '../../src/document/shape.ts';
 import type { ConfigNode } from '../../src/document/tree.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { promptSecret } from '../access/access.ts';
 import { TYPED_FORMATS } from '../files/settings.ts';
 import { readStdin } from '../keys/keys.ts';
 import type { CommandContext } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
-import { print, quoteIfNeeded } from '../program/output.ts';
+import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { readSourceOf } from './layer-files.ts';
 import { type Layer, readManifest } from './manifest.ts';
 import { Problems } from './problems.ts';
-import { describeViolation, ruleBrokenBy } from './schema-checks.ts';
+import { describeViolation, hasDeclaredType, ruleBrokenBy } from './schema-checks.ts';
 import { formatOf } from './source-file.ts';
 
 const COMMAND = 'secrets encrypt';
@@ -39,6 +40,11 @@ export async function encryptSecret(invocation: Invocation, { isPrompt }: Comman
   const secret = await readSecret(key);
   const broken = ruleBrokenBy(secret, layer, place);
   if (broken !== undefined) reject(describeViolation({ ...broken, key }));
+  const isTyped = TYPED_FORMATS.includes(formatOf(layer.file) ?? 'yaml') || hasDeclaredType(layer, place);
+  if (!isTyped && parseJson(secret) !== undefined)
+    printError(
+      `${COMMAND}: warning: ${layer.file} has no types, so readers may take this secret for a number or other JSON; give ${key} the type "string" in the schema`,
+    );
   const token = await createToken(
     secret,
     layer.recipients,

@@ -19,6 +19,8 @@ import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
 
 type Values = ReadonlyMap<string, string>;
+/** The names that lead to a member. A number is an index. */
+type Place = readonly (string | number)[];
 
 /** Checks each layer on its own, as the nodes will, and then merged over its bases. */
 export function checkSchemas(files: ReadonlyMap<string, LayerFile>, problems: Problems): void {
@@ -75,18 +77,11 @@ function violationsOf(policy: SchemaPolicy, values: Values): Violation[] {
   return runToCompletion(exactViolations({ ...policy, isStandard: true }, change));
 }
 
-/** The first rule that a string breaks at a place in a layer, whatever the other members are. A number is an index. */
-export function ruleBrokenBy(
-  text: string,
-  { policy }: Layer,
-  place: readonly (string | number)[],
-): BrokenRule | undefined {
+/** The first rule that a string breaks at a place in a layer, whatever the other members are. */
+export function ruleBrokenBy(text: string, { policy }: Layer, place: Place): BrokenRule | undefined {
   if (policy.schema === undefined) return undefined;
   const { shape: root, meter } = schemaOf({ ...policy, isStandard: true });
-  const { subschemas } = place.reduce<SchemaShape>(
-    (shape, name) => (typeof name === 'string' ? shape.member(name) : shape.item(name)),
-    root,
-  );
+  const { subschemas } = shapeAtPlace(root, place);
   const node = new Document(
     '/',
     undefined,
@@ -99,6 +94,18 @@ export function ruleBrokenBy(
   const findings: Finding[] = [];
   for (const subschema of subschemas) runToCompletion(evaluation.run(subschema, node, findings));
   return findings[0];
+}
+
+export function hasDeclaredType({ policy }: Layer, place: Place): boolean {
+  if (policy.schema === undefined) return false;
+  return shapeAtPlace(schemaOf({ ...policy, isStandard: true }).shape, place).types !== undefined;
+}
+
+function shapeAtPlace(root: SchemaShape, place: Place): SchemaShape {
+  return place.reduce<SchemaShape>(
+    (shape, name) => (typeof name === 'string' ? shape.member(name) : shape.item(name)),
+    root,
+  );
 }
 
 export function describeViolation({ key, reason, rule }: Omit<Violation, 'prefix'>): string {

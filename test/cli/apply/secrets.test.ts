@@ -45,6 +45,15 @@ describe(
         expect(rest).to.deep.equal({ status: 2, out: '' });
       });
 
+    slow.it('encrypt warns of 1234 if neither the format nor the schema makes it a string', async () => {
+      repo.replace('raftline.yaml', 'canary.yaml', 'canary.env');
+      const { status, err } = await repo.run(['secrets', 'encrypt', '/canary/password'], '1234');
+      expect(err).to.include('canary.env has no types');
+      expect(status).to.equal(0);
+      repo.write({ 'schema.json': '{"properties": {"password": {"type": "string"}}}' });
+      await repo.encrypt('/canary/password', '1234');
+    });
+
     it('encrypt does not print a secret that is given as an argument', async () => {
       const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/password', 'hunter2']);
       expect(err).to.include('standard input').and.not.include('hunter2');
