@@ -133,7 +133,9 @@ export class Reading {
   #hidersIn(layerIndex: number): ReadonlyMap<string, Hider> {
     const keeps = (value: StoredValue) => keepsKeysBelow(value, this.#options, this.#parseJson);
     if (this.#hiders === undefined) {
-      this.#hiders = findHiders(this.#root, this.#layers.length, keeps);
+      // Plain trees hide nothing, so their documents need not be built.
+      const root = this.#layers.every(layer => layer.isPlainTree) ? Place.rootOf([]) : this.#root;
+      this.#hiders = findHiders(root, this.#layers.length, keeps);
       for (const layer of this.#layers) layer.forgetSubtrees();
     }
     return this.#hiders[layerIndex] as Map<string, Hider>;

@@ -12,7 +12,7 @@ import {
   parseOutline,
   recordedOrderOf,
 } from '../../document/outline.ts';
-import { rootKeyOf } from '../../document/paths.ts';
+import { parentsOf, rootKeyOf } from '../../document/paths.ts';
 import { type Shape, trimName } from '../../document/shape.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 
@@ -142,6 +142,15 @@ export class TypedLayer {
       const outline = directoryOutlinedBy(key) === undefined ? undefined : parseOutline(value);
       return outline !== undefined && recordedOrderOf(outline.values()).length > 0;
     });
+  }
+
+  /** Whether this is a directory without outlines, in which no key lies below a value of any layer. */
+  get isPlainTree(): boolean {
+    const isValue = (key: string) =>
+      this.#stack.some(layer => layer.#textOf(this.#keyIn(layer, key)) !== undefined);
+    for (const { key } of this.#layer.entries.values())
+      if (this.#isOutline(key) || parentsOf(key).some(isValue)) return false;
+    return this.prefix.endsWith('/');
   }
 
   #newDocument(): Document {
