@@ -363,9 +363,12 @@ export class Headroom {
 
   #measure(done?: () => void): void {
     this.#measurementsInProgress += 1;
+    const { snapshots } = this.#ledger.accounts;
+    const pinnedBytes = snapshots.bytes;
     this.#ledger.heap.measure(usedBytes => {
       this.#measurementsInProgress -= 1;
-      this.#onMeasured(usedBytes);
+      // The data of a snapshot that has ended meanwhile may have survived this collection.
+      this.#onMeasured(usedBytes, Math.max(0, pinnedBytes - snapshots.bytes));
       if (this.isMeasuring) this.#state = this.freeBytes < 0 ? 'full' : 'available';
       done?.();
     });
@@ -377,7 +380,7 @@ export class Headroom {
    * and the estimate is clamped to them. An increase counts only once the next collection confirms it, because objects
    * that die during a collection survive it.
    */
-  #onMeasured(usedBytes: number): void {
+  #onMeasured(usedBytes: number, releasedBytes = 0): void {
     if (this.#isBuildingStore) return;
     const {
       removals: _,
@@ -391,7 +394,7 @@ export class Headroom {
     } = this.#ledger.accounts;
     const maxBytes = usedBytes - totalBytesOf(Object.values(onHeap));
     const networkBytes = totalBytesOf([peers, connections, requests, replies, anonymous, notifications]);
-    const minBytes = maxBytes - networkBytes - (this.#scratch?.bytes ?? 0);
+    const minBytes = maxBytes - networkBytes - releasedBytes - (this.#scratch?.bytes ?? 0);
     const confirmedBytes = Math.min(minBytes, this.#lastMinBytes);
     this.#unaccountedBytes = Math.min(maxBytes, Math.max(confirmedBytes, this.#unaccountedBytes));
     this.#verifiedRuntimeBytes = Math.min(this.#verifiedRuntimeBytes, this.#runtimeBytes);

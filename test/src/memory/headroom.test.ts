@@ -8,11 +8,17 @@ const MB = 1_000_000;
 /** A heap of 1,000 MB, whose collections and measurements the test completes. */
 class ScriptedHeap extends SimHeap {
   readonly measurements: ((usedBytes: number) => void)[] = [];
+  observer: (usedBytes: number) => void = () => {};
   readonly ledger = new Ledger(this);
   readonly memory = new Headroom(this.ledger);
 
   constructor(megabytes = 1_000) {
     super(megabytes * MB);
+  }
+
+  override observe(listener: (usedBytes: number) => void): () => void {
+    this.observer = listener;
+    return super.observe(listener);
   }
 
   override measure(done: (usedBytes: number) => void): void {
@@ -51,6 +57,18 @@ describe('the memory that a node has left', () => {
     expect([memory.isMeasuring, memory.isFull]).to.eql([false, true]);
     heap.hold({ keys: 621 });
     expect(memory.isFull).to.equal(false);
+  });
+
+  it('the data of a snapshot that ends during a measurement does not count as runtime', () => {
+    heap.hold({ keys: 643, snapshots: 100 });
+    heap.hold({ keys: 600, snapshots: 0 });
+    // The observer sees the same collection, so it confirms nothing.
+    heap.observer(708 * MB);
+    heap.report(708);
+    expect({ isFull: memory.isFull, runtime: memory.usage.runtime }).to.eql({
+      isFull: false,
+      runtime: 8 * MB,
+    });
   });
 
   it('the extra bytes of a heap hold data, but no reserve for removals', () => {
