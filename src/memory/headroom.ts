@@ -156,6 +156,8 @@ export class Headroom {
    * loading a schema. So if `runtime` has grown, this measures it again, and returns `unknown` until that is done.
    */
   verifyRuntime(): 'verified' | 'unknown' {
+    // Waiting writes are checked before the `update` that acts on a measurement.
+    if (this.#hasRecovered) return 'unknown';
     const growthBytes = this.#runtimeBytes - this.#verifiedRuntimeBytes;
     if (growthBytes <= CEILING_MARGIN_RATIO * this.#capacityBytes) return 'verified';
     if (this.#measurementsInProgress === 0)
@@ -163,6 +165,10 @@ export class Headroom {
         this.#verifiedRuntimeBytes = this.#runtimeBytes;
       });
     return 'unknown';
+  }
+
+  get #hasRecovered(): boolean {
+    return this.isFull && this.freeBytes > RECOVERY_RATIO * this.#capacityBytes;
   }
 
   get #ceilingBytes(): number {
@@ -321,7 +327,7 @@ export class Headroom {
     this.#expireDiscount();
     this.#fitClientAccounts();
     const { freeBytes } = this;
-    if (this.isFull && freeBytes > RECOVERY_RATIO * this.#capacityBytes) this.#state = 'available';
+    if (this.#hasRecovered) this.#state = 'available';
     const unconfirmedBytes = this.#lastMinBytes - this.#unaccountedBytes;
     const mayBeFull =
       freeBytes < 0 || unconfirmedBytes > freeBytes + MAX_UNCONFIRMED_RATIO * this.#capacityBytes;

@@ -71,6 +71,24 @@ describe('the memory that a node has left', () => {
     });
   });
 
+  it('a write is not rejected between a measurement that finds room and the next update', () => {
+    heap.hold({ keys: 643 });
+    heap.hold({ keys: 600 });
+    heap.observer(708 * MB);
+    heap.report(708); // with the removed keys, and other garbage
+    expect({ isFull: memory.isFull, verdict: memory.verifyRuntime() }).to.eql({
+      isFull: true,
+      verdict: 'unknown',
+    });
+    heap.report(608);
+    expect(memory.verifyRuntime()).to.equal('unknown');
+    heap.hold({ keys: 600 });
+    expect({ isFull: memory.isFull, verdict: memory.verifyRuntime() }).to.eql({
+      isFull: false,
+      verdict: 'verified',
+    });
+  });
+
   it('the extra bytes of a heap hold data, but no reserve for removals', () => {
     Object.assign(heap, { extraStateBytes: 2 * MB });
     heap.hold({ keys: 643 });
