@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import type { SimHost } from '../../sim/system/host.ts';
+import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import { FIRST_STAGE_WITH_DATA } from '../../stages/stages.ts';
@@ -40,7 +41,8 @@ export class TestCluster {
   #temporaryDirectory: string | undefined;
   #dataDirectory: string | undefined;
   readonly #programs: InProcessProgram[] = [];
-  #isPinned = false;
+  /** The timing of the nodes after `bootstrapPinned`. */
+  #pinnedTiming: { electionTicks: number } | undefined;
   readonly #nodes = new Map<string, TestNode>();
   readonly #clients = new Map<Client, SimHost | undefined>();
 
@@ -88,8 +90,9 @@ export class TestCluster {
     optionsOf: (id: string) => TestNodeOptions = () => ({}),
   ): Promise<void> {
     const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`);
-    for (const id of ids) await this.start(id, { timing: PINNED_TIMING, ...optionsOf(id) });
-    this.#isPinned = true;
+    const timing = { ...PINNED_TIMING };
+    for (const id of ids) await this.start(id, { timing, ...optionsOf(id) });
+    this.#pinnedTiming = timing;
     await this.initialise('n1');
     await addVoters(
       ids.map(id => this.node(id)),
@@ -345,17 +348,18 @@ export class TestCluster {
   }
 
   /** A pinned leader that hands over to a node that is stopping too would wait for that node for minutes. */
-  async #stopFollowers(): Promise<void> {
-    this.#isPinned = false;
+  async #stopFollowers(timing: { electionTicks: number }): Promise<void> {
+    this.#pinnedTiming = undefined;
     await Promise.all(this.ids.filter(id => id !== 'n1').map(id => this.stop(id)));
     if (this.node('n1').state === 'running') await this.request('n1', { op: 'ping' }); // it has seen them leave
+    timing.electionTicks = DEFAULT_TIMING.electionTicks; // behind a proxy, it may not have yet
   }
 
   /** Stops everything, and removes the data. The cluster can then be used again from the start. */
   async close(): Promise<void> {
     this.#repairNetwork();
     await this.#closeClients();
-    if (this.#isPinned) await this.#stopFollowers();
+    if (this.#pinnedTiming !== undefined) await this.#stopFollowers(this.#pinnedTiming);
     await Promise.all([...this.#nodes.values()].map(node => node.stop()));
     this.#nodes.clear();
     this.env = {};
