@@ -4,6 +4,8 @@ import { hasRoom } from './room.ts';
 
 /** The heap is checked each time that the result has grown by this much. */
 const CHECK_INTERVAL_BYTES = 1_000_000;
+/** Loading stops this far below the limit, at which the node would end its backups and long reads, and this one too. */
+const SPARE_BYTES = 4 * CHECK_INTERVAL_BYTES;
 /** About what one subschema, or one position in the text, takes while a schema is read. */
 const PART_BYTES = 400;
 
@@ -24,7 +26,7 @@ export class LoadGuard {
     this.#uncheckedBytes += bytes;
     if (this.#uncheckedBytes < CHECK_INTERVAL_BYTES) return;
     this.#uncheckedBytes = 0;
-    if (!hasRoom(CHECK_INTERVAL_BYTES)) throw new NoRoomError('schema');
+    if (!hasRoom(SPARE_BYTES)) throw new NoRoomError('schema');
   }
 }
 
