@@ -28,6 +28,8 @@ export abstract class Exchange extends CallFlow {
   handler: ExchangeHandler | undefined;
   /** Whether the request is complete. */
   hasEnded = false;
+  /** Set for a probe, whose client may half-close as `nc` does. Over HTTP/1.1, that cancels any other request. */
+  survivesHalfClose = false;
 
   abstract writeHead(status: number, headers: ResponseHeaders): void;
   /** Writes part of the response body. The bytes are charged to the memory ledger until the client has read them. */

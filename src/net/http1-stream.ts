@@ -56,7 +56,7 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
         this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
         this.#feed();
       })
-      .on('end', () => this.#input.length === 0 && this.push(null))
+      .on('end', () => this.#input.length === 0 && !this.exchange?.survivesHalfClose && this.push(null))
       .on('error', () => this.destroy())
       .on('close', () => this.destroy());
     this.on('resume', () => this.#feed());

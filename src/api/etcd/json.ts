@@ -83,6 +83,7 @@ export class JsonServer {
   }
 
   async #reportReadiness(exchange: Exchange, path: string, query: URLSearchParams): Promise<void> {
+    exchange.survivesHalfClose = true;
     // Liveness probes use these parameters of etcd, and must not restart a node for catching up.
     const isLocal =
       query.get('serializable') === 'true' || query.getAll('exclude').includes('linearizable_read');

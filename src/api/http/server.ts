@@ -79,6 +79,7 @@ export class HttpListener implements ProtocolListener {
       case '/livez':
         return exchange.respond(200, TEXT_HEADERS, 'ok\n');
       case '/readyz': {
+        exchange.survivesHalfClose = true;
         const reason = await this.#readiness.check();
         if (exchange.isClosed) return;
         return exchange.respond(reason === undefined ? 200 : 503, TEXT_HEADERS, `${reason ?? 'ok'}\n`);

@@ -18,6 +18,11 @@ describe(
       expect(replies.match(/\r\n\r\nvalue/g)).to.have.length(3);
     });
 
+    it('gets the response to a single readiness probe', async () => {
+      const socket = dial(cluster.httpAddress('n1'));
+      expect(await text(socket.end(get('/readyz')))).to.match(/^HTTP\/1\.1 200 /);
+    });
+
     it('does not keep a long poll open as its last request', async () => {
       const { rev } = await cluster.set('n1', '/a', 'value');
       dial(cluster.httpAddress('n1'))
