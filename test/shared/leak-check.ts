@@ -4,6 +4,7 @@
  * file that uses a real timer or socket during a simulation, since simulated time races past it.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { setRoom } from '../../src/memory/room.ts';
 import { type Origin, ResourceTracker } from './resource-tracker.ts';
 
 /**
@@ -52,6 +53,7 @@ async function leftBehind(isOwner: (file: string | undefined) => boolean): Promi
 async function check(isOwner: (file: string | undefined) => boolean): Promise<void> {
   const findings = isSimulating() ? ['a simulation is still running'] : [];
   replacePlatform(realPlatform);
+  setRoom(undefined); // a real node registers the heap of the process for good
   for (const origin of startedInSimulation.splice(0))
     if (origin.frames.length > 0 && !FILE_SYSTEM_FRAME.test(origin.frames.join()))
       findings.push(describeOrigin(origin, 'was started during a simulation'));
