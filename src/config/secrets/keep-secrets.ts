@@ -121,12 +121,15 @@ export class SecretKeeper {
     });
     const matches = matchItems(policies, inOrderOf(completed, stored), inOrderOf(completed, completed));
     const matched = new Set(matches.map(index => stored[index ?? -1]));
-    const mayStay = ({ key, leaves }: ListItem) => {
-      const secrets = leaves.filter(leaf => isSecret(policies, leaf));
+    const hasShifted =
+      wanted.length < stored.length || matches.some((match, index) => match !== undefined && match !== index);
+    const mayStay = (old: ListItem) => {
+      const secrets = old.leaves.filter(leaf => isSecret(policies, leaf));
       // A secret that was set before the first import has no item yet.
-      if (secrets.length === leaves.length) return true;
-      // Without a name, the item may only have changed. An import without --keep-secrets would not remove these either.
-      return secrets.every(stays) && !leaves.some(leaf => leaf.key.slice(key.length + 1) === 'name');
+      if (secrets.length === old.leaves.length) return true;
+      // An item without a name may only have been edited. Its secret stays if the list has not shifted, or if even
+      // an import without --keep-secrets would leave it.
+      return !hasName(old) && (!hasShifted || secrets.every(stays));
     };
     for (const [index, item] of wanted.entries()) {
       const [match, old] = [stored[matches[index] ?? -1], byPosition.get(item.key)];
@@ -187,6 +190,10 @@ export class SecretKeeper {
     const secrets = leaves.filter(leaf => isSecret(this.#target.policies, leaf) && !isBlankText(leaf.text));
     this.findings.push({ code, keys: secrets.map(({ key }) => key) });
   }
+}
+
+function hasName({ key, leaves }: ListItem): boolean {
+  return leaves.some(leaf => leaf.key.slice(key.length + 1) === 'name');
 }
 
 /** Keys are stored sorted, so the file says which string of an item is the first. */

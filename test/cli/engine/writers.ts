@@ -87,6 +87,14 @@ const rearrangeList: Writer = async (team, layer) => {
   const blank = rng.pick([{ password: '' }, {}]);
   const next = randomUsers(rng).map(user => ({ ...user, ...blank }));
   const staying = old.filter(({ login }) => next.some(user => user.login === login));
+  // In properties, an unnamed item that is replaced in place cannot be told from an edited one.
+  const isInPlace =
+    next.length >= old.length && staying.every(user => next[old.indexOf(user)]?.login === user.login);
+  const edited = old.flatMap((user, index) =>
+    isInPlace && !staying.includes(user) && !('name' in user)
+      ? { ...next[index], password: user.password }
+      : [],
+  );
   const importUsers = (prefix: string, users: readonly Document[], ...flags: string[]) => {
     if (prefix !== SPRING) return runImport(team, prefix, { users }, flags);
     const lines = users.flatMap((user, index) =>
@@ -104,10 +112,12 @@ const rearrangeList: Writer = async (team, layer) => {
   for (const prefix of [layer, SPRING]) {
     await importUsers(prefix, old);
     const { err } = await importUsers(prefix, next, '--keep-secrets');
+    const kept = prefix === SPRING ? [...staying, ...edited] : staying;
     expect(passwordsOf((await team.observe(prefix)).document), prefix).to.deep.equal(
-      passwordsOf({ users: staying }),
+      passwordsOf({ users: kept }),
     );
-    expect(err.includes('drops the secret'), err).to.equal(staying.length < old.length);
+    expect(err.includes('drops the secret'), err).to.equal(kept.length < old.length);
+    expect(err.includes('leaves the secret'), err).to.equal(kept.length > staying.length);
     expect(err).not.to.match(/replaces|recipients/);
   }
   // Its warnings are checked above, and excuse no other change.

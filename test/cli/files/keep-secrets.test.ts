@@ -32,9 +32,11 @@ const CASES: [string, Item[], Item[], string[]][] = [
   [
     'an item with a shared label gets no secret of a removed one',
     [WRITER, READER],
-    [WRITER, { host: 'pg' }],
-    ['p0', ''],
+    [{ host: 'pg' }, WRITER],
+    ['', 'p0'],
   ],
+  ['a changed item in a shortened list gets no secret', [WRITER, READER], [{ host: 'pg' }], ['']],
+  ['an item gets no secret of the named one that it replaces', [A], [B], ['']],
   ['a changed item is matched by its name', [A, B], [{ host: 'x', ...B }, A], ['p1', 'p0']],
   [
     'a changed item without a name is matched by its first string',
@@ -72,11 +74,23 @@ describe(
               : stored(`db[${index}]/password`);
           expect(await Promise.all(after.map(passwordOf))).to.deep.equal(expected);
           const dropped = [...before.keys()].filter(index => !expected.includes(`p${index}`));
-          for (const index of dropped) expect(err).to.match(new RegExp(`drops the secret "/p/db.${index}`));
+          for (const index of dropped) expect(err).to.match(new RegExp(`drops the .*"/p/db.${index}`));
           expect(err).not.to.match(/--keep-secrets|replaces/);
           expect(err.includes('creates the empty secret'), err).to.equal(expected.includes(''));
           if (dropped.length === 0 && !expected.includes('')) expect(err).to.equal('');
         });
+
+    for (const [edit, before, after] of [
+      ['changes its first string', [{ url: 'old' }], [{ url: 'new' }]],
+      ['gets a name', [WRITER], [{ ...A, ...WRITER }]],
+      ['changes a member after a shared label', [MAIN, PARTNER], [{ ...MAIN, host: 'moved' }, PARTNER]],
+    ] as [string, Item[], Item[]][])
+      long.it(`an unnamed properties item that ${edit} in place keeps its secret`, async () => {
+        await importText('properties', FORMATS.properties(withPasswords(before)));
+        const err = await importText('properties', FORMATS.properties(withBlanks(after)), '--prune');
+        expect(await stored('db[0]/password')).to.equal('p0');
+        expect(err).to.include('leaves the secret "/p/db[0]/password" in place');
+      });
 
     long.it('without --prune, a shifted property keeps its secret, also beside its stale copy', async () => {
       await importText('properties', FORMATS.properties(withPasswords([A, B])));
