@@ -227,6 +227,21 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(await script.exit).to.equal(130);
   });
 
+  it('--watch waits for a save if it starts with a syntax error', async () => {
+    write('src/title.ts', 'export const title = ;\n');
+    write('test/a.test.ts', "import { title } from '../src/title.ts';\nit(title, () => {});\n");
+    const script = new Script(project, ['test', 'a', '--watch']);
+    const prints = (text: string) => eventually(text, () => script.output.includes(text), 60_000);
+    try {
+      await prints('src/title.ts:1');
+      write('src/title.ts', "export const title = 'corrected title';\n");
+      await prints('corrected title');
+    } finally {
+      script.child.kill('SIGINT');
+    }
+    expect(await script.exit).to.equal(130);
+  });
+
   it('builds of the product and of everything can alternate without leaving stale output', async () => {
     write('test/a.test.ts', 'export {};\n');
     for (const [value, flags] of [

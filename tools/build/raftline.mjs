@@ -1,8 +1,10 @@
 // Runs `npm start`, `npm test`, `npm run check` and the other scripts. It first installs packages and builds, if necessary.
 // This is plain JavaScript because it runs before any build; `npm run check` checks its JSDoc types.
+import { existsSync } from 'node:fs';
 import { relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from './build.mjs';
+import { compileModules } from './compile.mjs';
 import { CONSOLE_PAGE } from './console.mjs';
 import { isInstalled, rejectInstallWithoutProgram } from './install.mjs';
 import { at, codeOf, exitOnFailure, fail, isWindows, log, npm, root, run, tool } from './shell.mjs';
@@ -47,7 +49,9 @@ async function runProgram(program, targets, args = rest) {
 }
 
 async function runTests() {
-  await build(['modules']);
+  // Only this module is compiled here, so that a syntax error elsewhere does not end a run with --watch.
+  await build([]);
+  if (!existsSync(at('dist/cli/program/npm.js'))) await compileModules(['cli/program/npm.ts']);
   await endWithNpm();
   exitOnFailure(await test(rest));
 }
