@@ -35,6 +35,7 @@ import {
   quoteIfNeeded,
   write,
 } from '../program/output.ts';
+import { readStdin } from '../program/stdin.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { strippedQuotesHint } from '../program/windows.ts';
 import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
@@ -485,22 +486,6 @@ function parseTxn(text: string): Readonly<Record<string, unknown>> {
       `txn: expected a transaction, not the operation ${JSON.stringify(op)}: wrap it as {"then":[{"op":…}]}`,
     );
   return fields;
-}
-
-export async function readStdin(commandName: string, limit: number): Promise<Buffer> {
-  const chunks: Buffer[] = [];
-  let size = 0;
-  for await (const chunk of process.stdin) {
-    chunks.push(chunk);
-    size += chunk.length;
-    if (size > limit) {
-      const subject = commandName === 'txn' ? 'a request' : 'a value';
-      throw new UsageError(
-        `${commandName}: standard input exceeds the size limit of ${subject} (${limit} bytes)`,
-      );
-    }
-  }
-  return Buffer.concat(chunks);
 }
 
 function parseLeaseFlag({ flags: { lease } }: Invocation): LeaseId | undefined {
