@@ -30,6 +30,7 @@ import {
   shortHeapFailure,
 } from './client-limits.ts';
 import { RATE_PERIOD_MS } from './client-record.ts';
+import { HandshakeQueue } from './handshake-queue.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
@@ -114,6 +115,7 @@ export abstract class Frontend {
   readonly #ports: Server[] = [];
   readonly #connections = new Set<ClientConnection>();
   readonly #newConnections: AcceptBatch;
+  readonly #handshakes: HandshakeQueue;
   readonly #shedder: Shedder;
   readonly #overflowConnections = new OverflowConnections();
   #maxClients: number;
@@ -133,6 +135,7 @@ export abstract class Frontend {
     this.#shedder = new Shedder(this.#connections, this.ledger);
     this.ledger.shedClients = bytes => this.#shedder.shed(bytes);
     this.#newConnections = new AcceptBatch(this.clock);
+    this.#handshakes = new HandshakeQueue(this.clock);
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
     this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? PARTIAL_REQUEST_TIMEOUT_MS;
@@ -272,7 +275,13 @@ export abstract class Frontend {
     };
     const { tls } = this.security;
     const acceptsHttp2 = http2 !== undefined && http2 !== main;
-    const options = { tls, alpn, acceptsHttp2, timeoutMs: this.partialLineTimeoutMs };
+    const options = {
+      tls,
+      handshakes: this.#handshakes,
+      alpn,
+      acceptsHttp2,
+      timeoutMs: this.partialLineTimeoutMs,
+    };
     if (tls === undefined && !acceptsHttp2) start(socket, 'lines');
     else {
       connection.handler = new ProtocolSniffer(socket, options, start);

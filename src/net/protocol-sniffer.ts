@@ -3,6 +3,7 @@ import type { TLSSocket } from 'node:tls';
 import { type Failure, failure } from '../wire/errors.ts';
 import { encodeReply, failed } from '../wire/reply.ts';
 import type { ConnectionHandler } from './client-connection.ts';
+import type { HandshakeQueue } from './handshake-queue.ts';
 import { PREFACE } from './http2-frames.ts';
 import { type Alpn, TLS_HANDSHAKE, type Tls } from './tls.ts';
 
@@ -16,6 +17,7 @@ export type Protocol = 'lines' | 'http2';
 /** The protocols that a new connection may use. */
 export interface ProtocolOptions {
   readonly tls: Tls | undefined;
+  readonly handshakes: HandshakeQueue;
   /** Whether this port accepts HTTP/2, which is detected by its connection preface. */
   readonly acceptsHttp2: boolean;
   /** The ALPN protocols that this port offers in the TLS handshake. */
@@ -74,11 +76,13 @@ export class ProtocolSniffer implements ConnectionHandler {
   readonly #sniff = (): void => {
     const chunk: Buffer | null = this.socket.read();
     if (chunk !== null) this.#firstBytes = Buffer.concat([this.#firstBytes, chunk]);
-    const { tls, acceptsHttp2, alpn } = this.#options;
+    const { tls, handshakes, acceptsHttp2, alpn } = this.#options;
     if (tls !== undefined && this.#firstBytes.length > 0) {
       if (this.#firstBytes[0] === TLS_HANDSHAKE) {
-        this.#releaseSocket();
-        tls.accept(this.socket, alpn, socket => this.#onSecure(socket, tls));
+        handshakes.add(this.socket, () => {
+          this.#releaseSocket();
+          tls.accept(this.socket, alpn, socket => this.#onSecure(socket, tls));
+        });
         return;
       }
       if (!tls.isOptional) {

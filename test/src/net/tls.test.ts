@@ -1,9 +1,14 @@
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { connect as connectPlain, type Socket } from 'node:net';
-import type { TLSSocket } from 'node:tls';
+import { Duplex } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import { setImmediate } from 'node:timers/promises';
+import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/access/certificates.ts';
 import { connect } from '../../../client/client.ts';
+import { TLS_HANDSHAKE } from '../../../src/net/tls.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { systemPlatform } from '../../../src/ports/platform.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
@@ -51,6 +56,48 @@ slow.describe('TLS', () => {
       expect(replies[2].value).to.equal('1');
     },
   );
+
+  /** The first message of a TLS client. */
+  function clientHello(): Promise<Buffer> {
+    return new Promise(write => sockets.push(connectTls({ socket: new Duplex({ read() {}, write }) })));
+  }
+
+  async function connectWithoutTls(address: string): Promise<Socket> {
+    const socket = connectPlain({ ...parseAddress(address), noDelay: true });
+    sockets.push(socket);
+    await once(socket, 'connect');
+    return socket;
+  }
+
+  it('a client that has given up before its turn costs no handshake', async () => {
+    const socket = await connectWithoutTls(await start());
+    socket.end(await clientHello());
+    expect(await buffer(socket)).to.have.length(0);
+  });
+
+  it('a connected client is served before a burst of handshakes is over', async () => {
+    const address = await start();
+    const hello = await clientHello();
+    const burst = await Promise.all(Array.from({ length: 60 }, () => connectWithoutTls(address)));
+    const client = await connectSecurely(address);
+    const answers = burst.map(socket => once(socket, 'data'));
+    for (const socket of burst) socket.write(hello);
+    client.send('ping');
+    await once(client.socket, 'data');
+    expect(burst.filter(socket => socket.bytesRead > 0).length).to.be.below(burst.length / 2);
+    await Promise.all(answers);
+  });
+
+  it('a handshake receives the bytes that arrive while it waits for its turn', async () => {
+    const address = await start();
+    const socket = await connectWithoutTls(address);
+    for (const byte of await clientHello()) {
+      socket.write(Buffer.of(byte));
+      await setImmediate();
+    }
+    const [serverHello] = await once(socket, 'data');
+    expect(serverHello[0]).to.equal(TLS_HANDSHAKE);
+  });
 
   it('a plaintext client gets TLS_REQUIRED, which names the scheme to use, and is disconnected', async () => {
     const client = await LineClient.connect(await start());
