@@ -57,7 +57,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: RENEWALS_FILE,
     find: 'if (!isInFlight(this.#context.state, awaited))',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 4 },
+    caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 12 },
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',

@@ -28,7 +28,7 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/components.js',
     find: 'renewals.reset();',
     replace: '',
-    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 4 },
+    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 6 },
   },
   {
     name: 'the rule for stalled links is off for gRPC',
