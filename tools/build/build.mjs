@@ -71,7 +71,7 @@ function asWhole(outputs, job) {
 
 /** What only an installed package uses: the library's declarations and bundles, and the man page. */
 async function buildPackageFiles() {
-  await tool('typescript/bin/tsc', '-p', 'tools/build/tsconfig.library.json');
+  await tool('typescript/bin/tsc', '-p', 'tools/build/tsconfig.declarations.json');
   const handwritten = filesIn('client').filter(file => file.endsWith('.d.cts'));
   for (const file of handwritten) copyFileSync(at(file), at('dist', file));
   await bundleLibrary();
