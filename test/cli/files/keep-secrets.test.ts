@@ -74,7 +74,9 @@ describe(
               : stored(`db[${index}]/password`);
           expect(await Promise.all(after.map(passwordOf))).to.deep.equal(expected);
           const dropped = [...before.keys()].filter(index => !expected.includes(`p${index}`));
-          for (const index of dropped) expect(err).to.match(new RegExp(`drops the .*"/p/db.${index}`));
+          const [, keys = ''] = /drops the secrets? (".*"), because/.exec(err) ?? [];
+          const named = [...keys.matchAll(/"\/p\/db.(\d+)]?\/password"/g)].map(([, index]) => Number(index));
+          expect(named, err).to.have.members(dropped);
           expect(err).not.to.match(/--keep-secrets|replaces/);
           expect(err.includes('creates the empty secret'), err).to.equal(expected.includes(''));
           if (dropped.length === 0 && !expected.includes('')) expect(err).to.equal('');
