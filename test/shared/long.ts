@@ -1,5 +1,8 @@
-/** Whether the long tests run, too: with `npm test -- --all`, or if a test file is named. */
-export const RUNS_LONG_TESTS = process.env.RAFTLINE_TEST === 'all';
+/** Whether every test runs: with `npm test -- --full`, or if a test file is named. */
+export const RUNS_FULL_TESTS = process.env.RAFTLINE_TEST === 'full';
+
+/** Whether the long tests run, too, as with `npm test -- --all`. */
+export const RUNS_LONG_TESTS = RUNS_FULL_TESTS || process.env.RAFTLINE_TEST === 'all';
 
 /** Whether `npm run mutate` runs the tests. Of the long ones it takes those that are simulated, or opt in with `long.unless`. */
 export const IS_MUTATION_RUN = process.env.RAFTLINE_TEST === 'mutation';
@@ -18,6 +21,19 @@ export const long = {
   /** For a table of cases of which only some are quick: `long.unless(level === 1)(title, test)`. */
   unless(isQuick: boolean): (title: string, test: (this: Mocha.Context) => unknown) => void {
     return isQuick ? it : long.it;
+  },
+};
+
+/**
+ * `full.it(…)` and `full.describe(…)` declare tests of the tests, such as planted bugs, and extreme loads. They run
+ * before a release and on a schedule, but not for each commit.
+ */
+export const full = {
+  it(title: string, test: (this: Mocha.Context) => unknown): void {
+    if (RUNS_FULL_TESTS) long.it(title, test);
+  },
+  describe(title: string, declare: (this: Mocha.Suite) => void): void {
+    if (RUNS_FULL_TESTS) long.describe(title, declare);
   },
 };
 

@@ -21,8 +21,8 @@ if (!isBuilt) {
   await buildForTests(named.length > 0 && named.every(spec => all.includes(spec)) ? named : all);
 }
 
-// A named file runs its long tests too: test/shared/long.ts reads this variable.
-if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'all';
+// A named file runs all of its tests: test/shared/long.ts reads this variable.
+if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'full';
 
 // Commands that a test runs in this process must not take it for a program of npx, and watch npx or suggest it.
 if (process.env.npm_command === 'exec') {

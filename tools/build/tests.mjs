@@ -105,10 +105,10 @@ const isWatchFlag = (/** @type {string} */ word) => word === '--watch' || word =
 
 /**
  * Resolves with the exit status.
- * @param {string[]} args selectors, and then flags for Mocha. `--all` may stand anywhere.
+ * @param {string[]} args selectors, and then flags for Mocha. `--all` and `--full` may stand anywhere.
  */
 export async function test(args) {
-  const words = args.filter(word => word !== '--all');
+  const words = args.filter(word => word !== '--all' && word !== '--full');
   const firstFlag = words.findIndex(word => word.startsWith('-'));
   const selectors = firstFlag === -1 ? words : words.slice(0, firstFlag);
   const flags = words.slice(selectors.length);
@@ -118,8 +118,9 @@ export async function test(args) {
   if (flags.some(isWatchFlag)) return testOnEachChange(args.filter(word => !isWatchFlag(word)));
   await buildForTests(specs);
   // test/shared/long.ts reads this variable, and then adds the long tests or omits the slow ones.
-  if (args.includes('--all') || selectors.some(selector => namesFile(all, selector)))
-    process.env.RAFTLINE_TEST = 'all';
+  if (args.includes('--full')) process.env.RAFTLINE_TEST = 'full';
+  else if (args.includes('--all')) process.env.RAFTLINE_TEST = 'all';
+  else if (selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'full';
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
   leaveCertificatesToNpm();
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
