@@ -2,7 +2,7 @@
  * A complete key-value server: one JSON request per line over TCP, and one JSON reply per line back.
  *
  *     node dist/stages/0-kv/server.js 7001
- *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -N 127.0.0.1 7001
+ *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -w 1 127.0.0.1 7001
  *
  * The keys live in the same core (src/kv) that the Raft stages replicate. README.md explains what production adds.
  */
@@ -37,7 +37,7 @@ const LINE_TOO_LONG = failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} 
 export function createKvServer(): Server {
   const keys = new Keyspace();
   const handle: Handler = message => execute(keys, validate(message));
-  // `nc` closes its half of the connection after the last request, and still expects the replies.
+  // `nc` may close its half of the connection after the last request, and still expect the replies.
   return createServer({ allowHalfOpen: true, noDelay: true }, socket => serve(socket, handle));
 }
 
@@ -57,6 +57,7 @@ export function serve(socket: Socket, handle: Handler): void {
 async function* repliesTo(lines: AsyncIterable<string>, handle: Handler): AsyncGenerator<Reply> {
   try {
     for await (const line of lines) {
+      if (line.trim() === 'quit') return; // for telnet, which has no convenient way to hang up
       if (!/^[ \t]*$/.test(line)) yield await replyTo(Buffer.from(line, 'latin1'), handle);
     }
   } catch {

@@ -77,6 +77,11 @@ describe(
       expect(replies.at(-1)).to.contain('"id":"last"');
     });
 
+    it('a bare quit closes the connection after the replies to earlier requests', async () => {
+      client.sendBytes('{"op":"ping"}\r\nquit\r\n{"op":"ping"}\r\n');
+      expect(await client.readUntilClosed()).to.deep.equal(['{"ok":true,"rev":0,"pong":true}']);
+    });
+
     it('rejects a malformed line, and keeps the connection open', async () => {
       const deeplyNested = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
       for (const [line, code] of [
