@@ -85,7 +85,7 @@ export function connectionExamples(
   const tlsFlags = '-cert $RAFTLINE_TLS_CERT -key $RAFTLINE_TLS_KEY';
   const request =
     Object.keys(certificate).length === 0
-      ? `printf '${text}' | nc -N ${hostAndPortOf(contact)}`
+      ? `printf '${text}' | nc -w 1 ${hostAndPortOf(contact)}`
       : `printf '${text}quit\\n' | openssl s_client -quiet -connect ${contact} ${tlsFlags} 2>/dev/null`;
   return [...settings.map(([name, value]) => `export ${name}=${value}`), request, 'npx raftline get /app/db'];
 }

@@ -7,6 +7,7 @@ import { cpSync, existsSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { long } from '../shared/long.ts';
+import { isInstalled, NETCATS } from '../shared/netcats.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 import { hasNetcat, hasTerminal, NO_NETCAT, NO_TERMINAL, ROOT, RunningLab } from './servers/lab-terminal.ts';
@@ -36,7 +37,8 @@ async function pasteBanner(lab: RunningLab): Promise<void> {
 
 async function pasteTelnetOfBanner(lab: RunningLab): Promise<void> {
   const [telnet = ''] = /telnet .*/.exec(lab.output) ?? [];
-  expect(await lab.runInShell(telnet, '{"op":"set","key":"/typed","value":"1"}\n')).to.include('{"ok":true,');
+  const output = await lab.runInShell(telnet, '{"op":"set","key":"/typed","value":"1"}\nquit\n');
+  expect(output).to.include('{"ok":true,').and.not.to.include('"ok":false');
 }
 
 long.describe('the first steps in a fresh clone', function () {
@@ -48,8 +50,7 @@ long.describe('the first steps in a fresh clone', function () {
   before(function () {
     if (!hasTerminal()) skip(this, NO_TERMINAL);
     if (!hasNetcat()) skip(this, NO_NETCAT);
-    for (const tool of ['telnet', 'openssl', 'git'])
-      if (spawnSync('sh', ['-c', `command -v ${tool}`]).status !== 0) skip(this, `needs ${tool}`);
+    for (const tool of ['telnet', 'openssl', 'git']) if (!isInstalled(tool)) skip(this, `needs ${tool}`);
     if (!existsSync(join(ROOT, '.git'))) skip(this, 'needs a git clone');
     scratch = makeScratchDirectory();
     cwd = join(scratch, 'raftline');
@@ -106,6 +107,15 @@ long.describe('the first steps in a fresh clone', function () {
       expect(promptLines).to.deep.equal(['quit']);
       expect(await lab.quit()).to.equal(0);
     });
+
+    for (const netcat of NETCATS)
+      it(`the README's request works where nc is ${netcat}`, async function () {
+        if (!isInstalled(netcat)) skip(this, `needs ${netcat}`);
+        const { command = '', shown } = readFirstScreen().steps[0] ?? {};
+        const lab = await start('npm start', '--nodes', '1');
+        const script = `nc() { ${netcat} "$@"; }\n${lab.withOwnPorts(command)}\necho "status $?"`;
+        expect(await lab.runInShell(script)).to.equal(`${shown}status 0\n`);
+      });
 
     it('with --secure, the commands of the banner use TLS', async () => {
       const lab = await start('npm start', '--nodes', '1', '--secure');

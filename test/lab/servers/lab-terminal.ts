@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { randomFirstPort } from '../../../lab/cluster/ports.ts';
+import { isInstalled } from '../../shared/netcats.ts';
 import { ProgramRun } from '../../shared/program.ts';
 
 export const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
@@ -10,8 +11,8 @@ export const CLUSTER_MAIN = fileURLToPath(new URL('../../../lab/servers/main.js'
 
 export const NO_TERMINAL = 'needs script from util-linux';
 export const hasTerminal = () => spawnSync('script', ['-qec', 'true', '/dev/null']).status === 0;
-export const NO_NETCAT = 'needs the OpenBSD nc';
-export const hasNetcat = () => /^\s*-N\b/m.test(String(spawnSync('nc', ['-h']).stderr));
+export const NO_NETCAT = 'needs nc';
+export const hasNetcat = () => isInstalled('nc');
 
 interface LabOptions {
   readonly env?: Readonly<Record<string, string>>;

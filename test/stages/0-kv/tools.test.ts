@@ -1,13 +1,12 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { expect } from 'chai';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { slow } from '../../shared/long.ts';
+import { isInstalled, NETCATS } from '../../shared/netcats.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { skip } from '../../shared/skip.ts';
-
-const isInstalled = (tool: string) => spawnSync('sh', ['-c', `command -v ${tool}`]).status === 0;
 
 /** Runs a tool with this input, and resolves with its output when it exits. */
 async function run(tool: string, args: readonly string[], input: string): Promise<string> {
@@ -17,7 +16,7 @@ async function run(tool: string, args: readonly string[], input: string): Promis
   });
   child.stdin.on('error', () => {}); // the tool may exit before reading all input
   child.stdin.write(input);
-  if (tool === 'nc') child.stdin.end();
+  if (tool !== 'telnet') child.stdin.end();
   let output = '';
   child.stdout.setEncoding('utf8').on('data', text => {
     output += text;
@@ -39,20 +38,24 @@ describe('standard tools as clients', () => {
   });
   after(() => node.close());
 
-  slow.it('nc -N sends a file of lines and prints every reply, then exits', async function () {
-    if (!isInstalled('nc')) skip(this, 'needs nc');
-    if (!spawnSync('nc', ['-h'], { encoding: 'utf8' }).stderr.includes('-N'))
-      skip(this, 'needs an nc that has the option -N'); // a netcat variant without -N
-    const sets = Array.from({ length: 1_000 }, (_, n) => `{"op":"set","key":"/nc/${n}","value":"ä"}\n`);
-    const output = await run('nc', ['-N', ...args], `${sets.join('')}{"op":"list","prefix":"/nc/"}\nping`);
-    const replies = output
-      .trimEnd()
-      .split('\n')
-      .map(line => JSON.parse(line));
-    expect(replies).to.have.length(1_002);
-    expect(replies.every(reply => reply.ok)).to.equal(true);
-    expect(replies[1_000].keys).to.have.length(1_000);
-  });
+  for (const netcat of NETCATS)
+    slow.it(`${netcat} sends a file of lines and prints every reply, then exits`, async function () {
+      if (!isInstalled(netcat)) skip(this, `needs ${netcat}`);
+      const sets = Array.from({ length: 1_000 }, (_, n) => `{"op":"set","key":"/nc/${n}","value":"ä"}\n`);
+      const [tool = '', ...words] = netcat.split(' ');
+      const output = await run(
+        tool,
+        [...words, ...args],
+        `${sets.join('')}{"op":"list","prefix":"/nc/"}\nquit\n`,
+      );
+      const replies = output
+        .trimEnd()
+        .split('\n')
+        .map(line => JSON.parse(line));
+      expect(replies).to.have.length(1_002);
+      expect(replies.every(reply => reply.ok)).to.equal(true);
+      expect(replies[1_000].keys).to.have.length(1_000);
+    });
 
   it('telnet works with bare-word commands and with lines that end with CR LF', async function () {
     if (!isInstalled('telnet')) skip(this, 'needs telnet');
