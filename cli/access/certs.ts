@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type NodeAddress, parseNodes } from '../../src/wire/address.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { withFileErrors } from '../files/atomic-file.ts';
 import { readInput } from '../program/arguments.ts';
 import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -77,7 +78,7 @@ function parseOptions({ flags }: Invocation) {
 
 /** The flags with which a node or a client uses its certificate. */
 function tlsFlags(directory: string, name: string): string {
-  const path = (file: string) => quoteIfNeeded(join(directory, file));
+  const path = (file: string) => quoteForShell(join(directory, file));
   return `--tls-cert ${path(`${name}.crt`)} --tls-key ${path(`${name}.key`)} --tls-ca ${path('ca.crt')}`;
 }
 
@@ -86,7 +87,7 @@ function bootstrapInstructions(directory: string, nodes: readonly NodeAddress[],
   const list = nodes.map(({ id, address }) => `${id}=${address}`).join(',');
   const commands = nodes.map(
     ({ id, address }) =>
-      `  ${PROGRAM_NAME} serve --id ${id} --listen ${address} --data ./${id} ${tlsFlags(directory, id)} --nodes ${list}`,
+      `  ${PROGRAM_NAME} serve --id ${id} --listen ${quoteForShell(address)} --data ./${id} ${tlsFlags(directory, id)} --nodes ${quoteForShell(list)}`,
   );
   return `
 Give each node its own .crt and .key, and ca.crt. Keep ca.key where nobody else can read it${process.platform === 'win32' ? ', such as your user folder' : ''}. Start the nodes:
@@ -95,14 +96,14 @@ ${commands.join('\n')}
 
 Then check the cluster:
 
-  ${PROGRAM_NAME} status --address raftlines://${nodes[0]?.address} ${tlsFlags(directory, user)}`;
+  ${PROGRAM_NAME} status --address ${quoteForShell(`raftlines://${nodes[0]?.address}`)} ${tlsFlags(directory, user)}`;
 }
 
 /** The commands that start nodes which join an existing cluster. */
 function joinInstructions(directory: string, nodes: readonly NodeAddress[]): string {
   const commands = nodes.map(
     ({ id, address }) =>
-      `  ${PROGRAM_NAME} serve --id ${id} --listen ${address} --data ./${id} ${tlsFlags(directory, id)} --join MEMBER`,
+      `  ${PROGRAM_NAME} serve --id ${id} --listen ${quoteForShell(address)} --data ./${id} ${tlsFlags(directory, id)} --join MEMBER`,
   );
   return `\nStart the new nodes. Replace MEMBER with the address of any member:\n\n${commands.join('\n')}`;
 }

@@ -3,6 +3,7 @@ import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../cli
 import { type ConfigNode, isBlank, Literal } from '../../src/document/tree.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { KEPT_VALUE } from '../files/settings.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
@@ -81,7 +82,7 @@ function whyNotStorable(key: string, value: string): string | undefined {
 export function describeFault({ prefix, recipients }: Layer, { key, code }: SecretFault): string {
   if (recipients.length === 0)
     return `${key} is a secret, but ${prefix} has no recipients; give it some, or move the secret to a layer that has them`;
-  const token = `the token from raftline secrets encrypt ${key}`;
+  const token = `the token from raftline secrets encrypt ${quoteForShell(key)}`;
   switch (code) {
     case 'plain':
       return `${key} matches "encrypt", but is not a token; replace it with ${token}`;
@@ -128,7 +129,7 @@ function checkInheritedSecrets(file: LayerFile, bases: readonly SourceFile[], pr
       const kind = node === '' || isBlank(node) ? 'blank' : 'plain';
       problems.add(
         locateKey(file, key),
-        `${key} inherits a ${kind} secret from ${locate(base, path)}; set it to null, or to the token from raftline secrets encrypt ${key}`,
+        `${key} inherits a ${kind} secret from ${locate(base, path)}; set it to null, or to the token from raftline secrets encrypt ${quoteForShell(key)}`,
       );
     }
   }

@@ -2,6 +2,7 @@
 import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
 import { isSecretKey } from '../../client/config/apply/tokens.ts';
 import { ciphertextsOf, isArmoured, isBlankText, leavesOf, looksSecret } from '../../src/config/secrets.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 import type { Problems } from './problems.ts';
 
@@ -26,7 +27,7 @@ export function describeLikelySecrets(file: LayerFile, keys: readonly string[]):
   if (file.encrypt.length === 0 && file.recipients.length === 0) return [];
   return likelySecretsOf(file, keys).map(
     key =>
-      `${locateKey(file, key)}: ${key} looks like a secret, but is plain text; if it is one, add its path to "encrypt", and use the token from raftline secrets encrypt ${key}`,
+      `${locateKey(file, key)}: ${key} looks like a secret, but is plain text; if it is one, add its path to "encrypt", and use the token from raftline secrets encrypt ${quoteForShell(key)}`,
   );
 }
 

@@ -1,6 +1,7 @@
 import { ClientError } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { planRollback } from '../../client/config/promote-and-rollback.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, reportError } from '../program/output.ts';
@@ -41,7 +42,7 @@ ${PLAN_HELP}
       if (!Array.isArray(patterns) || patterns.includes('') || patterns.includes('*')) throw error;
       const status = reportError(error, errorPrefixOf(rollback, invocation));
       printError(
-        `rollback: nothing was written; to restore the other keys, add --exclude '${patterns.join(',')}'`,
+        `rollback: nothing was written; to restore the other keys, add --exclude ${quoteForShell(patterns.join(','))}`,
       );
       return status;
     }

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { Readable } from 'node:stream';
 import { isObject, parseJson } from '../../src/wire/json.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { UsageError } from '../program/command-spec.ts';
-import { quoteIfNeeded } from '../program/output.ts';
 import { type JsonRecord, jsonObjects } from './json-objects.ts';
 import { SETTING_FORMATS, type SettingFormat, settingFormatsOf } from './settings.ts';
 
@@ -59,7 +59,7 @@ export async function detectLayout(
     return { kind: 'settings', formats: [format] };
   const head = await readHead(text());
   if (BACKUP_HEADER.test(head)) {
-    const file = from === '-' ? 'FILE' : quoteIfNeeded(from);
+    const file = from === '-' ? 'FILE' : quoteForShell(from);
     const hint = `import its keys with raftline export --from ${file} | raftline import`;
     throw new UsageError(`import: this is a backup file: ${hint}`);
   }

@@ -11,6 +11,7 @@ import { parseJson } from '../../src/wire/json.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { recipientProblem } from '../../src/wire/recipients.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { describeDiscarded, describeUnmasked } from '../changes/lost-protection.ts';
 import { parsePatterns } from '../changes/patterns.ts';
@@ -197,7 +198,7 @@ function reportPlainKeys(prefix: string, violations: readonly Violation[]): void
   if (violations.length === 0) return;
   for (const { key } of violations) printError(`policy set: ${quoteIfNeeded(key)} is still plain text`);
   printError(
-    `policy set: to encrypt ${formatCount(violations.length, 'key')}, run raftline secrets rotate ${quoteIfNeeded(prefix)}`,
+    `policy set: to encrypt ${formatCount(violations.length, 'key')}, run raftline secrets rotate ${quoteForShell(prefix)}`,
   );
   printError(PLAIN_TEXT_NOTE);
 }

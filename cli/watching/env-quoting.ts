@@ -12,13 +12,13 @@ const UNSAFE_IN_SINGLE_QUOTES = /['\r]|\\\\|\\$/;
 const UNSAFE_WITHOUT_QUOTES = /^[\s'"`]|[#\n\r\u2028\u2029]|[\s\x1c-\x1f\x85]$|(?:^|[\s,;=&|])\\$/;
 
 /** Quotes a value for a POSIX shell. Where possible, the result is also valid for dotenv parsers. */
-export function quoteForShell(value: string): string {
+export function quoteShellVariable(value: string): string {
   if (PLAIN_VALUE.test(value)) return value;
   if (value.includes("'") && !/["$`\\]/.test(value)) return `"${value}"`;
   return `'${value.replaceAll("'", "'\\''")}'`;
 }
 
-/** Quotes a value for dotenv, like `quoteForShell` where possible. Undefined if no quoting works for all parsers. */
+/** Quotes a value for dotenv, like `quoteShellVariable` where possible. Undefined if no quoting works for all parsers. */
 export function quoteForDotenv(value: string): string | undefined {
   if (PLAIN_VALUE.test(value)) return value;
   if (!UNSAFE_IN_SINGLE_QUOTES.test(value)) return `'${value}'`;

@@ -13,7 +13,7 @@ import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf, waitForBulkWrites } from './change-tracker.ts';
-import { hasInterpolation, quoteForDotenv, quoteForShell } from './env-quoting.ts';
+import { hasInterpolation, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
 import { openCommandView, VIEW_FLAGS } from './open-view.ts';
 import { warnWhenStale } from './stale-warning.ts';
 import { Environment, type Variables } from './variables.ts';
@@ -269,7 +269,7 @@ async function printVariables(variables: Variables, { flags }: Invocation): Prom
     await print(JSON.stringify(variables));
     return 0;
   }
-  const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteForShell;
+  const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteShellVariable;
   for (const name of Object.keys(variables)) await print(`${name}=${quote(variables[name] as string)}`);
   if (flags.quiet || flags.format === 'shell') return 0;
   const misreadNames = namesWhere(variables, value => quote(value) !== quoteForDotenv(value));

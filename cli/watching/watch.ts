@@ -1,4 +1,5 @@
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../client/results.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { loadMasking, maskChange, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { rejectAtPrompt } from '../coordination/lock.ts';
 import { ChildCommand, EXIT_NOT_FOUND } from '../program/child-command.ts';
@@ -131,7 +132,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
     else await printChanges(events, who === true);
     const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
     if (keyHistory.events.length === 0) {
-      const hint = key.endsWith('/') ? `; for a prefix, use raftline changes ${quoteIfNeeded(key)}` : '';
+      const hint = key.endsWith('/') ? `; for a prefix, use raftline changes ${quoteForShell(key)}` : '';
       return reportNoResult(
         invocation,
         `${errorPrefix}: no ${keyHistory.omitsLeased ? 'kept ' : ''}changes since revision ${keyHistory.from}${hint}`,

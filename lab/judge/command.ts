@@ -6,6 +6,7 @@ import { exitCodeForSignal, findSpawnProblem } from '../../cli/program/child-com
 import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { endWithNpm, IS_UNDER_NPX, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { STAGES } from '../../stages/stages.ts';
 import { CHECKS, PING, requiredChecks, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
@@ -211,7 +212,7 @@ function saveReport(
   const check = CHECKS.includes(last.check) ? ` --check ${last.check.name}` : '';
   const soak = last.check === RANDOM_FAULTS && soakMs !== undefined ? ` --soak ${soakMs / 1_000}s` : '';
   const program = IS_UNDER_NPX ? PROGRAM_NAME : commandFromAnywhere();
-  const repeat = `${program} judge ${stage}${check}${soak} --seed ${seed} -- ${argv.map(quoteForShell).join(' ')}`;
+  const repeat = `${program} judge ${stage}${check}${soak} --seed ${seed} -- ${argv.map(arg => quoteForShell(arg)).join(' ')}`;
   const report = buildReport(last, last.failure, repeat);
   writeFileSync(report.timeline, renderTimeline(report, last.failure.recording));
   return report;
@@ -271,9 +272,4 @@ function selectChecks(flags: Invocation['flags'], stage: number): Check[] {
       (flags['exactly-once'] === true && check === EXACTLY_ONCE) ||
       (flags.soak !== undefined && check === RANDOM_FAULTS),
   );
-}
-
-function quoteForShell(arg: string): string {
-  if (process.platform === 'win32') return /^[\w@+=:,./\\-]+$/.test(arg) ? arg : `"${arg}"`;
-  return /^[\w@%+=:,./-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`;
 }

@@ -1,6 +1,7 @@
 import type { KeyObject, X509Certificate } from 'node:crypto';
 import type { SecureContext, SecureContextOptions } from 'node:tls';
 import { rejectRequest } from '../wire/errors.ts';
+import { quoteForShell } from '../wire/shell.ts';
 import { decodeTextFile } from './text-file.ts';
 
 /** The content of a file, and its path or another name for error messages. */
@@ -56,7 +57,7 @@ export function parsePrivateKey({ name, content }: NamedFile): KeyObject {
   if (block === undefined) return rejectWrongBlockType(name, blocks, 'private key');
   const { label, text, line } = block;
   if (label.startsWith('ENCRYPTED') || text.includes('Proc-Type: 4,ENCRYPTED')) {
-    const hint = `decrypt it with openssl pkey -in ${name} -out NEW.key`;
+    const hint = `decrypt it with openssl pkey -in ${quoteForShell(name)} -out NEW.key`;
     rejectFile(name, `its key is encrypted with a password; ${hint}`);
   }
   try {
@@ -168,5 +169,8 @@ function rejectBinaryFormat(name: string, content: Uint8Array): void {
   const leadingHex = Buffer.from(content.subarray(start, start + 3)).toString('hex');
   const [, formatName, command] =
     BINARY_FORMATS.find(([candidate]) => leadingHex.startsWith(candidate)) ?? [];
-  rejectFile(name, `it is ${formatName}; convert it to PEM with openssl ${command} -in ${name} -out NEW.pem`);
+  rejectFile(
+    name,
+    `it is ${formatName}; convert it to PEM with openssl ${command} -in ${quoteForShell(name)} -out NEW.pem`,
+  );
 }

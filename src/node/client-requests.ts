@@ -30,6 +30,7 @@ import { LIMITS } from '../wire/limits.ts';
 import { formatNotices } from '../wire/notice.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
+import { quoteForShell } from '../wire/shell.ts';
 import { truncateText } from '../wire/text.ts';
 import type { EarlyRequests } from './early-requests.ts';
 import { TokenLogins } from './token-logins.ts';
@@ -323,7 +324,7 @@ export class ClientRequests implements RaftService {
     const name = truncateText(identity.user);
     this.#node.replica?.onFailedLogin(name, identity.address ?? '');
     const message = `the certificate of this client names the user ${name}, who does not exist`;
-    return failure('UNAUTHENTICATED', `${message}; create it with raftline user set ${name}`);
+    return failure('UNAUTHENTICATED', `${message}; create it with raftline user set ${quoteForShell(name)}`);
   }
 
   /**

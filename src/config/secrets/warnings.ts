@@ -1,4 +1,6 @@
 /* The findings about secrets, and their texts. Each is explained where it is found. */
+
+import { quoteForShell } from '../../wire/shell.ts';
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 type Facts =
@@ -28,7 +30,7 @@ export type SecretFinding = Facts & { readonly keys: readonly string[] };
 const MAX_SHOWN_CHARS = 62;
 
 function restoreCommandOf(key?: string): string {
-  return `raftline rollback ${key ? quoteKey(key) : 'KEY'} --rev REV --include-encrypted`;
+  return `raftline rollback ${key ? quoteForShell(key) : 'KEY'} --rev REV --include-encrypted`;
 }
 
 function listSecrets(keys: readonly string[]): string {
@@ -43,7 +45,7 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'secret-replaced': ({ keys, jsonKey }) =>
     `the text of the file replaces the stored ${listSecrets(keys)}; if it is a placeholder, leave it blank, find the previous revision with raftline history, and run ${restoreCommandOf(jsonKey)}`,
   'secret-empty': ({ keys, jsonKey }) =>
-    `this creates the empty ${listSecrets(keys)}, which readers will use, even over a lower layer; store a value with raftline ${jsonKey ? `edit ${quoteKey(jsonKey)}` : 'set'}, or remove the blank from the file and the store`,
+    `this creates the empty ${listSecrets(keys)}, which readers will use, even over a lower layer; store a value with raftline ${jsonKey ? `edit ${quoteForShell(jsonKey)}` : 'set'}, or remove the blank from the file and the store`,
   'secret-missing': ({ keys, by, isJson }) =>
     by === 'promote'
       ? `the target lacks a secret in ${listKeys(keys)}, which a promotion does not copy; ${isJson ? 'write the whole JSON value, with secrets of its own, in raftline edit KEY' : 'give it a value of its own with raftline set KEY -'}`
@@ -63,11 +65,11 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'secret-in-invalid-json': ({ keys }) =>
     `the value of ${listKeys(keys)} is no longer valid JSON, so its encrypted members would be stored as plain text; correct the JSON`,
   'plain-secret': ({ keys, prefix }) =>
-    `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteKey(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
+    `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteForShell(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
   'plain-source': ({ keys, prefix }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'is' : 'are'} stored as plain text, although the target encrypts such a key; give ${quoteKey(prefix)} the same patterns with raftline policy set --encrypt, and then set a new value`,
   'foreign-ciphertext': ({ keys, prefix }) =>
-    `the ciphertext in ${listKeys(keys)} may not be for the recipients of ${quoteKey(prefix)}, whose readers would then fail to start; if so, write the plain text instead, or run raftline secrets rotate ${quoteKey(prefix)} with an identity file that has the old and the new secret key`,
+    `the ciphertext in ${listKeys(keys)} may not be for the recipients of ${quoteKey(prefix)}, whose readers would then fail to start; if so, write the plain text instead, or run raftline secrets rotate ${quoteForShell(prefix)} with an identity file that has the old and the new secret key`,
   'unrotated-ciphertext': ({ keys }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'has' : 'have'} ciphertext that no policy asks for, which keeps its old recipients`,
   'identity-locked-out': ({ keys }) =>
@@ -77,7 +79,7 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
       text.length > MAX_SHOWN_CHARS ? `${text.slice(0, MAX_SHOWN_CHARS)}…` : text,
     );
     const problem = `new values in ${quoteKey(prefix)} are no longer encrypted for ${names.join(', ')}`;
-    return `${problem}; to keep a recipient, repeat it with --recipient, and to lock it out of the stored values, run raftline secrets rotate ${quoteKey(prefix)}`;
+    return `${problem}; to keep a recipient, repeat it with --recipient, and to lock it out of the stored values, run raftline secrets rotate ${quoteForShell(prefix)}`;
   },
   'recipient-elsewhere': ({ keys }) =>
     `a dropped recipient can still read new secrets in ${listKeys(keys)}; to lock it out, run raftline policy set --recipient and raftline secrets rotate there too`,

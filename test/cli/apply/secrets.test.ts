@@ -54,6 +54,13 @@ describe(
       await repo.encrypt('/canary/password', '1234');
     });
 
+    it('the hint for a plain secret has its key as one argument', async () => {
+      repo.write({ 'canary.yaml': 'Main Database:\n  password: plain\n$(echo a)password: plain\n' });
+      expect((await repo.run(['apply', '--check'])).err)
+        .to.include("raftline secrets encrypt '/canary/Main Database/password'")
+        .and.include("raftline secrets encrypt '/canary/$(echo a)password'");
+    });
+
     it('encrypt does not print a secret that is given as an argument', async () => {
       const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/password', 'hunter2']);
       expect(err).to.include('standard input').and.not.include('hunter2');

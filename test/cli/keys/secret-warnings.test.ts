@@ -75,9 +75,9 @@ describe('the warnings about secrets of get, set and policy set', function () {
     for (const prefix of ['/list/', '/list-copy/']) await setRecipients(prefix, first);
     const importPassword = (password: string) =>
       importInto('/list/', 'app.yaml', `db: [{ name: a, password: "${password}" }]`);
-    expect(await importPassword('')).to.include('raftline edit "/list/db"');
+    expect(await importPassword('')).to.include('raftline edit /list/db');
     expect(await importPassword('hunter2')).to.equal('');
-    expect(await importPassword('changeme')).to.include('raftline rollback "/list/db" --rev');
+    expect(await importPassword('changeme')).to.include('raftline rollback /list/db --rev');
     expect(await errorsOf('promote', '/list/', '/list-copy/'))
       .to.include('the whole JSON value')
       .and.not.include('raftline set');

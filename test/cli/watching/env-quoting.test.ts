@@ -3,7 +3,7 @@ import { parseEnv } from 'node:util';
 import { expect } from 'chai';
 import { parse } from 'dotenv';
 import { parseSettings } from '../../../cli/files/settings.ts';
-import { quoteForDotenv, quoteForShell } from '../../../cli/watching/env-quoting.ts';
+import { quoteForDotenv, quoteShellVariable } from '../../../cli/watching/env-quoting.ts';
 import { long, slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
@@ -37,7 +37,7 @@ describe('the quoting of variables', function () {
   this.timeout(60_000);
 
   it('a shell reads every value unchanged', () => {
-    const { text, variables } = fileOf(quoteForShell);
+    const { text, variables } = fileOf(quoteShellVariable);
     const references = Object.keys(variables).map(name => `"$${name}"`);
     const { stdout } = spawnSync('sh', {
       input: `${text}printf '%s\\0' ${references.join(' ')}`,
@@ -66,7 +66,7 @@ describe('the quoting of variables', function () {
   });
 
   it('a value with an apostrophe and an exclamation mark is quoted identically for shells and dotenv', () => {
-    expect(quoteForShell("Don't panic!")).to.equal('"Don\'t panic!"');
+    expect(quoteShellVariable("Don't panic!")).to.equal('"Don\'t panic!"');
     expect(quoteForDotenv("Don't panic!")).to.equal('"Don\'t panic!"');
   });
 });
