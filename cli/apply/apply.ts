@@ -33,6 +33,7 @@ import { describeDrift } from './drift.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { type LayerFile, locateKey, readLayerFiles } from './layer-files.ts';
 import { type Layer, MANIFEST_FLAG, readManifest } from './manifest.ts';
+import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems } from './problems.ts';
 import { checkSchemas } from './schema-checks.ts';
@@ -85,10 +86,14 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     if (flags.check && (flags['dry-run'] || flags['diff-id'] !== undefined))
       throw new UsageError('apply: --check cannot be combined with --dry-run or --diff-id');
     const problems = new Problems('apply');
-    const layers = await readManifest(invocation, problems);
+    const { name, layers } = await readManifest(invocation, problems);
     const selected = selectLayers(layers, invocation.args);
     const files = await readLayerFiles(selected, problems);
     for (const file of files.values()) checkMisspeltPatterns(file, problems);
+    for (const { location, message } of findMisplacedTokens(files)) {
+      if (name === undefined) warn(`${location}: ${message}`);
+      else problems.add(location, message);
+    }
     checkSchemas(files, problems);
     const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
     if (flags.check) {

@@ -25,7 +25,7 @@ export async function encryptSecret(invocation: Invocation, { isPrompt }: Comman
   if (key === undefined) reject('missing argument KEY');
   if (isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
   const problems = new Problems(COMMAND);
-  const layers = await readManifest(invocation, problems);
+  const { layers } = await readManifest(invocation, problems);
   const layer = layers.find(({ prefix }) => key.startsWith(prefix) && key !== prefix);
   // The argument is not quoted, since it may be the secret itself.
   if (layer === undefined)

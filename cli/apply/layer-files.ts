@@ -136,7 +136,7 @@ function checkInheritedSecrets(file: LayerFile, bases: readonly SourceFile[], pr
 }
 
 /** Whether a file has a value at a path or above it. */
-function overrides({ members }: SourceFile, path: string): boolean {
+export function overrides({ members }: SourceFile, path: string): boolean {
   const isValue = (node: ConfigNode | undefined): boolean => node !== undefined && !(node instanceof Map);
   return path
     .split('/')

@@ -33,10 +33,12 @@ export const MANIFEST_FLAG: Readonly<Record<string, Flag>> = {
 
 const { encrypt, keepVersions, partial, recipients } = POLICY_OPS['set-policy'].optional;
 /** The settings at the top, which a layer may override. */
-export const SHARED_SETTINGS = { schema: text, encrypt, keepVersions };
+const SHARED_SETTINGS = { schema: text, encrypt, keepVersions };
+export const TOP_SETTINGS = { name: text, ...SHARED_SETTINGS };
 export const LAYER_SETTINGS = { file: text, base: text, partial, recipients, ...SHARED_SETTINGS };
 
 interface Settings {
+  readonly name?: string;
   readonly file?: string;
   readonly base?: string;
   readonly partial?: boolean;
@@ -61,7 +63,14 @@ export interface Layer {
   readonly location: string;
 }
 
-export async function readManifest({ flags }: Invocation, problems: Problems): Promise<Layer[]> {
+export interface Manifest {
+  readonly path: string;
+  /** A manifest with a name owns its layers, and stops where one without a name only warns. */
+  readonly name: string | undefined;
+  readonly layers: readonly Layer[];
+}
+
+export async function readManifest({ flags }: Invocation, problems: Problems): Promise<Manifest> {
   const path = String(flags.file ?? DEFAULT_MANIFEST);
   const source = await readSourceFile(path, 'yaml').catch(error => {
     throw new UsageError(`${problems.command}: ${describeFileError(error, path)}`);
@@ -81,12 +90,12 @@ class ManifestReader {
     this.#problems = problems;
   }
 
-  read(): Layer[] {
+  read(): Manifest {
     const { root } = this.#source;
     this.#shared = this.#readSettings(
       new Map([...root].filter(([name]) => name !== 'layers')),
       '',
-      SHARED_SETTINGS,
+      TOP_SETTINGS,
     );
     const declared = root.get('layers');
     if (!(declared instanceof Map) || declared.size === 0)
@@ -101,7 +110,7 @@ class ManifestReader {
     this.#problems.stopIfAny();
     const layers = [...this.#settings.keys()].map(prefix => this.#layerAt(prefix, []));
     this.#problems.stopIfAny();
-    return layers;
+    return { path: this.#source.path, name: this.#shared.name, layers };
   }
 
   #checkPrefix(prefix: string): void {
@@ -211,7 +220,10 @@ class ManifestReader {
     const path = `${pathOf(prefix)}/base`;
     const chain = [...dependants, prefix];
     if (!this.#settings.has(base))
-      this.#stop(path, `the base ${base} is not a layer; add it, or correct its name`);
+      this.#stop(
+        path,
+        `the base ${base} is not a layer; correct its name, or if another repository applies it, replace "base" with "partial: true"`,
+      );
     if (chain.includes(base))
       this.#stop(path, `the bases form a cycle, ${[...chain, base].join(' -> ')}; remove one "base"`);
     return this.#layerAt(base, chain);

@@ -26,7 +26,7 @@ export async function rotateFiles(invocation: Invocation): Promise<number> {
     throw new UsageError('secrets rotate: --file needs an --identity that can read the old tokens');
   const problems = new Problems('secrets rotate');
   const files = new Map<string, RotatedFile>();
-  for (const layer of await readManifest(invocation, problems)) {
+  for (const layer of (await readManifest(invocation, problems)).layers) {
     const source = await readSourceOf(layer, problems);
     if (source === undefined) continue;
     const path = realpathSync(layer.file);

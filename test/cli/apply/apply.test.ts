@@ -152,6 +152,7 @@ describe(
         [await repo.token('hunter2'), 'was plain text'],
       ]) {
         repo.write({ 'canary.yaml': `apiKey: ${text}` });
+        if (text !== 'hunter2') repo.replace('raftline.yaml', '*password', 'apiKey');
         const { out, err } = await repo.run(['apply']);
         expect(err).to.include(`canary.yaml:1: /canary/apiKey ${warning}`);
         expect(out + err).not.to.match(/hunter2|policy set/);

@@ -1,7 +1,7 @@
 import { Ajv } from 'ajv';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { LAYER_SETTINGS, SHARED_SETTINGS } from '../../../cli/apply/manifest.ts';
+import { LAYER_SETTINGS, TOP_SETTINGS } from '../../../cli/apply/manifest.ts';
 import { readProjectFile } from '../../examples/runbooks/runbook.ts';
 import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -20,11 +20,47 @@ describe(
     const writePassword = (text: string) =>
       repo.write({ 'prod.yaml': `db:\n  host: pg\n  password: ${text}\n` });
 
-    slow.it('accepts a token or null at a secret path, and a token at any other', async () => {
+    slow.it('accepts a token or null at a secret path', async () => {
       const token = await repo.token('hunter2');
-      repo.write({ 'canary.yaml': `password: null\nlicence: ${token}\nnote: "encrypted: no"` });
+      repo.write({ 'canary.yaml': `password: null\nnote: "encrypted: no"` });
       writePassword(token);
       expect(await repo.apply('--check')).to.equal('3 layers checked: no problems\n');
+    });
+
+    async function expectProblemOnlyWithName(text: string) {
+      repo.setName(undefined);
+      const { status, err } = await repo.run(['apply', '--check']);
+      expect(err).to.include(`apply: warning: ${text}`);
+      expect(status).to.equal(0);
+      repo.setName('shop');
+      await expectProblem(text);
+    }
+
+    for (const [path, pattern, text] of [
+      ['pins/0', '*pins/*', 'pins: [TOKEN]'],
+      ['licence', 'licence', 'licence: TOKEN'],
+      ['users/0/pin', '*users/*/pin', 'users: [{name: a, password: TOKEN, pin: TOKEN}]'],
+    ] as const)
+      slow.it(`reports a token at ${path} until it has the advised pattern`, async () => {
+        repo.write({ 'canary.yaml': text.replaceAll('TOKEN', await repo.token('hunter2')) });
+        await expectProblemOnlyWithName(
+          `canary.yaml:1: /canary/${path} has a token, but matches no pattern, so the nodes would accept plain text in its place; add "${pattern}"`,
+        );
+        repo.replace('raftline.yaml', "'*password'", `'*password', '${pattern}'`);
+        await repo.apply('--check');
+      });
+
+    slow.it('reports an inherited token until the layer overrides it or shares a recipient', async () => {
+      writePassword(await repo.token('hunter2'));
+      repo.replace('raftline.yaml', 'base: /prod/', `base: /prod/, recipients: [${repo.otherRecipient}]`);
+      await expectProblemOnlyWithName('canary.yaml: /canary/db/password inherits a token from prod.yaml:3');
+      for (const db of ['null', `{password: ${await repo.token('hunter2', repo.otherRecipient)}}`]) {
+        repo.write({ 'canary.yaml': `db: ${db}` });
+        await repo.apply('--check');
+      }
+      repo.write({ 'canary.yaml': '{}' });
+      repo.replace('raftline.yaml', repo.otherRecipient, `${repo.otherRecipient}, ${repo.recipient}`);
+      await repo.apply('--check');
     });
 
     for (const text of ['hunter2', '1234', '"null"', '[hunter2]', '(sensitive, not shown)'])
@@ -177,7 +213,12 @@ describe(
         'base: /canary/',
         '6: the bases form a cycle, /prod/ -> /canary/ -> /prod/',
       ],
-      ['an unknown base', 'base: /prod/', 'base: /live/', '6: the base /live/ is not a layer'],
+      [
+        'an unknown base',
+        'base: /prod/',
+        'base: /live/',
+        '6: the base /live/ is not a layer; correct its name, or if another repository applies it, replace "base" with "partial: true"',
+      ],
       ['a pattern that repeats a prefix', '*password', '/prod/password', '5: patterns are relative'],
     ] as const)
       it(`stops at ${rule} in raftline.yaml`, async () => {
@@ -234,7 +275,7 @@ describe(
 
     slow.it('has the same settings as the JSON Schema for editors', () => {
       const schema = JSON.parse(readProjectFile('raftline.schema.json'));
-      expect(schema.properties).to.have.keys('layers', ...Object.keys(SHARED_SETTINGS));
+      expect(schema.properties).to.have.keys('layers', ...Object.keys(TOP_SETTINGS));
       expect(schema.definitions.layer.properties).to.have.keys(Object.keys(LAYER_SETTINGS));
       expect(new Ajv().validate(schema, parse(String(repo.read('raftline.yaml'))))).to.equal(true);
     });

@@ -66,6 +66,12 @@ layers:
     this.write({ [name]: String(this.read(name)).replace(old, text) });
   }
 
+  /** Gives the manifest this name, or none. The name comes last, so that the other lines keep their numbers. */
+  setName(name: string | undefined): void {
+    const unnamed = String(this.read('raftline.yaml')).replace(/^name: .*\n/m, '');
+    this.write({ 'raftline.yaml': name === undefined ? unnamed : `${unnamed}name: ${name}\n` });
+  }
+
   token(secret: string, recipient = this.recipient): Promise<string> {
     return createToken(secret, [recipient], false);
   }
