@@ -8,16 +8,19 @@ import { fileURLToPath } from 'node:url';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import createDebug from 'debug';
+import protobuf from 'protobufjs';
 import type { Flags } from '../2-naive-replication/flags.ts';
 import type { NaiveMessage } from '../2-naive-replication/naive-replication.ts';
 import { type PeerEvents, RECONNECT_DELAY_MS } from '../2-naive-replication/peers.ts';
+import { decode } from './decode.ts';
 
 const debug = createDebug('raftline:peers');
 
 /** This file runs from dist, and the schema stays with the sources. */
 const SCHEMA = fileURLToPath(new URL('../../../stages/3-protobuf/peers.proto', import.meta.url));
-const PeerClient = grpc.loadPackageDefinition(loadSync(SCHEMA, { longs: Number }))
-  .Peer as grpc.ServiceClientConstructor;
+const PeerClient = grpc.loadPackageDefinition(loadSync(SCHEMA)).Peer as grpc.ServiceClientConstructor;
+const DELIVER = PeerClient.service.Deliver as grpc.MethodDefinition<ProtobufMessage, object>;
+const MESSAGE_TYPE = protobuf.loadSync(SCHEMA).lookupType('Message');
 
 const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': RECONNECT_DELAY_MS,
@@ -40,6 +43,17 @@ function fromProtobuf({ replicate, replicated }: ProtobufMessage): NaiveMessage 
   ) as NaiveMessage;
 }
 
+/** If this throws, gRPC ends the call, and the sender makes a new one. */
+function requestDeserialize(bytes: Buffer): ProtobufMessage {
+  if (debug.enabled) debug('receives %s', bytes.toString('hex').replace(/..\B/g, '$& '));
+  try {
+    return decode(MESSAGE_TYPE, bytes);
+  } catch (error) {
+    process.stderr.write(`cannot decode a message: ${(error as Error).message}\n`);
+    throw error;
+  }
+}
+
 export class GrpcPeers extends EventEmitter<PeerEvents<NaiveMessage>> {
   /** The first bytes of every HTTP/2 connection. */
   readonly preface = 'PRI * HTTP/2.0';
@@ -51,7 +65,7 @@ export class GrpcPeers extends EventEmitter<PeerEvents<NaiveMessage>> {
     super();
     this.#id = id;
     const server = new grpc.Server();
-    server.addService(PeerClient.service, { deliver: this.#receive.bind(this) });
+    server.addService({ deliver: { ...DELIVER, requestDeserialize } }, { deliver: this.#receive.bind(this) });
     // The server opens no port of its own. It gets its connections from `accept`.
     this.#injector = server.createConnectionInjector(grpc.ServerCredentials.createInsecure());
     for (const { id: peer, address } of nodes) {
