@@ -70,8 +70,9 @@ export async function withAttempt<T>(
   );
   try {
     const tree = makeVariant(root, [...new Set([...COMPILED_DIRECTORIES, ...tests])], []);
-    // Some tests read scenario files from the source tree.
-    symlinkSync(join(PROJECT_ROOT, 'test'), join(root, 'test'), 'junction');
+    // Some tests read scenario files or a schema from the source tree.
+    for (const directory of ['test', 'stages'])
+      symlinkSync(join(PROJECT_ROOT, directory), join(root, directory), 'junction');
     const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
     rmSync(target); // the target is a link to the project's own file, which must not be overwritten
     writeFileSync(target, code);

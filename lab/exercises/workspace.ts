@@ -65,12 +65,14 @@ export class Workspace {
   /** Writes the file to edit. An existing one is kept with the suffix `.old`. */
   setUp(exercise: Exercise): void {
     const file = this.fileOf(exercise);
+    // An exercise that has moved to another file since it was solved stays solved.
+    const isDone = !existsSync(file) && this.isDone(exercise);
     if (existsSync(file)) renameSync(file, `${file}.old`);
     const directory = this.#directoryOf(exercise);
     mkdirSync(join(PROJECT_ROOT, directory), { recursive: true });
     writeFileSync(join(PROJECT_ROOT, directory, 'tsconfig.json'), tsconfigFor(basename(file)));
     writeFileSync(file, rebaseImports(brokenSourceOf(exercise), directoryOf(exercise), directory));
-    this.#saveProgress(exercise, { isDone: false, hints: 0, source: hashOf(exercise) });
+    this.#saveProgress(exercise, { isDone, hints: 0, source: hashOf(exercise) });
   }
 
   readAttempt(exercise: Exercise): Attempt {

@@ -15,7 +15,7 @@ import { checkConditions } from '../../src/kv/conditions.ts';
 import { rangeOf } from '../../src/kv/key-range.ts';
 import { Keyspace } from '../../src/kv/keyspace.ts';
 import { list } from '../../src/kv/list.ts';
-import { get, removeReply, setReply } from '../../src/kv/replies.ts';
+import { ABSENT_ENTRY, removeReply, setReply } from '../../src/kv/replies.ts';
 import { failure, rejectRequest } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { RequestId } from '../../src/wire/ops.ts';
@@ -94,8 +94,10 @@ function parse(line: Buffer): unknown {
  */
 export function execute(keys: Keyspace, request: Request): Outcome {
   switch (request.op) {
-    case 'get':
-      return get(keys, request.key);
+    case 'get': {
+      const { value, create, mod, version } = keys.get(request.key) ?? ABSENT_ENTRY;
+      return { ok: true, rev: keys.rev, key: request.key, value, create, mod, version };
+    }
 
     case 'list':
       return list(keys, request);

@@ -1,4 +1,9 @@
-import type { Exercise } from '../exercise.ts';
+import type { Exercise, TestSelection } from '../exercise.ts';
+
+const SMALL_CLIENT_CONFORMANCE: TestSelection = {
+  file: 'stages/1-client/small-client',
+  titles: ['follows the protocol with the small server'],
+};
 
 /** Stages 0 to 3: a server, its client, replication without a log, and protobuf messages. */
 export const STORE_EXERCISES: readonly Exercise[] = [
@@ -8,19 +13,16 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     title: 'reply to `get` in the key-value server',
     paper: '§2, "state machine"; the reply is described in PROTOCOL.md, "Keys"',
     story:
-      'A client sends {"op":"get","key":"/app/db"}. The reply has the value, and three numbers that describe when the key was written. Every later stage applies its log to this same store, so every read in raftline ends here.',
-    file: 'src/kv/replies.ts',
-    rule: 'the reply has the revision of the store, the key, its value, and its `create`, `mod` and `version`. For a key that does not exist, the value is null and the three numbers are 0. If the key has a lease, the reply includes it.',
-    code: `  const entry = store.get(key);
-  const { value, create, mod, version } = entry ?? ABSENT_ENTRY;
-  const { rev } = store;
-  if (entry?.lease === undefined) return { ok: true, rev, key, value, create, mod, version };
-  return { ok: true, rev, key, value, create, mod, version, lease: entry.lease };`,
-    stub: '  return { ok: true, rev: store.rev, key, ...ABSENT_ENTRY };',
-    tests: [{ file: 'stages/0-kv/store', titles: ['behaves like a plain map'] }],
+      'A client sends {"op":"get","key":"/app/db"}. The reply has the value, and three numbers that describe when the key was written. The small servers of all later stages answer their reads with this same code.',
+    file: 'stages/0-kv/server.ts',
+    rule: 'the reply has the revision of the store, the key, its value, and its `create`, `mod` and `version`. For a key that does not exist, the value is null and the three numbers are 0.',
+    code: `      const { value, create, mod, version } = keys.get(request.key) ?? ABSENT_ENTRY;
+      return { ok: true, rev: keys.rev, key: request.key, value, create, mod, version };`,
+    stub: '      return { ok: true, rev: keys.rev, key: request.key, ...ABSENT_ENTRY };',
+    tests: [SMALL_CLIENT_CONFORMANCE],
     hints: [
-      '`store.get(key)` returns the entry of a key, or undefined.',
-      'An entry has `value`, `create`, `mod`, `version`, and perhaps `lease`. `ABSENT_ENTRY` above has the fields of a key that does not exist.',
+      '`keys.get` returns the entry of a key, or undefined.',
+      'An entry has `value`, `create`, `mod` and `version`. `ABSENT_ENTRY` has the fields of a key that does not exist.',
       'Start from the entry, or from `ABSENT_ENTRY` if there is none, and add the fields that every reply has.',
     ],
     production:
@@ -33,18 +35,20 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: '§8, "linearizable semantics"; conditions are described in PROTOCOL.md, "Keys"',
     story:
       'Two programs read a key at revision 41, and both want to update it. Both send "if":{"mod":41}. The first write succeeds, and moves the key to revision 42. The second must be rejected, or it silently overwrites the first.',
-    file: 'src/kv/conditions.ts',
-    rule: 'a client may pass the revision at which it read the key in `condition.mod`. The write must fail if the key is in any other state. A failed comparison returns its name, here "mod".',
-    code: "  if (condition.mod !== undefined && !comparisonHolds(mod - condition.mod, comparison)) return 'mod';",
-    stub: '',
-    tests: [{ file: 'stages/0-kv/store', titles: ['behaves like a plain map'] }],
+    file: 'stages/0-kv/server.ts',
+    rule: 'write only if all conditions in `request.if` hold. A condition that names no key is about the key of the request. A rejected write gets the error CONFLICT, and changes nothing, not even the revision.',
+    code: `      const conflict = checkConditions(keys, request.if, request.key);
+      if (conflict) return renderOutcome(conflict);
+      const previous =`,
+    stub: '      const previous =',
+    tests: [SMALL_CLIENT_CONFORMANCE],
     hints: [
-      'Every write gives the key a new `mod`, so a key with the same `mod` has not been written since.',
-      'Look at the other conditions below. Returning any name makes the write fail.',
-      '0 is a valid revision: that of an absent key. Only undefined means that the client passed none.',
+      'The conditions are about the store as it is before the write.',
+      '`checkConditions` in src/kv/conditions.ts compares them with the store, and returns a rejection for the first that fails.',
+      '`renderOutcome` turns a rejection into a reply. `remove` has conditions too.',
     ],
     production:
-      'An absent key has `mod` 0, so "if":{"mod":0} creates a key only once. With `comparison`, a transaction can also test for a lower or a higher revision. The condition must be checked and the write applied in one step. The leader of stage 2 checks it when the request arrives, but applies the write later, so a second write can pass the same check in between: a lost update. From stage 4 on, every node checks the condition at the same log index, so all nodes reach the same result.',
+      'An absent key has `mod` 0, so "if":{"mod":0} creates a key only once. The condition must be checked and the write applied in one step. The leader of stage 2 checks it when the request arrives, but applies the write later, so a second write can pass the same check in between: a lost update. From stage 4 on, every node checks the condition at the same log index, so all nodes reach the same result.',
   },
   {
     name: '1/retry',
@@ -53,22 +57,16 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     title: 'retry only idempotent requests',
     paper: '§8: "if the leader crashes after committing the log entry but before responding to the client"',
     story:
-      'A connection breaks while some requests are waiting for replies. The node may or may not have executed them, and the client cannot tell. Your file fails all of them, even those that are safe to retry.',
-    file: 'client/exchange.ts',
-    rule: 'decide what happens to each call that has no reply. Calls in `this.#outbox` are sent on the next connection. No write may be applied twice, no call may be left waiting, and none may fail needlessly.',
-    code: `      if (call.isRepeatable) this.#outbox.push(call);
-      else call.fail(outcomeUnknownError(call, link.name, reason));`,
-    stub: '      call.fail(outcomeUnknownError(call, link.name, reason));',
-    tests: [
-      {
-        file: 'client/failures',
-        titles: ['a read is retried when', 'that was sent is not retried', 'transfer-leader is not retried'],
-      },
-    ],
+      'A connection fails before a request has its reply. The client may send the request again only if the first attempt certainly changed nothing. Your file is never certain, so it gives up even where a retry is safe.',
+    file: 'stages/1-client/client.ts',
+    rule: 'decide whether this attempt has certainly changed nothing, in which case it is retried. No write may be applied twice, and no request may fail needlessly.',
+    code: 'const definite = !wasSent || READ_OPS.has(request.op);',
+    stub: 'const definite = false;',
+    tests: [{ file: 'stages/1-client/small-client', titles: ['whose reply was lost', 'times out if'] }],
     hints: [
       'A read has no side effects. A write that is sent twice may overwrite what another client wrote in between.',
-      'A call knows whether it is safe to retry: look at its getters in client/call.ts.',
-      '`call.isRepeatable` is true for reads, and for writes that the cluster can deduplicate.',
+      'A write cannot have been applied if the connection never opened.',
+      '`READ_OPS` lists the reads, and `wasSent` tells how far this attempt got.',
     ],
     production:
       'An error with "definite": false tells the caller that the write may or may not have been applied. From stage 6 on, a client can open a session and give each write a sequence number. The cluster retains the result of each write, so every write can be retried, and this error becomes rare.',
@@ -100,7 +98,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: 'not covered; see "Base 128 Varints" at https://protobuf.dev/programming-guides/encoding',
     story:
       'Between nodes, each part of a message is prefixed with its length. Most lengths are small, so protobuf encodes an integer in as few bytes as it needs. Your file reads only the first byte, so it misreads any message of 128 bytes or more.',
-    file: 'src/wire/grpc.ts',
+    file: 'stages/3-protobuf/decode.ts',
     rule: 'decode the varint that begins at `from`, as the protobuf encoding guide defines it. It may have up to 32 bits, and is never negative. Return the number, and the offset after its last byte.',
     code: `  let value = 0;
   for (let offset = from, scale = 1; ; offset += 1, scale *= 128) {
@@ -109,7 +107,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     if (byte < 0x80) return [value, offset + 1];
   }`,
     stub: '  return [bytes[from] ?? 0, from + 1];',
-    tests: [{ file: 'stages/3-protobuf/peer-messages' }],
+    tests: [{ file: 'stages/3-protobuf/decode' }],
     hints: [
       'Each byte holds 7 bits of the number, least significant first. If its high bit is set, another byte follows.',
       'The bytes 0xAC 0x02 encode 300: 0x2C (44) plus 2 × 128.',
@@ -125,17 +123,15 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: 'not covered; see stages/3-protobuf/README.md, "What proto3 cannot express"',
     story:
       'A program writes two keys that are not valid UTF-8. Protobuf decoders silently replace invalid bytes with the replacement character, so both keys decode to the same string. The second write overwrites the first, and nobody gets an error.',
-    file: 'src/wire/grpc.ts',
-    rule: '`content` has the bytes of `field`. Reject the request if decoding would alter a string. The error has the code BAD_ENCODING, and its detail "field" is the JSON name of the field.',
-    code: `        if (field.type === 'string' && !isUtf8(content)) {
-          rejectRequest('BAD_ENCODING', \`"\${field.jsonName}" is not UTF-8\`, { field: field.jsonName });
-        }`,
+    file: 'stages/3-protobuf/decode.ts',
+    rule: '`content` has the bytes of `field`. If decoding would alter a string, throw an error whose message has the name of the field.',
+    code: `  if (field.type === 'string' && !isUtf8(content)) throw new Error(\`"\${field.name}" is not UTF-8\`);`,
     stub: '',
-    tests: [{ file: 'src/api/grpc/services', titles: ['text that is not UTF-8', 'no valid message'] }],
+    tests: [{ file: 'stages/3-protobuf/decode' }],
     hints: [
-      'Node.js can validate UTF-8: the first line of the file imports `isUtf8`.',
-      'A field of type `bytes` may have any content, and so may a nested message.',
-      'Check `field.type` first. The third argument of `rejectRequest` takes the details of the error.',
+      'Node.js can validate UTF-8: the file imports `isUtf8`.',
+      'A nested message may have any bytes, such as those of a varint.',
+      'Check `field.type` first. The name is `field.name`.',
     ],
     production:
       'The bytes are validated before they are decoded, since decoding destroys the evidence. The same pass rejects fields that this version does not know. A decoder would skip them, but one of them may be a condition that a newer client relies on.',

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
@@ -141,6 +141,18 @@ long.describe('npm run learn', function () {
     expect(list.output).to.match(/done +6\/election-timeout/);
     expect(hint.output).to.include('Hint 2 of 3');
     expect(existsSync(join(root, '6-election-timeout'))).to.equal(false);
+  });
+
+  it('an exercise that was solved in another file stays solved, and that file is kept', async () => {
+    const root = join(PROJECT_ROOT, DIRECTORY);
+    mkdirSync(join(root, '0-get'), { recursive: true });
+    writeFileSync(join(root, '0-get', 'replies.ts'), '');
+    writeFileSync(join(root, 'progress.json'), JSON.stringify({ '0/get': { isDone: true, hints: 0 } }));
+    await learn('0/get', '--hint').exit;
+    const list = learn();
+    await list.exit;
+    expect(list.output).to.match(/done +0\/get/);
+    expect(readdirSync(join(root, '0-get'))).to.include.members(['replies.ts', 'server.ts']);
   });
 
   it('an unknown exercise or flag is rejected, and no file is created', async () => {

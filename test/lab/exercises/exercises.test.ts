@@ -40,8 +40,10 @@ function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
 
 /** Alternative correct solutions: the code of the rule, and its replacement. */
 const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
-  ['0/get', '  return { ok: true, rev: store.rev, key, ...(store.get(key) ?? ABSENT_ENTRY) };'],
-  ['0/compare-and-set', "  if (![undefined, mod].includes(condition.mod)) return 'was written since';"],
+  [
+    '0/get',
+    'const { key } = request;\nreturn { ok: true, rev: keys.rev, key, ...(keys.get(key) ?? ABSENT_ENTRY) };',
+  ],
   ['2/majority', 'if ((proposal.written.size + 1) * 2 > clusterSize) {'],
   [
     '3/varint',
@@ -125,6 +127,11 @@ describe('the exercises', () => {
     expect(new Set(names)).to.have.property('size', names.length);
     const stages = names.map(name => Number.parseInt(name, 10));
     expect(stages).to.deep.equal(stages.toSorted((a, b) => a - b));
+  });
+
+  it('an exercise of stages 0 to 3 opens a file of its own stage', () => {
+    for (const exercise of EXERCISES.filter(({ name }) => /^[0-3]/.test(name)))
+      expect(fileOf(exercise), exercise.name).to.match(new RegExp(`^stages/${exercise.name[0]}-`));
   });
 
   it('the README of each stage links to its exercises', () => {
@@ -243,11 +250,11 @@ describe('the exercises', () => {
     };
 
     it('a failure reports the line number of an exception, even if paths contain backslashes', async () => {
-      const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\replies.ts:7:3';
+      const stack = 'Error: mine\n    at C:\\raftline\\stages\\0-kv\\server.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
       const { exercise, text } = exerciseWithSolution('0/get', code);
       const [failure] = (await verdictFor(exercise, text)).failures;
-      expect(failure?.location).to.equal('src/kv/replies.ts:7');
+      expect(failure?.location).to.equal('stages/0-kv/server.ts:7');
     });
 
     for (const [name, code] of OTHER_SOLUTIONS) {

@@ -2,9 +2,8 @@
 export type WrongSolution = string | readonly [find: string, replace: string];
 
 const GET_ENTRY =
-  'const entry = store.get(key); return { ok: true, key, rev: store.rev, ...(entry ?? ABSENT_ENTRY)';
-const GIVE_UP = 'call.fail(outcomeUnknownError(call, link.name, reason));';
-const REJECT_FIELD = "rejectRequest('BAD_ENCODING', 'not UTF-8', { field: field.jsonName });";
+  'const entry = keys.get(request.key); return { ok: true, key: request.key, rev: keys.rev, ...(entry ?? ABSENT_ENTRY)';
+const REJECT_FIELD = 'throw new Error(field.name);';
 const UNCHECKED_COMMIT = 'state.commitTo(Math.min(leaderCommit, log.last.index));';
 const ACKNOWLEDGEMENT = "(from, { type: 'appended', term, match: matchIndex });";
 const VOTE = "(from, { type: 'vote', term, pre, granted });";
@@ -16,6 +15,8 @@ const ACTIVE_COUNT = '[...progress.values()].filter(peer => peer.isActive).lengt
 const ACKED_ROUND = '(progress.get(voter)?.ackedRound ?? 0)';
 const MATCH_INDEX = '(state.progress.get(id)?.matchIndex ?? 0)';
 
+const checkedSet = (args: string, onConflict = 'return renderOutcome(conflict);') =>
+  `const conflict = checkConditions(keys, ${args}); if (conflict) { ${onConflict} } const previous =`;
 const varintLoop = (add: string, isLast = 'byte < 0x80', end = 'from + count + 1') =>
   `let value = 0;
   for (let count = 0; ; count += 1) {
@@ -34,26 +35,27 @@ const medianOf = (ids: string) =>
 /** Plausible mistakes, by exercise and by a description of the mistake. */
 export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, WrongSolution>>>> = {
   '0/get': {
-    'the revision of the key as that of the store': `${GET_ENTRY}, rev: entry?.mod ?? store.rev };`,
-    'no lease': `${GET_ENTRY}, lease: undefined };`,
-    'lease 0 for a key without one': `${GET_ENTRY}, lease: entry?.lease ?? 0 };`,
+    'the revision of the key as that of the store': `${GET_ENTRY}, rev: entry?.mod ?? keys.rev };`,
     'null for an empty value': `${GET_ENTRY}, value: entry?.value || null };`,
-    'no fields for an absent key': 'return { ok: true, rev: store.rev, key, ...store.get(key) };',
+    'no fields for an absent key':
+      'return { ok: true, rev: keys.rev, key: request.key, ...keys.get(request.key) };',
   },
   '0/compare-and-set': {
-    'revision 0 is no condition': "if (condition.mod && mod !== condition.mod) return 'mod';",
-    'only a newer key fails': "if (condition.mod !== undefined && mod > condition.mod) return 'mod';",
-    'a missing revision fails': "if (mod !== condition.mod) return 'mod';",
-    'an absent key passes':
-      "if (entry && condition.mod !== undefined && mod !== condition.mod) return 'mod';",
-    'a match skips the other tests':
-      "if (condition.mod !== undefined) return mod === condition.mod ? undefined : 'mod';",
+    'only the first condition': checkedSet('request.if?.slice(0, 1), request.key'),
+    'no default key': checkedSet('request.if, undefined'),
+    'an absent key passes': checkedSet('keys.get(request.key) && request.if, request.key'),
+    'the rejection is not returned': checkedSet('request.if, request.key', 'renderOutcome(conflict);'),
+    'a rejection takes a revision': checkedSet(
+      'request.if, request.key',
+      'keys.commit(); return renderOutcome(conflict);',
+    ),
   },
   '1/retry': {
-    'everything is retried': 'this.#outbox.push(call);',
-    'only get is retried': `if (call.op === 'get') this.#outbox.push(call); else ${GIVE_UP}`,
-    'only reads are retried': `if (call.isSafe) this.#outbox.push(call); else ${GIVE_UP}`,
-    'the other calls never end': 'if (call.isRepeatable) this.#outbox.push(call);',
+    'everything is retried': 'const definite = true;',
+    'get is the only read': "const definite = !wasSent || request.op === 'get';",
+    'set is the only write': "const definite = !wasSent || request.op !== 'set';",
+    'only reads are retried': 'const definite = READ_OPS.has(request.op);',
+    'only unsent requests are retried': 'const definite = !wasSent;',
   },
   '2/majority': {
     'the leader does not count': 'if (proposal.written.size >= majority) {',
@@ -75,7 +77,7 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
     'only keys': `if (field.name === 'key' && !isUtf8(content)) ${REJECT_FIELD}`,
     'only ASCII': `if (field.type === 'string' && content.some(byte => byte > 127)) ${REJECT_FIELD}`,
     'the field is not named':
-      "if (field.type === 'string' && !isUtf8(content)) rejectRequest('BAD_ENCODING', 'not UTF-8');",
+      "if (field.type === 'string' && !isUtf8(content)) throw new Error('not UTF-8');",
   },
   '4/consistency-check': {
     'no term check without entries':

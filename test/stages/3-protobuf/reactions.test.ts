@@ -1,7 +1,6 @@
-import { RaftlineError } from '../../../src/wire/errors.ts';
-import { messageTypeOf, readVarint, validateEncoding } from '../../../src/wire/grpc.ts';
-import { outcomeOfError } from '../../../src/wire/reply.ts';
+import { decode, readVarint } from '../../../stages/3-protobuf/decode.ts';
 import { hexOf, itReacts } from '../../shared/reactions.ts';
+import { SCHEMA } from './schema.ts';
 
 describe('stage 3: varints (exercise 3/varint)', () => {
   const describeResult = (value: number, end: number) => `returns the number ${value} and the offset ${end}`;
@@ -26,27 +25,25 @@ describe('stage 3: varints (exercise 3/varint)', () => {
 });
 
 describe('stage 3: strings (exercise 3/utf-8)', () => {
-  const ACCEPTED = 'accepts the request';
-  const rejected = (field: unknown, code = 'BAD_ENCODING') => `rejects it with ${code}, "field": ${field}`;
-  /** The field numbers of SetRequest. */
-  const FIELDS = { key: 1, value: 2, if: 3 };
+  const ACCEPTED = 'decodes the message';
+  const REJECTED = 'throws an error that names the field';
   for (const [title, field, content, description, expected] of [
-    ['a key that is not UTF-8 is rejected', 'key', [0x2f, 0xff], 'not UTF-8', rejected('key')],
-    ['a value that is not UTF-8 is rejected', 'value', [0xc3], 'a truncated character', rejected('value')],
+    ['a key that is not UTF-8 is rejected', 'key', [0x2f, 0xff], 'not UTF-8', REJECTED],
+    ['a value that is not UTF-8 is rejected', 'value', [0xc3], 'a truncated character', REJECTED],
     ['a string need not be ASCII', 'key', [0xc3, 0xa9], 'the character é', ACCEPTED],
     ['the replacement character is valid', 'key', [0xef, 0xbf, 0xbd], 'the character U+FFFD', ACCEPTED],
-    ['a nested message is not a string', 'if', [0x10, 0xc8, 0x01], 'the message {"mod":200}', ACCEPTED],
+    ['a nested message is not a string', 'replicated', [0x08, 0xc8, 0x01], '{"number":200}', ACCEPTED],
   ] as const) {
+    const type = SCHEMA.lookupType(field === 'replicated' ? 'Message' : 'Write');
+    const tag = Number(type.fields[field]?.id) * 8 + 2;
     const message = `its field "${field}" has the bytes ${hexOf(content)} (${description})`;
-    itReacts(title, { state: 'the server is about to decode a SetRequest', message, expected }, () => {
-      const bytes = Buffer.from([FIELDS[field] * 8 + 2, content.length, ...content]);
+    itReacts(title, { state: `a node is about to decode a ${type.name}`, message, expected }, () => {
       try {
-        validateEncoding(messageTypeOf('SetRequest'), bytes);
+        decode(type, Buffer.from([tag, content.length, ...content]));
         return ACCEPTED;
       } catch (error) {
-        const outcome = error instanceof RaftlineError ? outcomeOfError(error) : undefined;
-        if (outcome?.ok !== false) throw error;
-        return rejected(outcome.error.field, outcome.error.code);
+        if (!String(error).includes(field)) throw error;
+        return REJECTED;
       }
     });
   }
