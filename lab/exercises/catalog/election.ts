@@ -55,17 +55,17 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     story:
       'Two candidates campaign in the same term. Each needs a majority, and any two majorities overlap. Election Safety depends on the node that is in both.',
     file: ELECTION_SOURCE,
-    rule: 'decide whether this node may vote for the candidate `from` in this term. Requests can be duplicated, responses can be lost, and a term that has a leader needs no more votes.',
+    rule: 'decide whether this node may vote for the candidate `from` in this term. Requests can be duplicated, and responses can be lost.',
     code: ': state.votedFor === from || (state.votedFor === null && state.leader === null);',
     stub: ': true;',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       '`state.votedFor` is the candidate that this node voted for in this term, or null.',
       'A candidate repeats its request if it gets no response. The second response must be the same as the first.',
-      'There are two cases: the node has already voted for this candidate, or it has not voted and `state.leader` is unknown.',
+      'There are two cases: the node has already voted for this candidate, or it has not voted at all.',
     ],
     production:
-      'The vote is part of the persistent state. `State.setTermAndVote` checks the rule again, and throws rather than cast a second vote: a cluster with two leaders in one term loses data, so it is safer to stop the node.',
+      'The vote is part of the persistent state. `State.setTermAndVote` checks the rule again, and throws rather than cast a second vote: a cluster with two leaders in one term loses data, so it is safer to stop the node. Beyond Figure 2, a node also denies its vote if it knows the leader of the term. That candidate cannot win, so the vote would only cost a write to disk.',
   },
   {
     name: '6/up-to-date',

@@ -177,7 +177,6 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
   },
   '6/one-vote': {
     'a repeated request is denied': ': state.votedFor === null && state.leader === null;',
-    'a known leader is ignored': ': state.votedFor === from || state.votedFor === null;',
     'only the leader is checked': ': state.leader === null;',
     'a candidate changes its vote':
       ': [null, from, state.id].includes(state.votedFor) && state.leader === null;',

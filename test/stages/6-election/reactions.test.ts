@@ -98,27 +98,38 @@ describe('stage 6: the election timeout (exercise 6/election-timeout)', () => {
 });
 
 describe('stage 6: one vote in a term (exercise 6/one-vote)', () => {
-  for (const [title, vote, leader, isGranted] of [
-    ['the first candidate gets the vote', null, null, true],
-    ['a second candidate gets no vote', 'n3', null, false],
-    ['a node that has voted for itself has no vote left', 'n1', null, false],
-    ['a repeated request gets the same response', 'n2', null, true],
-    ['no vote is granted in a term that has a leader', null, 'n3', false],
+  for (const [title, vote, isGranted] of [
+    ['the first candidate gets the vote', null, true],
+    ['a second candidate gets no vote', 'n3', false],
+    ['a node that has voted for itself has no vote left', 'n1', false],
+    ['a repeated request gets the same response', 'n2', true],
   ] as const) {
     itReacts(
       title,
       {
-        state: `n1 is in term 2, has voted for ${vote ?? 'nobody'}, and follows ${leader ?? 'no leader'}`,
+        state: `n1 is in term 2, and has voted for ${vote ?? 'nobody'}`,
         message: 'a RequestVote of term 2 from n2, whose log is up to date',
         expected: describeVote(isGranted),
       },
-      () => {
-        const node = nodeWith([], { term: 2, vote });
-        if (leader !== null) node.receive(leader, { type: 'heartbeat', commit: 0, round: 1 });
-        return requestVote(node, voteRequest(2));
-      },
+      () => requestVote(nodeWith([], { term: 2, vote }), voteRequest(2)),
     );
   }
+});
+
+describe('stage 6: an optimisation beyond Figure 2', () => {
+  itReacts(
+    'no vote is granted in a term that has a leader, since the candidate cannot win',
+    {
+      state: 'n1 is in term 2, has voted for nobody, and follows n3',
+      message: 'a RequestVote of term 2 from n2, whose log is up to date',
+      expected: describeVote(false),
+    },
+    () => {
+      const node = nodeWith([], { term: 2 });
+      node.receive('n3', { type: 'heartbeat', commit: 0, round: 1 });
+      return requestVote(node, voteRequest(2));
+    },
+  );
 });
 
 describe('stage 6: the election restriction (exercise 6/up-to-date)', () => {
