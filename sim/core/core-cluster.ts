@@ -3,6 +3,7 @@ import { type Chapters, DEFAULT_TIMING, type LogCore, type Timing } from '../../
 import type { Entry } from '../../src/raft/log.ts';
 import type { Envelope, InstallSnapshot, Message, ReadGrant } from '../../src/raft/messages.ts';
 import type { InitialState } from '../../src/raft/state.ts';
+import { MAX_BACKOFF_FACTOR } from '../../stages/6-election/election.ts';
 import { violated } from '../checks/violation.ts';
 import { CoreInvariants, entriesOf } from './core-invariants.ts';
 import {
@@ -154,7 +155,7 @@ export class CoreCluster {
     const { state } = this.core(id);
     const { term, role } = state;
     const campaigns = this.#voteRequestCount;
-    for (let ticks = 0; ticks <= 2 * this.timing.electionTicks; ticks += 1) {
+    for (let ticks = 0; ticks <= 2 * MAX_BACKOFF_FACTOR * this.timing.electionTicks; ticks += 1) {
       this.tick(id);
       if (state.role !== role || state.term !== term || this.#voteRequestCount > campaigns) return;
     }

@@ -29,6 +29,8 @@ export class SimDisk {
   readonly root = new SimDirectory();
   /** The approximate duration of a sync. */
   syncLatencyUs = 400;
+  /** Added to every sync, as on a throttled volume. It belongs to the machine, so no repair removes it. */
+  throttleUs = 0;
   /** If this returns true for a path, syncs of that path block until `unstall` is called. */
   stalls: (path: string) => boolean = () => false;
   /** The next sync fails. Its data stays readable, but no later sync makes it durable unless it is written again. */
@@ -156,7 +158,10 @@ export class SimDisk {
       done(succeeds ? null : systemError('EIO', 'fsync'));
     };
     const start = () =>
-      this.#world.after(this.syncLatencyUs / 4 + this.#world.rng.exponential(this.syncLatencyUs), end);
+      this.#world.after(
+        this.throttleUs + this.syncLatencyUs / 4 + this.#world.rng.exponential(this.syncLatencyUs),
+        end,
+      );
     if (this.stalls(path)) this.#stalled.push({ path, start });
     else start();
   }

@@ -3,6 +3,9 @@ import type { Message, RequestVote, RequestVoteResponse } from '../../src/raft/m
 import { TwoLeadersError } from '../../src/raft/safety-errors.ts';
 import type { State } from '../../src/raft/state.ts';
 
+/** With the default timing, the longest election timeout is 8 to 16 s. That leaves room for four fsyncs of 2 s. */
+export const MAX_BACKOFF_FACTOR = 16;
+
 export interface ElectionOptions {
   readonly timing: Timing;
   /** Uniformly distributed in [0, 1). */
@@ -30,9 +33,10 @@ export interface ElectionOptions {
  * The methods follow Figure 2 of the paper. On a first reading, take `pre` and `transfer` to be false. They belong to
  * the extensions at the end of the class.
  *
- * Three extensions improve availability. A node checks that it could win before it increments its term (PreVote,
- * thesis §9.6). A leader that loses contact with a majority steps down (CheckQuorum, thesis §6.2). And a node that
- * has recently heard from its leader ignores RequestVote (leader stickiness, thesis §4.2.3).
+ * Four extensions improve availability. A node checks that it could win before it increments its term (PreVote,
+ * thesis §9.6). A leader that loses contact with a majority steps down (CheckQuorum, thesis §6.2). A node that has
+ * recently heard from its leader ignores RequestVote (leader stickiness, thesis §4.2.3). And the timeout grows while
+ * elections fail, so that nodes with slow disks can finish one (backoff).
  */
 export class Election {
   readonly #state: State;
@@ -43,6 +47,8 @@ export class Election {
   /** Ticks since this node last heard from a leader, granted a vote, or campaigned. */
   #electionElapsed = 0;
   #electionTimeout = 0;
+  /** How many terms this node has entered since it last knew a leader. */
+  #termsWithoutLeader = 0;
   /** The responses in the current campaign. */
   readonly #votes = new Map<string, boolean>();
 
@@ -145,7 +151,10 @@ export class Election {
 
   /** Becomes a follower that does not know its leader yet. */
   #becomeFollower(term: number): void {
-    if (term > this.#state.term) this.#state.setTermAndVote(term, null);
+    if (term > this.#state.term) {
+      this.#state.setTermAndVote(term, null);
+      this.#termsWithoutLeader += 1;
+    }
     if (this.#state.role === 'leader') this.#restartTimer();
     this.#state.role = 'follower';
     this.#state.leader = null;
@@ -163,7 +172,7 @@ export class Election {
       return;
     }
     this.#electionElapsed += 1;
-    if (this.#electionElapsed < this.#electionTimeout && !this.#isSoleVoter) return;
+    if (this.#electionElapsed < this.#electionTimeout * this.#backoffFactor && !this.#isSoleVoter) return;
     if (this.#mayCampaign()) this.requestPreVotes();
     // A node that cannot campaign must still stop redirecting clients to a silent leader.
     else this.#state.leader = null;
@@ -181,6 +190,7 @@ export class Election {
     this.#state.role = 'follower';
     this.#state.leader = leader;
     this.#electionElapsed = 0;
+    this.#termsWithoutLeader = 0;
   }
 
   // Figure 2, "Rules for Servers": candidates.
@@ -201,6 +211,7 @@ export class Election {
       if (voter !== state.id) state.sendWhenDurable(voter, request);
     }
     if (pre) this.#recordVote(state.id, true);
+    else this.#termsWithoutLeader += 1;
   }
 
   /**
@@ -236,6 +247,7 @@ export class Election {
     this.#state.leader = this.#state.id;
     this.#state.transfer = undefined;
     this.#electionElapsed = 0;
+    this.#termsWithoutLeader = 0;
     this.#onElected();
   }
 
@@ -262,9 +274,24 @@ export class Election {
     return role === 'follower' && leader === null && quorum.hasMajority(voter => voter === id);
   }
 
+  // Beyond Figure 2: backoff.
+
+  /**
+   * An election takes two fsyncs in sequence: the candidate's vote, and then the voters'. If they outlast a fixed
+   * timeout, every election is abandoned before its votes arrive. So each election that fails doubles the timeout of
+   * the next, at the candidate and at the voters, which must not interrupt it either.
+   *
+   * PreVote writes nothing, and does not back off. Otherwise a node would be slow to notice that a majority is back.
+   */
+  get #backoffFactor(): number {
+    if (this.#state.role === 'pre-candidate') return 1;
+    const failedElections = Math.max(0, this.#termsWithoutLeader - 1);
+    return Math.min(2 ** failedElections, MAX_BACKOFF_FACTOR);
+  }
+
   /** The election timer, in ticks, as the lab's page shows it. */
   get timer(): { readonly elapsed: number; readonly timeout: number } {
-    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout };
+    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout * this.#backoffFactor };
   }
 
   // Beyond Figure 2: leadership transfer.

@@ -1,0 +1,81 @@
+import { expect } from 'chai';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import { Raft } from '../../../stages/6-election/raft.ts';
+import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
+
+type Node = ScriptedNode<Raft>;
+
+const VOTE_REQUEST = {
+  type: 'request-vote',
+  pre: false,
+  transfer: false,
+  lastIndex: 9,
+  lastTerm: 9,
+} as const;
+const MAX_TICKS = 1_000;
+
+function start(): Node {
+  return new ScriptedNode(new Raft(initialState([], { term: 7 }), DEFAULT_TIMING, () => 0));
+}
+
+/** Ticks until the node asks for pre-votes. Returns how many election timeouts that took. */
+function waitForPreVote(node: Node): number {
+  node.runReady();
+  for (let ticks = 1; ticks <= MAX_TICKS; ticks += 1) {
+    node.raft.tick();
+    if (node.runReady().some(({ type }) => type === 'request-vote'))
+      return ticks / DEFAULT_TIMING.electionTicks;
+  }
+  throw new Error('the node never asks for pre-votes');
+}
+
+function grantPreVote(node: Node): void {
+  node.receive('n2', { type: 'vote', term: node.state.term + 1, pre: true, granted: true });
+}
+
+/** Lets the node start elections in which no vote arrives. Returns how many election timeouts each one lasted. */
+function failElections(node: Node, count: number): number[] {
+  waitForPreVote(node);
+  return Array.from({ length: count }, () => {
+    grantPreVote(node);
+    return waitForPreVote(node);
+  });
+}
+
+describe('stage 6: backoff', () => {
+  it('a candidate doubles its timeout after each failed election, up to a limit', () => {
+    expect(failElections(start(), 6)).to.deep.equal([1, 2, 4, 8, 16, 16]);
+  });
+
+  it('a voter gives each election as much time as its candidate does', () => {
+    const node = start();
+    const timeouts = [8, 9, 10].map(term => {
+      node.receive('n2', { ...VOTE_REQUEST, term });
+      return waitForPreVote(node);
+    });
+    expect(timeouts).to.deep.equal([1, 2, 4]);
+  });
+
+  it('a pre-candidate repeats its request without backoff', () => {
+    const node = start();
+    failElections(node, 3);
+    expect(waitForPreVote(node)).to.equal(1);
+  });
+
+  it('the backoff ends when a node hears from a leader', () => {
+    const node = start();
+    failElections(node, 3);
+    node.receive('n2', { type: 'heartbeat', commit: 0, round: 1 });
+    expect(failElections(node, 2)).to.deep.equal([1, 2]);
+  });
+
+  it('the backoff ends when a node becomes the leader', () => {
+    const node = start();
+    failElections(node, 3);
+    grantPreVote(node);
+    node.runReady();
+    node.receive('n2', { type: 'vote', pre: false, granted: true });
+    node.raft.election.stepDown();
+    expect(waitForPreVote(node)).to.equal(1);
+  });
+});
