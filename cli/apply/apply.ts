@@ -13,7 +13,7 @@ import { hasCode, ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { checkDiffId, REVIEW_FLAGS, reportChangedDiff } from '../changes/apply-plan.ts';
-import { policiesOf } from '../changes/policies.ts';
+import { toClusterPolicies } from '../changes/policies.ts';
 import { loadJsonParser } from '../files/settings.ts';
 import { directoryPrefix } from '../keys/prefix.ts';
 import {
@@ -137,12 +137,12 @@ async function planAndShow(
       `apply: one revision can have ${MAX_LAYERS_PER_RUN} layers; name fewer prefixes in each run`,
     );
   const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
-  const plans = await planLayers(client, wanted, await loadJsonParser(), onWait);
+  const { plans, policies: listed } = await planLayers(client, wanted, await loadJsonParser(), onWait);
   if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))
     throw new UsageError(
       `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
     );
-  const policies = await policiesOf(client);
+  const policies = await toClusterPolicies(client, listed);
   checkBlankFiles(plans, problems);
   checkSize(client, plans, problems);
   await checkOtherPolicies(client, plans, policies, problems);

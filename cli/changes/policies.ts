@@ -9,7 +9,10 @@ import { hasFeatureLevel } from '../program/feature-level.ts';
 export type ClusterPolicy = Policy & SchemaPolicy;
 
 export async function policiesOf(client: Client): Promise<ClusterPolicy[]> {
-  const listed = (await client.policies().catch(ignoreUnsupported)) ?? [];
+  return toClusterPolicies(client, (await client.policies().catch(ignoreUnsupported)) ?? []);
+}
+
+export async function toClusterPolicies(client: Client, listed: readonly Policy[]): Promise<ClusterPolicy[]> {
   const policies = listed.map(policy =>
     policy.schema === undefined ? policy : withEncryption(policy, listed),
   );

@@ -32,13 +32,14 @@ export async function loadPolicies(context: ClientContext, options: CallOptions 
   return (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
 }
 
-/** Reads all keys with a prefix at one revision. */
+/** Reads all keys with a prefix at one revision. The targets of several prefixes share one list of policies. */
 export async function loadTarget(
   context: ClientContext,
   prefix: string,
-  options: CallOptions = {},
+  policies: Target['policies'],
 ): Promise<Target> {
-  return targetOf(context, await readState(context, { keys: prefix, base: prefix }, options), options);
+  const state = await readState(context, { keys: prefix, base: prefix }, {});
+  return { policies, ...(await guardedKeysOf(context, state, {})) };
 }
 
 /** Adds the policies and the surroundings to the keys of a scope. Excluded keys may change all the time, and are not guarded. */
@@ -46,10 +47,19 @@ export async function targetOf(
   context: ClientContext,
   state: KeyState,
   options: CallOptions,
-  exclusion = new Exclusion(),
+  exclusion?: Exclusion,
 ): Promise<Target> {
-  const { keys, base, rev } = state;
   const policies = await loadPolicies(context, options);
+  return { policies, ...(await guardedKeysOf(context, state, options, exclusion)) };
+}
+
+async function guardedKeysOf(
+  context: ClientContext,
+  state: KeyState,
+  options: CallOptions,
+  exclusion = new Exclusion(),
+): Promise<Omit<Target, 'policies'>> {
+  const { keys, base, rev } = state;
   const entries = new Map<string, Version>();
   for (const entry of await readSurroundings(context, base, options)) entries.set(entry.key, entry);
   for (const [path, entry] of state.entries) entries.set(base + path, entry);
@@ -57,7 +67,6 @@ export async function targetOf(
   return {
     base,
     entries,
-    policies,
     guarded: { rev, ranges },
     canonicalKey: key => context.canonicalKey(key),
   };

@@ -5,7 +5,7 @@ import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { backOff } from '../../recipes/context.ts';
 import type { Entry } from '../../results.ts';
-import { contextOfClient, loadTarget } from '../target.ts';
+import { contextOfClient, loadPolicies, loadTarget } from '../target.ts';
 import {
   changesBetween,
   type FlatMembers,
@@ -42,19 +42,23 @@ export async function planLayers<Layer extends WantedLayer>(
   layers: readonly Layer[],
   parseJson: JsonParser,
   onWait: () => void,
-): Promise<LayerPlan<Layer>[]> {
+): Promise<{ readonly plans: readonly LayerPlan<Layer>[]; readonly policies: readonly ListedPolicy[] }> {
   const context = contextOfClient(client);
   const readAll = (keyOf: (prefix: string) => string): Promise<Entry[]> =>
     Promise.all(layers.map(({ prefix }) => client.get(keyOf(prefix))));
   for (let attempt = 1; ; attempt += 1) {
     const { rev } = await client.get(recordKeyOf((layers[0] as Layer).prefix));
-    const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix)));
+    const policies = await loadPolicies(context);
+    const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, policies)));
     // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
     const [locks, records] = [await readAll(lockKeyOf), await readAll(recordKeyOf)];
     if (locks.every(({ lease }) => lease === undefined) && records.every(({ mod }) => mod <= rev))
-      return layers.map((layer, index) =>
-        planLayer(layer, targets[index] as Target, records[index] as Entry, rev, parseJson),
-      );
+      return {
+        policies,
+        plans: layers.map((layer, index) =>
+          planLayer(layer, targets[index] as Target, records[index] as Entry, rev, parseJson),
+        ),
+      };
     if (attempt === 1) onWait();
     await backOff(context, attempt);
   }

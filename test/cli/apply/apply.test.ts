@@ -172,6 +172,33 @@ describe(
       expect(await client.get('/canary/a')).to.include({ value: null });
     });
 
+    describe('with many layers', () => {
+      /** The layers /0/, /1/, … over /common/. */
+      function writeLayers(count: number): string[] {
+        const prefixes = Array.from({ length: count }, (_, index) => `/${index}/`);
+        for (const index of prefixes.keys()) repo.write({ [`${index}.yaml`]: '{}' });
+        const lines = prefixes.map(
+          (prefix, index) => `  ${prefix}: { file: ${index}.yaml, base: /common/ }\n`,
+        );
+        repo.write({ 'raftline.yaml': `layers:\n  /common/: { file: common.yaml }\n${lines.join('')}` });
+        return prefixes;
+      }
+
+      long.it('downloads the policies once to compare all layers', async () => {
+        const schemaBytes = 40_000;
+        await client.setPolicy('/other/', { schema: { description: 'x'.repeat(schemaBytes) } });
+        writeLayers(3);
+        const { network } = simulation();
+        const sockets = new Set<{ readonly bytesWritten: number }>();
+        const run = repo.run(['apply', '--dry-run']);
+        while ((await Promise.race([run, client.ping().then(() => 'running')])) === 'running')
+          for (const socket of network.socketsOf('n1')) sockets.add(socket);
+        const sentBytes = [...sockets].reduce((sum, { bytesWritten }) => sum + bytesWritten, 0);
+        expect(await run).to.include({ status: 0 });
+        expect(sentBytes).to.be.within(schemaBytes, 2 * schemaBytes);
+      });
+    });
+
     describe('after a change in the store', () => {
       long.it('stops at other data on the first run, without showing a plain password', async () => {
         await client.set('/prod/db/password', 'hunter2');
@@ -266,7 +293,7 @@ describe(
           values: new Map([[key, 'x']]),
         };
         const own = cluster.client();
-        const plans = await planLayers(own, [layer], await loadJsonParser(), () => {});
+        const { plans } = await planLayers(own, [layer], await loadJsonParser(), () => {});
         return () => commitLayers(own, plans, {}, () => {}).then(() => ({ keepVersions, keys: [key] }));
       }
 
