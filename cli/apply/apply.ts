@@ -4,7 +4,6 @@ import {
   checkLayers,
   commitLayers,
   diffIdOfLayers,
-  MAX_LAYERS_PER_RUN,
 } from '../../client/config/apply/commit-layers.ts';
 import { countOf } from '../../client/config/apply/members.ts';
 import { type LayerPlan, planLayers } from '../../client/config/apply/plan-layers.ts';
@@ -132,10 +131,6 @@ async function planAndShow(
   layers: readonly Layer[],
   problems: Problems,
 ): Promise<Plans> {
-  if (wanted.length > MAX_LAYERS_PER_RUN)
-    throw new UsageError(
-      `apply: one revision can have ${MAX_LAYERS_PER_RUN} layers; name fewer prefixes in each run`,
-    );
   const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
   const { plans, policies: listed } = await planLayers(client, wanted, await loadJsonParser(), onWait);
   if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))

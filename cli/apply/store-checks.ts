@@ -1,12 +1,17 @@
 /* The reasons to stop that the files alone do not show. */
 import type { Client } from '../../client/client.ts';
-import { fitInOneRevision } from '../../client/config/apply/commit-layers.ts';
+import {
+  fitInOneRevision,
+  MAX_LAYERS_PER_RUN,
+  requiredLayersOf,
+} from '../../client/config/apply/commit-layers.ts';
 import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
 import { unencryptedKeysOf } from '../../client/config/apply/tokens.ts';
 import { ignoring } from '../../client/errors.ts';
 import type { ClusterPolicy } from '../changes/policies.ts';
 import { findViolations } from '../changes/violations.ts';
 import { listEntries } from '../keys/prefix.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { formatCount } from '../program/output.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 import type { Layer } from './manifest.ts';
@@ -16,6 +21,11 @@ import { describeViolation, mergedViolationsOf } from './schema-checks.ts';
 type Plans = readonly LayerPlan<LayerFile>[];
 
 export function checkSize(client: Client, plans: Plans, problems: Problems): void {
+  const count = requiredLayersOf(plans).length;
+  if (count > MAX_LAYERS_PER_RUN)
+    throw new UsageError(
+      `apply: one revision can have ${MAX_LAYERS_PER_RUN} layers, but the changed layers and their bases are ${count}; name fewer prefixes in each run`,
+    );
   if (fitInOneRevision(client, plans)) return;
   for (const { layer, writes } of plans.filter(({ recordWrite }) => recordWrite !== undefined))
     problems.add(

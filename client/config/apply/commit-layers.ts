@@ -26,6 +26,30 @@ export function changesPolicy({ changes }: LayerPlan): boolean {
   return changes.settings.length > 0;
 }
 
+/** The layers that a run writes, and their bases. */
+export function requiredLayersOf(plans: readonly LayerPlan[]): LayerPlan[] {
+  const required = new Set(plans.filter(isWritten).flatMap(stackOf));
+  return plans.filter(({ layer }) => required.has(layer.prefix));
+}
+
+/** The layers over a written one were validated with it. They are guarded too, as far as the transaction has room. */
+function guardedLayersOf(plans: readonly LayerPlan[]): LayerPlan[] {
+  const required = requiredLayersOf(plans);
+  const written = new Set(plans.filter(isWritten).map(({ layer }) => layer.prefix));
+  const dependants = plans.filter(
+    plan => !required.includes(plan) && stackOf(plan).some(prefix => written.has(prefix)),
+  );
+  return [...required, ...dependants.slice(0, MAX_LAYERS_PER_RUN - required.length)];
+}
+
+function isWritten({ recordWrite }: LayerPlan): boolean {
+  return recordWrite !== undefined;
+}
+
+function stackOf({ layer }: LayerPlan): string[] {
+  return [...layer.bases, layer].map(({ prefix }) => prefix);
+}
+
 export function fitInOneRevision(client: Client, plans: readonly LayerPlan[]): boolean {
   return fitsOneRevision(contextOfClient(client), writesOf(plans));
 }
@@ -51,16 +75,17 @@ export async function commitLayers(
   options: ApplyOptions,
   onPolicySet: (prefix: string) => void,
 ): Promise<{ readonly rev: number }> {
-  await checkPoliciesUnchanged(client, plans);
+  const guarded = guardedLayersOf(plans);
+  await checkPoliciesUnchanged(client, guarded);
   const context = contextOfClient(client);
   const writes = writesOf(plans);
-  const dataUnchanged = plans.flatMap(({ conditions }) => conditions);
-  const conditions = [...dataUnchanged, ...plans.map(({ noOtherRun }) => noOtherRun)];
+  const dataUnchanged = guarded.flatMap(({ conditions }) => conditions);
+  const conditions = [...dataUnchanged, ...guarded.map(({ noOtherRun }) => noOtherRun)];
   if (!plans.some(changesPolicy)) return commit(context, { writes, conditions }, options);
 
   const lease = await client.lease(LOCK_TTL_SECONDS);
   try {
-    const locks = plans.map(({ layer }) => ({ key: lockKeyOf(layer.prefix), before: undefined }));
+    const locks = guarded.map(({ layer }) => ({ key: lockKeyOf(layer.prefix), before: undefined }));
     const { rev } = await commit(
       context,
       { writes: locks.map(lock => ({ ...lock, after: { value: '' }, lease: lease.id })), conditions },

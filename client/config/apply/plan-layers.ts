@@ -17,6 +17,8 @@ import { driftOf, isRecorded, lockKeyOf, recordKeyOf, recordWriteOf } from './re
 
 export interface WantedLayer {
   readonly prefix: string;
+  /** The layers that it has been validated over. */
+  readonly bases: readonly { readonly prefix: string }[];
   readonly policy: ListedPolicy;
   /** By key, with the outlines. */
   readonly values: ReadonlyMap<string, string>;

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { loadJsonParser } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { commitLayers } from '../../../client/config/apply/commit-layers.ts';
-import { planLayers } from '../../../client/config/apply/plan-layers.ts';
+import { planLayers, type WantedLayer } from '../../../client/config/apply/plan-layers.ts';
 import { long } from '../../shared/long.ts';
 import { InProcessProgram } from '../../shared/program.ts';
 import { advance, simulated, simulation } from '../../shared/simulated.ts';
@@ -184,6 +184,16 @@ describe(
         return prefixes;
       }
 
+      long.it('counts only the changed layers and their bases toward the limit of 64', async () => {
+        const prefixes = writeLayers(64);
+        await expectStop(2, 'the changed layers and their bases are 65');
+        await repo.apply('/common/', ...prefixes.slice(1));
+        expect(await repo.apply()).to.include('1 policy of 1 layer changed');
+        repo.replace('common.yaml', 'size: 10', 'size: 11');
+        repo.setName('shop');
+        expect(await repo.apply()).to.include('1 member of 1 layer changed');
+      });
+
       long.it('downloads the policies once to compare all layers', async () => {
         const schemaBytes = 40_000;
         await client.setPolicy('/other/', { schema: { description: 'x'.repeat(schemaBytes) } });
@@ -285,16 +295,19 @@ describe(
     });
 
     describe('beside another run', () => {
+      function layerOf(prefix: string, keepVersions: number, key: string): WantedLayer {
+        return { prefix, bases: [], policy: { prefix, keepVersions }, values: new Map([[key, 'x']]) };
+      }
+
+      async function planCommit(layers: readonly WantedLayer[], own = cluster.client()) {
+        const { plans } = await planLayers(own, layers, await loadJsonParser(), () => {});
+        return (onPolicySet = () => {}) => commitLayers(own, plans, {}, onPolicySet);
+      }
+
       /** Plans a run that gives /app/ a policy and one key. */
       async function planRun(keepVersions: number, key: string) {
-        const layer = {
-          prefix: '/app/',
-          policy: { prefix: '/app/', keepVersions },
-          values: new Map([[key, 'x']]),
-        };
-        const own = cluster.client();
-        const { plans } = await planLayers(own, [layer], await loadJsonParser(), () => {});
-        return () => commitLayers(own, plans, {}, () => {}).then(() => ({ keepVersions, keys: [key] }));
+        const commit = await planCommit([layerOf('/app/', keepVersions, key)]);
+        return () => commit().then(() => ({ keepVersions, keys: [key] }));
       }
 
       for (const [subject, ...versions] of [
@@ -317,6 +330,44 @@ describe(
             ).to.have.deep.members([stored, 'CONFLICT']);
           }
         });
+
+      for (const [subject, key, keepVersions, outcome] of [
+        ['the layer', '/app/a', 1, 'CONFLICT'],
+        ['a layer whose policy changes', '/app/a', 2, 'CONFLICT'],
+        ['its base', '/base/a', 1, 'CONFLICT'],
+        ['a layer over it', '/top/a', 1, 'CONFLICT'],
+        ['an unrelated layer', '/other/a', 1, 'success'],
+      ] as const)
+        long.it(`ends with ${outcome} if a key of ${subject} is set after the diff`, async () => {
+          const base = layerOf('/base/', 1, '/base/a');
+          const stackWith = (app: WantedLayer) => [
+            base,
+            { ...app, bases: [base] },
+            { ...layerOf('/top/', 1, '/top/a'), bases: [base, app] },
+            layerOf('/other/', 1, '/other/a'),
+          ];
+          await (await planCommit(stackWith(layerOf('/app/', 1, '/app/a'))))();
+          const commit = await planCommit(stackWith(layerOf('/app/', keepVersions, '/app/b')));
+          await client.set(key, 'emergency');
+          expect(
+            await commit().then(
+              () => 'success',
+              error => error.code,
+            ),
+          ).to.equal(outcome);
+          expect(await client.get(key)).to.include({ value: 'emergency' });
+          expect(await policyOf('/app/')).to.include({ keepVersions: 1 });
+        });
+
+      long.it('keeps a key that is set between the policy and the data', async () => {
+        await (await planRun(1, '/app/a'))();
+        const own = cluster.client();
+        const commit = await planCommit([layerOf('/app/', 2, '/app/b')], own);
+        // The requests of one client keep their order, so this write precedes the data.
+        const error = await commit(() => void own.set('/app/a', 'emergency')).catch(error => error);
+        expect(error).to.include({ code: 'CONFLICT' });
+        expect(await client.get('/app/a')).to.include({ value: 'emergency' });
+      });
 
       long.it('does not replace a policy that was set after the diff', async () => {
         const run = await planRun(2, '/app/a');
