@@ -176,7 +176,10 @@ function warn(message: string): void {
 async function carryOut(invocation: Invocation, client: Client, plans: Plans): Promise<number> {
   const { 'dry-run': isDryRun, 'diff-id': approvedId, overwrite, yes, json } = invocation.flags;
   const drifted = plans.filter(({ drift }) => countOf(drift) > 0);
-  if (drifted.length > 0 && !overwrite) return reportDrift(client, drifted);
+  if (drifted.length > 0) {
+    await reportDrift(client, drifted, Boolean(overwrite));
+    if (!overwrite) return 1;
+  }
   const id = diffIdOfLayers(plans);
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff('apply', invocation);
   const summary = plans.some(changesLayer) ? summariseLayers(plans) : undefined;
@@ -205,13 +208,14 @@ async function carryOut(invocation: Invocation, client: Client, plans: Plans): P
   return 0;
 }
 
-async function reportDrift(client: Client, plans: Plans): Promise<number> {
+async function reportDrift(client: Client, plans: Plans, overwrites: boolean): Promise<void> {
   for (const plan of plans)
-    for (const line of await describeDrift(client, plan)) printError(`apply: ${line}`);
+    for (const line of await describeDrift(client, plan, !overwrites)) printError(`apply: ${line}`);
   printError(
-    'apply: nothing was written; put these changes into the files to keep them, or add --overwrite to undo them',
+    overwrites
+      ? 'apply: --overwrite undoes these changes'
+      : 'apply: nothing was written; put these changes into the files to keep them, or add --overwrite to undo them',
   );
-  return 1;
 }
 
 async function checkMaySetPolicies(client: Client, plans: Plans): Promise<void> {

@@ -9,7 +9,12 @@ import { parentsOf } from '../../src/document/paths.ts';
 import { pagesOf } from '../program/command-context.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 
-export async function describeDrift(client: Client, plan: LayerPlan<LayerFile>): Promise<string[]> {
+/** With `advises`, the lines also say how a file can keep a change. */
+export async function describeDrift(
+  client: Client,
+  plan: LayerPlan<LayerFile>,
+  advises: boolean,
+): Promise<string[]> {
   const { layer, drift, changes, appliedRev } = plan;
   const { prefix, location, file, recipients } = layer;
   const history = await latestChanges(client, prefix, appliedRev + 1);
@@ -24,6 +29,7 @@ export async function describeDrift(client: Client, plan: LayerPlan<LayerFile>):
     const key = prefix + path;
     const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
     lines.push(`${locateKey(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
+    if (!advises) continue;
     const list = parentsOf(key).find(parent => isJsonList(layer.values.get(parent) ?? ''));
     if (list !== undefined && before?.key === key) {
       lines.push(

@@ -255,9 +255,30 @@ describe(
           const applied = JSON.stringify(await render('/canary/'));
           await cluster.run('rollback', prefix, `--rev=${rev}`, '--yes');
           await expectStop(1, 'add --overwrite', '--dry-run');
-          await repo.apply('--overwrite');
+          await repo.overwrite();
           expect(JSON.stringify(await render('/canary/'))).to.equal(applied);
         });
+
+      long.it('keeps the change with --yes, and names it with --overwrite, also in a dry run', async () => {
+        repo.write({ 'canary.yaml': `password: ${await repo.token('leaked')}` });
+        await repo.apply();
+        await cluster.run('set', '/canary/password', 'hunter2', '-m', 'leak');
+        const change = `canary.yaml:1: /canary/password was set in the store in revision ${await revision()}`;
+        await expectStop(1, change, '--yes');
+        await expectStop(0, change, '--overwrite', '--dry-run');
+        expect(await repo.overwrite())
+          .to.include(change)
+          .and.include('"leak"')
+          .and.not.include('encrypted:');
+        expect(await render('/canary/')).to.deep.equal({ password: 'leaked' });
+      });
+
+      long.it('overwrites a change that the history no longer has', async () => {
+        await client.set('/common/size', '5');
+        await client.set('/other', '1');
+        await client.request('compact', { rev: await revision() });
+        expect(await repo.overwrite()).to.include('/common/size was set in the store\n');
+      });
 
       long.it('offers no token for ciphertext that may be for earlier recipients', async () => {
         await client.setPolicy('/prod/', { encrypt: ['*password'], recipients: [repo.otherRecipient] });
@@ -288,7 +309,7 @@ describe(
           await repo.apply();
           await client.setPolicy('/prod/', { recipients: [repo.otherRecipient], pinned: ['db'] });
           await expectStop(1, 'raftline.yaml:5: "recipients" in the policy of /prod/ was set in the store');
-          await repo.apply('--overwrite');
+          await repo.overwrite();
           expect(await policyOf('/prod/')).to.deep.include({ recipients: [repo.recipient], pinned: ['db'] });
         },
       );

@@ -93,6 +93,14 @@ layers:
     return out;
   }
 
+  /** Expects a success that undoes something, and returns what it says about that. */
+  async overwrite(...args: string[]): Promise<string> {
+    const { status, err } = await this.run(['apply', '--overwrite', ...args]);
+    expect(err).to.include('--overwrite undoes these changes');
+    expect(status, err).to.equal(0);
+    return err;
+  }
+
   async encrypt(key: string, input: string): Promise<string> {
     const { out, ...rest } = await this.run(['secrets', 'encrypt', key], input);
     expect(rest).to.deep.equal({ status: 0, err: '' });

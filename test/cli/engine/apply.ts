@@ -49,7 +49,8 @@ function undoesChange(applied: Document, stored: Document, next: Document): bool
 
 async function expectApplied(team: Team, layer: string, document: Document, flags: readonly string[]) {
   const { status, out, err } = await team.change('apply', ...flags);
-  expect({ status, err }).to.deep.equal({ status: 0, err: '' });
+  const undone = /^(.* (in|from) the store.*\n)+.* --overwrite undoes these changes\n/;
+  expect({ status, err: err.replace(undone, '') }).to.deep.equal({ status: 0, err: '' });
   const observed = await team.observe(layer);
   expect(JSON.stringify(observed.document), 'the members in their order').to.equal(JSON.stringify(document));
   expect(observed.unprotected).to.deep.equal([]);
