@@ -35,6 +35,7 @@ import { type Layer, MANIFEST_FLAG, readManifest } from './manifest.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems } from './problems.ts';
+import { describeRecipientChanges } from './recipients.ts';
 import { checkSchemas } from './schema-checks.ts';
 import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
 
@@ -156,6 +157,7 @@ async function planAndShow(
       );
   }
   for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
+  for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
   // Plain secrets are reported above. Their finding advises `policy set`, which would be a change in the store.
   findingPrinter('apply')(
     plans.flatMap(({ findings }) => findings).filter(({ code }) => code !== 'plain-secret'),

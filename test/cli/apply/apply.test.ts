@@ -1,3 +1,4 @@
+import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
 import { expect } from 'chai';
 import { loadJsonParser } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
@@ -158,6 +159,28 @@ describe(
         expect(out + err).not.to.match(/hunter2|policy set/);
         await repo.apply();
       }
+    });
+
+    long.it('warns once of a dropped recipient, and of the prefixes that it still reads', async () => {
+      await client.setPolicy('/billing/', { recipients: [repo.recipient] });
+      await repo.apply();
+      repo.replace('raftline.yaml', repo.recipient, `${repo.recipient}, ${repo.otherRecipient}`);
+      await repo.apply();
+      repo.replace('raftline.yaml', `${repo.recipient}, `, '');
+      await expectStop(0, 'can still read new secrets in /billing/, /canary/;', '/prod/', '--dry-run');
+      expect((await repo.run(['apply'])).err)
+        .to.include('warning: a recipient is dropped from /prod/, /canary/, so')
+        .and.include('warning: a dropped recipient can still read new secrets in /billing/;');
+      await repo.apply();
+    });
+
+    long.it('warns once of post-quantum and classic recipients in one layer', async () => {
+      const postQuantum = await identityToRecipient(await generateHybridIdentity());
+      repo.replace('raftline.yaml', repo.recipient, `${repo.recipient}, ${postQuantum}`);
+      expect((await repo.run(['apply'])).err).to.include(
+        '/prod/, /canary/ have both post-quantum and classic',
+      );
+      await repo.apply();
     });
 
     long.it('empties a layer for a file with a comment, but not for a blank one', async () => {

@@ -133,9 +133,9 @@ long.describe('the guide to configuration in git', function () {
       await sh(steps.next());
       replace('raftline.yaml', old, recipient);
       await sh(steps.next(), '');
-      expect(await sh(...job('review'))).to.include('(policy) recipients');
+      expect((await attempt(...job('review'))).out).to.include('(policy) recipients');
       expect(await attempt(...job('deploy'))).to.include({ status: 4 });
-      await sh(steps.next());
+      expect((await attempt(steps.next())).err).to.include('a recipient is dropped');
       expect(await production()).to.include({ pageSize: 50, mailToken: SECRET });
       expect(await attempt(render.replace('production.key', 'old.key'))).to.include({ status: 2 });
     });
