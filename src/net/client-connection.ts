@@ -64,6 +64,8 @@ export class ClientConnection {
   readonly receivers = new Set<Receiver>();
   /** Set while this connection exceeds the connection limit. */
   overflow: { readonly since: number; readonly rejection: Failure } | undefined;
+  /** Set by `shutDown`. A stopping node may keep serving its other connections for some seconds. */
+  isShuttingDown = false;
   readonly #host: Host;
   readonly #tcpSocket: Socket;
   #isLoggedIn = false;
@@ -178,8 +180,11 @@ export class ClientConnection {
     return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
   }
 
+  /** Tells the client to move to another node. */
   shutDown(): void {
     for (const receiver of this.receivers) receiver.announceShutDown();
+    if (this.isShuttingDown) return;
+    this.isShuttingDown = true;
     this.handler?.shutDown?.();
   }
 

@@ -113,6 +113,8 @@ export abstract class Frontend {
   meter: MetricsRecorder | undefined;
   #peers: PeerAcceptor | undefined;
   readonly #ports: Server[] = [];
+  /** Each resolves when the last connection of a closed port has ended. */
+  readonly #closingPorts: Promise<unknown>[] = [];
   readonly #connections = new Set<ClientConnection>();
   readonly #newConnections: AcceptBatch;
   readonly #handshakes: HandshakeQueue;
@@ -346,13 +348,19 @@ export abstract class Frontend {
     }
   }
 
+  /** Closes all ports, and keeps serving the connections that are open. */
+  stopListening(): void {
+    this.#newConnections.admitAll();
+    for (const port of this.#ports.splice(0))
+      this.#closingPorts.push(new Promise(resolve => port.close(resolve)));
+  }
+
   /**
    * Stops accepting connections, waits a few seconds for pending requests, and then closes all connections. Peer
    * connections are closed last, because pending requests may need them.
    */
   async close(): Promise<void> {
-    this.#newConnections.admitAll();
-    const closed = this.#ports.splice(0).map(port => new Promise(resolve => port.close(resolve)));
+    this.stopListening();
     const clientsClosed = new Promise<void>(resolve => {
       this.#onClientsClosed = resolve;
     });
@@ -362,7 +370,7 @@ export abstract class Frontend {
     if (this.connections > 0) await clientsClosed;
     timer.stop();
     for (const { socket } of this.#connections) socket.destroy();
-    await Promise.all(closed);
+    await Promise.all(this.#closingPorts);
     for (const listener of this.listeners) listener.close?.();
     this.#sweepTimer?.stop();
   }

@@ -8,11 +8,8 @@ import { Ledger } from '../memory/ledger.ts';
 import { NO_SECURITY } from '../net/security.ts';
 import { raftCodec } from '../peers/codec.ts';
 import { queryStatus } from '../peers/query-node.ts';
-import { type Clock, sleep } from '../ports/clock.ts';
 import { PacedClock } from '../ports/paced-clock.ts';
-import type { Timing } from '../raft/core.ts';
 import type { Vote } from '../raft/log.ts';
-import { electionTimeoutOf } from '../replica/cluster/leadership.ts';
 import type { StatusQuery } from '../replica/cluster/membership.ts';
 import type { RaftStage } from '../replica/replica.ts';
 import { limitsForHeap, maxDecodedBytes, NO_COMPACTION } from '../replica/snapshots/compaction.ts';
@@ -23,17 +20,11 @@ import { rejectRequest } from '../wire/errors.ts';
 import { ETCD_HISTORY_TIME_MS } from '../wire/limits.ts';
 import { OPS } from '../wire/ops.ts';
 import { outcomeOfError } from '../wire/reply.ts';
+import { DRAIN_TIMEOUT_MS, handOver } from './hand-over.ts';
 import type { NodeInspector, NodeOptions, RunningNode } from './options.ts';
 import { RaftNode } from './raft-node.ts';
 import { createDialer, listen } from './transports.ts';
 import { resetUser } from './user-reset.ts';
-
-/** How long a shutdown waits for pending requests. */
-const DRAIN_TIMEOUT_MS = 1_500;
-
-/** A leader that is shutting down waits for a successor at most for the longer of these two times. */
-const MIN_TRANSFER_WAIT_MS = 1_500;
-const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
 
 const FIRST_STAGE_WITH_ELECTIONS = OPS['transfer-leader'].stage;
 
@@ -100,6 +91,7 @@ async function runNode(
   server: LineServer,
   journal: OpenedJournal,
   options: NodeOptions,
+  queryStatus: StatusQuery,
 ): Promise<RunningNode> {
   const { clock } = server;
   /** Closes the client connections first, and then the peer connections. */
@@ -125,39 +117,16 @@ async function runNode(
     onMemberState: listener => node.onMemberState(listener),
     close: async () => {
       cancelUserReset();
-      await resign(node, clock, options.timing);
-      await drainForwardedRequests(node, clock);
+      const { replica } = node;
+      const hasElections = node.stage >= FIRST_STAGE_WITH_ELECTIONS;
+      if (replica !== undefined)
+        await handOver({ replica, server, queryStatus, hasElections, timing: options.timing });
       // The replica keeps running while requests drain, and fails those that it cannot finish in time.
       const abortTimer = clock.after(DRAIN_TIMEOUT_MS, () => node.replica?.abortPendingRequests());
       await disconnect();
       abortTimer.stop();
     },
   };
-}
-
-/** A leader transfers leadership before it stops, so that the other nodes need not wait for an election timeout. */
-async function resign(node: RaftNode, clock: Clock, timing?: Timing): Promise<void> {
-  const replica = node.replica;
-  if (replica?.resign() !== true) return;
-  const { state } = replica.core;
-  const deadline =
-    clock.now() + Math.max(MIN_TRANSFER_WAIT_MS, TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTimeoutOf(timing));
-  while (clock.now() < deadline) {
-    if (state.role !== 'leader' && state.leader !== null) return;
-    // If the successor has not taken over within an election timeout, another node may be faster.
-    if (state.role === 'leader' && state.transfer === undefined && !replica.resign()) return;
-    await sleep(clock, 10);
-  }
-}
-
-/** Waits for the replies to forwarded requests, which would be lost if the connections were closed first. */
-async function drainForwardedRequests(node: RaftNode, clock: Clock): Promise<void> {
-  const deadline = clock.now() + DRAIN_TIMEOUT_MS;
-  for (let hasPendingReplies = true; hasPendingReplies && clock.now() < deadline; ) {
-    hasPendingReplies = node.replica?.hasPendingReplies === true;
-    // One more wait after the last reply, which may not have been flushed yet.
-    await sleep(clock, 10);
-  }
 }
 
 /** Starts a node of a stage that keeps a log, from its data directory. */
@@ -216,7 +185,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     const node = new RaftNode(nodeOptions, formatAddress(options.listen));
     const server: LineServer = new LineServer(node.requests, { ...options, ledger });
     server.peers = node;
-    const running = await runNode(node, server, journal, options);
+    const running = await runNode(node, server, journal, options, nodeOptions.queryStatus);
     return {
       ...running,
       close: () => running.close().then(release),

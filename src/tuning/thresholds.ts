@@ -95,6 +95,11 @@ export const DEFAULT_THRESHOLDS = {
   /** How much of a snapshot a follower gets per Ready cycle, in chunks of the usual size. */
   snapshotChunksPerCycle: 8,
   backupChunkBytes: 64 * KIB,
+
+  // ---- Shutdown ----
+
+  /** A stopping node releases its clients gradually, until this many are left. */
+  clientsReleasedAtOnce: 16,
 };
 
 export type Thresholds = Readonly<typeof DEFAULT_THRESHOLDS>;

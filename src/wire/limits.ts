@@ -159,6 +159,8 @@ export const MAX_GRPC_CALLS_PER_CONNECTION = 256;
  * connection can queue.
  */
 export const MAX_QUEUED_READS = 2_048;
+/** Time from the start of a shutdown within which a node releases its clients. */
+export const CLIENT_RELEASE_TIMEOUT_MS = 5_000;
 /** How long a shutdown waits for the pending requests of clients. */
 export const SHUTDOWN_TIMEOUT_MS = 3_000;
 

@@ -84,7 +84,7 @@ export class CallDispatcher {
     );
   }
 
-  /** Extends the tokens of open streams, and aborts those that require a leader if there is none. */
+  /** Extends the tokens of open streams, and aborts those that must move to another node. */
   sweep(now: number): void {
     if (now - this.#leaderCheckedAt < STREAM_CHECK_INTERVAL_MS) return;
     this.#leaderCheckedAt = now;
@@ -92,7 +92,8 @@ export class CallDispatcher {
     const isLeaderless = this.#isLeaderless;
     for (const { call, token } of this.#streams.values()) {
       if (token !== undefined) this.#node.server.service.tokens.extend(token);
-      if (isLeaderless && call.needsLeader) call.abort(etcdErrorOf('NO_LEADER'));
+      if (call.connection.isShuttingDown) call.abort(etcdErrorOf('SHUTTING_DOWN'));
+      else if (isLeaderless && call.needsLeader) call.abort(etcdErrorOf('NO_LEADER'));
     }
   }
 

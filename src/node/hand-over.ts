@@ -1,0 +1,129 @@
+/*
+ * A node that stops on purpose hands over its leadership, and then its clients, a few at a time. Each client costs its
+ * next node a TLS handshake, a login and the reads for its watches. If all moved at once, they would queue there for
+ * seconds while CPU is short, and their leases would expire.
+ */
+import type { ClientConnection } from '../net/client-connection.ts';
+import type { Frontend } from '../net/frontend.ts';
+import { type Clock, sleep } from '../ports/clock.ts';
+import type { Timing } from '../raft/core.ts';
+import { electionTimeoutOf } from '../replica/cluster/leadership.ts';
+import type { StatusQuery } from '../replica/cluster/membership.ts';
+import type { Replica } from '../replica/replica.ts';
+import { THRESHOLDS } from '../tuning/thresholds.ts';
+import type { NodeAddress } from '../wire/address.ts';
+import { CLIENT_RELEASE_TIMEOUT_MS } from '../wire/limits.ts';
+
+/** How long a shutdown waits for pending requests. */
+export const DRAIN_TIMEOUT_MS = 1_500;
+
+/** A leader that is shutting down waits for a successor at most for the longer of these two times. */
+const MIN_TRANSFER_WAIT_MS = 1_500;
+const TRANSFER_WAIT_ELECTION_TIMEOUTS = 3;
+const POLL_INTERVAL_MS = 10;
+
+/** A node with a quarter of a core needs about 30 ms to admit a client with TLS. */
+const RELEASE_INTERVAL_MS = 50;
+/** The pause between two checks of the other nodes. It doubles, since each check costs them a connection too. */
+const FIRST_PEER_CHECK_INTERVAL_MS = 250;
+const PEER_CHECK_TIMEOUT_MS = 2_000;
+
+export interface StoppingNode {
+  readonly replica: Replica;
+  readonly server: Frontend;
+  readonly queryStatus: StatusQuery;
+  readonly hasElections: boolean;
+  readonly timing: Timing | undefined;
+}
+
+/** The node keeps serving meanwhile. Afterwards, `Frontend.close` releases the clients that are left. */
+export async function handOver(node: StoppingNode): Promise<void> {
+  const { replica, server, hasElections, timing } = node;
+  const { clock } = server;
+  const startedAt = clock.now();
+  const transferWaitMs = TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTimeoutOf(timing);
+  if (hasElections) await resign(replica, clock, startedAt + Math.max(MIN_TRANSFER_WAIT_MS, transferWaitMs));
+  await drainForwardedRequests(replica, clock, clock.now() + DRAIN_TIMEOUT_MS);
+  const { state, membership } = replica.core;
+  const isFixedLeader = state.role === 'leader' && !hasElections;
+  if (isFixedLeader || membership.isRemoved || surplusClientsOf(server).length === 0) return;
+  const releaseDeadline = startedAt + CLIENT_RELEASE_TIMEOUT_MS;
+  if (clock.now() >= releaseDeadline) return;
+  server.stopListening();
+  await releaseClients(node, releaseDeadline);
+  // The node may have been elected meanwhile.
+  const deadline = clock.now() + MIN_TRANSFER_WAIT_MS;
+  await resign(replica, clock, deadline);
+  await drainForwardedRequests(replica, clock, deadline);
+}
+
+/** A leader transfers leadership before it stops, so that the other nodes need not wait for an election timeout. */
+async function resign(replica: Replica, clock: Clock, deadline: number): Promise<void> {
+  if (!replica.resign()) return;
+  const { state } = replica.core;
+  while (clock.now() < deadline) {
+    if (state.role !== 'leader' && state.leader !== null) return;
+    // If the successor has not taken over within an election timeout, another node may be faster.
+    if (state.role === 'leader' && state.transfer === undefined && !replica.resign()) return;
+    await sleep(clock, POLL_INTERVAL_MS);
+  }
+}
+
+/** Waits for the replies to forwarded requests, which would be lost if the connections were closed first. */
+async function drainForwardedRequests(replica: Replica, clock: Clock, deadline: number): Promise<void> {
+  for (let hasPendingReplies = true; hasPendingReplies && clock.now() < deadline; ) {
+    hasPendingReplies = replica.hasPendingReplies;
+    // One more wait after the last reply, which may not have been flushed yet.
+    await sleep(clock, POLL_INTERVAL_MS);
+  }
+}
+
+/** The clients that are not released yet, without the few that can go together at the end. */
+function surplusClientsOf({ clients }: Frontend): ClientConnection[] {
+  return clients.filter(({ isShuttingDown }) => !isShuttingDown).slice(THRESHOLDS.clientsReleasedAtOnce);
+}
+
+/** Releases one client per interval, or as many as the deadline requires, until few are left. */
+async function releaseClients(node: StoppingNode, deadline: number): Promise<void> {
+  const { server } = node;
+  const { clock } = server;
+  const pacing = new AbortController();
+  // If the clients have nowhere to go, waiting would only prolong their outage.
+  void waitWhileOthersCanServe(node, pacing.signal).then(() => pacing.abort());
+  while (!pacing.signal.aborted) {
+    const clients = surplusClientsOf(server);
+    const intervalsLeft = Math.floor((deadline - clock.now()) / RELEASE_INTERVAL_MS);
+    if (clients.length === 0 || intervalsLeft < 1) break;
+    for (const client of clients.slice(0, Math.max(1, Math.round(clients.length / intervalsLeft))))
+      client.shutDown();
+    await sleep(clock, RELEASE_INTERVAL_MS, pacing.signal);
+  }
+  pacing.abort();
+}
+
+async function waitWhileOthersCanServe(node: StoppingNode, signal: AbortSignal): Promise<void> {
+  let intervalMs = FIRST_PEER_CHECK_INTERVAL_MS;
+  while (!signal.aborted && (await canOthersServe(node))) {
+    await sleep(node.server.clock, intervalMs, signal);
+    intervalMs *= 2;
+  }
+}
+
+/**
+ * Whether the other nodes that accept new connections form a majority. The links to them cannot tell, because a node
+ * that is stopping too keeps its links until it exits.
+ */
+async function canOthersServe({ replica, queryStatus }: StoppingNode): Promise<boolean> {
+  const { id: ownId, quorum, configuration } = replica.core.state;
+  const accepting = new Set<string>();
+  const check = (peer: NodeAddress) =>
+    new Promise<void>(resolve =>
+      queryStatus(peer, PEER_CHECK_TIMEOUT_MS, status => {
+        if (status.ok || status.error.code === 'UNAUTHENTICATED') accepting.add(peer.id);
+        resolve();
+      }),
+    );
+  const voters = Object.entries(configuration.nodes).filter(([id]) => id !== ownId && quorum.has(id));
+  await Promise.all(voters.map(([id, address]) => check({ id, address })));
+  return quorum.hasMajority(id => accepting.has(id));
+}

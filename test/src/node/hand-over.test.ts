@@ -1,0 +1,119 @@
+import { expect } from 'chai';
+import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
+import { CLIENT_RELEASE_TIMEOUT_MS } from '../../../src/wire/limits.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { long, slow } from '../../shared/long.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { advance, now, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { addUsers, asRoot, WITH_ETCD } from '../api/etcd/etcd-cluster.ts';
+import { WatchStream } from '../api/etcd/watch-stream.ts';
+
+const FEW = THRESHOLDS.clientsReleasedAtOnce;
+/** Enough clients for a gradual release to take 3 s. */
+const MANY = FEW + 60;
+
+describe(
+  'a node that stops',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+
+    async function connectClients(id: string, count: number): Promise<LineClient[]> {
+      const clients: LineClient[] = [];
+      while (clients.length < count) clients.push(await cluster.connect(cluster.address(id)));
+      await Promise.all(clients.map(client => client.request({ op: 'ping' })));
+      return clients;
+    }
+
+    async function timeToStop(...ids: string[]): Promise<number> {
+      const startedAt = now();
+      await Promise.all(ids.map(id => cluster.stop(id)));
+      return now() - startedAt;
+    }
+
+    /** The most events that happen within one second. */
+    async function peakRateOf(events: readonly Promise<unknown>[]): Promise<number> {
+      const times = await Promise.all(events.map(event => event.then(now)));
+      return Math.max(...times.map(from => times.filter(time => time >= from && time < from + 1_000).length));
+    }
+
+    slow.it('refuses new clients, and serves those that it has not released yet', async () => {
+      const id = await cluster.bootstrap();
+      const clients = await connectClients(id, MANY);
+      const stopped = cluster.stop(id);
+      await advance(1_000);
+      expect(await failureOf(LineClient.connect(cluster.address(id)))).to.include({ code: 'ECONNREFUSED' });
+      expect(await clients[0]?.request({ op: 'set', key: '/k', value: 'v' })).to.include({ ok: true });
+      expect(await clients[0]?.request({ op: 'status' })).to.include({ role: 'follower' });
+      await stopped;
+    });
+
+    long.it('spreads hundreds of clients evenly over the time that it has', async () => {
+      const id = await cluster.bootstrap();
+      const clients = await connectClients(id, 300);
+      const peakRate = peakRateOf(clients.map(client => client.waitForClose()));
+      expect(await timeToStop(id)).to.be.closeTo(CLIENT_RELEASE_TIMEOUT_MS, 500);
+      expect(await peakRate).to.be.below(80);
+    });
+
+    long.it('ends the streams of etcd clients gradually', async () => {
+      const id = await cluster.bootstrap(WITH_ETCD);
+      const streams = Array.from({ length: MANY }, () => new WatchStream(cluster.etcdAddress(id)));
+      for (const stream of streams) {
+        stream.create({ key: 'k' });
+        await stream.next();
+      }
+      const peakRate = peakRateOf(streams.map(stream => stream.ending()));
+      await cluster.stop(id);
+      expect(await peakRate).to.be.below(50);
+    });
+
+    long.it('releases its clients gradually although the other nodes deny it their status', async () => {
+      const id = await cluster.bootstrap();
+      await addUsers(cluster);
+      await asRoot(cluster, { op: 'access', on: true });
+      await connectClients(id, MANY);
+      expect(await timeToStop(id)).to.be.above(3_000);
+    });
+
+    long.it('hands over a leadership that it has gained while it released its clients', async () => {
+      const id = await cluster.bootstrap();
+      const [client] = await connectClients(id, MANY);
+      const stopped = cluster.stop(id);
+      await advance(1_000);
+      expect(await client?.request({ op: 'transfer-leader', to: id })).to.include({ ok: true });
+      await client?.request({ op: 'watch', cluster: true });
+      const pushes = (await client?.readUntilClosed()) ?? [];
+      const events = pushes.flatMap(line => JSON.parse(line).events ?? []);
+      const others = cluster.ids.filter(other => other !== id);
+      expect(events.findLast(({ type }) => type === 'leader')?.id).to.be.oneOf(others);
+      await stopped;
+    });
+
+    it('does not wait if it has few clients', async () => {
+      const id = await cluster.bootstrap();
+      await connectClients(id, FEW);
+      expect(await timeToStop(id)).to.be.below(400);
+    });
+
+    for (const [situation, options] of [
+      ['it is the only node', { nodes: 1 }],
+      ['the other nodes are no majority', { nodes: 2 }],
+      ['it is the fixed leader', { stage: 5 }],
+    ] as const) {
+      long.it(`does not wait if ${situation}`, async () => {
+        const id = await cluster.bootstrap(options);
+        await connectClients(id, MANY);
+        expect(await timeToStop(id)).to.be.below(400);
+      });
+    }
+
+    long.it('stops waiting when the other nodes stop too', async () => {
+      await cluster.bootstrap();
+      const [, first = '', second = ''] = await cluster.idsFromLeader();
+      for (const id of [first, second]) await connectClients(id, MANY);
+      const times = await Promise.all([timeToStop(first), advance(100).then(() => timeToStop(second))]);
+      expect(Math.max(...times)).to.be.below(700);
+    });
+  }),
+);
