@@ -3,7 +3,7 @@ import type { Platform } from '../src/ports/platform.ts';
 import type { Address } from '../src/wire/address.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import { backoffMs } from './backoff.ts';
-import { Call, type Fields } from './call.ts';
+import type { Call, Fields } from './call.ts';
 import type { ClusterConflict } from './cluster-check.ts';
 import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
 import type { RequestEncrypter } from './encryption/request-encrypter.ts';
@@ -34,6 +34,7 @@ import { NodeVerifier, type VerifierOwner } from './node-verifier.ts';
 import { Outbox } from './outbox.ts';
 import { Session, type SessionOwner } from './session.ts';
 import { onAbort } from './signals.ts';
+import { SlowLinks, showsAdmission } from './slow-links.ts';
 import { Streams, type StreamsOwner } from './streams.ts';
 
 /** The interval of the single timer that checks all request deadlines, connect timeouts and backoffs. */
@@ -64,11 +65,11 @@ const LEADER_CHANGE_CODES: ReadonlySet<string> = new Set(['NOT_LEADER', 'LEADER_
 /** Errors that last until an operator acts: `init` is missing, or an address is wrong. */
 const NEEDS_OPERATOR_CODES: ReadonlySet<string> = new Set(['NOT_INITIALISED', 'NODE_UNREACHABLE']);
 
-/** The connection that new requests use. A `link` is open or still opening. */
+/** The connection that new requests use. A `link` is open or still opening, and admitted once it has answered a probe. */
 type Connection =
   | { readonly is: 'none'; readonly dialAt: number }
   | { readonly is: 'resolving' }
-  | { readonly is: 'linked'; readonly link: Link };
+  | { readonly is: 'linked'; readonly link: Link; admittedAt?: number };
 
 type Lifecycle =
   | { readonly is: 'open' }
@@ -112,6 +113,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   readonly #outbox = new Outbox();
   /** The current connection, and earlier ones, which stay open until their last reply has arrived. */
   readonly #links = new Set<Link>();
+  readonly #slowLinks: SlowLinks;
   #connection: Connection;
   #lifecycle: Lifecycle = { is: 'open' };
   #isFlushScheduled = false;
@@ -126,6 +128,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#streams = new Streams(this.#clock, this);
     this.#addresses = new AddressList(addresses, options);
     this.#dial = dial;
+    this.#slowLinks = new SlowLinks(this.#clock, this.#outbox);
     this.#verifier = new NodeVerifier(this, {
       clock: this.#clock,
       addresses: this.#addresses,
@@ -144,6 +147,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     return this.#connection.is === 'linked' ? this.#connection.link : undefined;
   }
 
+  get #admittedAt(): number | undefined {
+    return this.#connection.is === 'linked' ? this.#connection.admittedAt : undefined;
+  }
+
   /** The address of the open connection, or the next one to dial. */
   get address(): string {
     return this.#link?.name ?? this.#addresses.nextName;
@@ -158,7 +165,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   get isUnreachable(): boolean {
-    return this.#addresses.isExhausted && !this.#link?.isOpen;
+    return this.#addresses.isExhausted && !this.#link?.isOpen && !this.#slowLinks.hasPendingHandshake;
   }
 
   get clusterReplaced(): AbortSignal {
@@ -389,7 +396,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     if (lookup !== undefined) {
       this.#connection = { is: 'resolving' };
       void lookup.then(() => {
-        this.#connection = this.#dialIn(0);
+        if (this.#connection.is === 'resolving') this.#connection = this.#dialIn(0);
         this.#flush();
       });
       return;
@@ -406,6 +413,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   onOpen(link: Link): void {
     if (link === this.#link) this.#flush();
+    else this.#slowLinks.sendProbe(link);
   }
 
   onDrain(link: Link): void {
@@ -413,11 +421,37 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   onReply(link: Link, call: Call, reply: Reply, line: string): void {
+    if (call === this.#slowLinks.probeOf(link)) {
+      if (!showsAdmission(reply)) {
+        this.#slowLinks.handleRejection(link, reply);
+        return;
+      }
+      this.#returnToSlowLink(link, call);
+    }
+    if (call === this.#verifier.probe && showsAdmission(reply)) this.#handleAdmission();
     this.#addresses.recordReply();
     const isIntercepted = link === this.#link && this.#verifier.interceptReply(link, call, reply, line);
     if (!isIntercepted) this.#handleReply(link, call, reply, line);
     this.#session?.advance();
     this.#closeLinkIfIdle(link);
+  }
+
+  /** A slow node has admitted the client before the one that was dialled after it. */
+  #returnToSlowLink(link: Link, probe: Call): void {
+    this.#link?.destroy('was left');
+    this.#detachCurrentLink(0);
+    this.#connection = { is: 'linked', link };
+    this.#addresses.preferLeader(link.name);
+    this.#verifier.adoptProbe(probe);
+  }
+
+  /** The current node has admitted the client, so the others are spared the work. */
+  #handleAdmission(): void {
+    if (this.#connection.is === 'linked') this.#connection.admittedAt ??= this.#clock.now();
+    for (const link of this.#links) {
+      this.#slowLinks.delete(link);
+      this.#closeLinkIfIdle(link);
+    }
   }
 
   #handleReply(link: Link, call: Call, reply: Reply, line: string): void {
@@ -511,9 +545,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#session?.handleDisconnect();
   }
 
-  switchNode(reason: string): void {
+  switchNode(reason: string, minServedMs = 0): void {
     const link = this.#link;
-    if (link === undefined) return;
+    const servedMs = this.#admittedAt === undefined ? 0 : this.#clock.now() - this.#admittedAt;
+    if (link === undefined || servedMs < minServedMs) return;
     this.#addresses.advance();
     this.#abandonLink(link, reason);
     this.#closeLinkIfIdle(link);
@@ -526,11 +561,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   /** Closes a connection that is no longer the current one, once no reply is pending on it. */
   #closeLinkIfIdle(link: Link): void {
-    if (link !== this.#link && link.inFlight.isIdle) link.destroy('was left');
+    if (link !== this.#link && link.inFlight.isIdle && !this.#slowLinks.has(link)) link.destroy('was left');
   }
 
   onClose(link: Link, closeReason: CloseReason): void {
     this.#links.delete(link);
+    this.#slowLinks.delete(link);
     if (this.#lifecycle.is === 'closed') {
       if (this.#links.size === 0) this.#lifecycle.onAllLinksClosed();
       return;
@@ -542,8 +578,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
       // Losing an established connection with no requests in flight does not count as a failure of the address.
       if (unanswered.length > 0 || !link.wasOpen)
         this.#addresses.recordFailure(link.name, reason, closeReason.code);
-      this.#detachCurrentLink(this.#addresses.dialDelayMs());
-      this.#monitor.reportDisconnected(link.name, closeReason, this.#addresses.isExhausted);
+      this.#detachFailedLink(link, closeReason);
     }
     if (unanswered.length > 0)
       this.#monitor.reportRetry('all retryable requests', `${link.name} has not replied`);
@@ -553,7 +588,16 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
       else call.fail(outcomeUnknownError(call, link.name, reason));
     }
     this.#streams.endStreamsOn(link, reason);
-    if (this.#failFast && this.#addresses.isExhausted) this.#failWaitingCalls();
+    this.#redialOrFailFast();
+  }
+
+  #detachFailedLink(link: Link, reason: CloseReason): void {
+    this.#detachCurrentLink(this.#addresses.dialDelayMs());
+    this.#monitor.reportDisconnected(link.name, reason, this.#addresses.isExhausted);
+  }
+
+  #redialOrFailFast(): void {
+    if (this.#failFast && this.isUnreachable) this.#failWaitingCalls();
     else this.#scheduleFlush();
   }
 
@@ -579,6 +623,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     for (const call of [...this.#outbox.overdueCalls(now), ...overdueHeld])
       if (!this.#encrypter?.isInBatch(call)) this.#failOverdueUnsent(call);
     for (const call of this.#session?.waitingCalls ?? []) this.#failIfSessionWaitOverdue(call, now);
+    this.#slowLinks.deleteOverdue(now);
+    this.#checkConnectTimeout(now);
     for (const link of this.#links) this.#sweepLink(link, now);
     this.#outbox.dropSettled();
     this.#session?.advance();
@@ -596,10 +642,19 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     return true;
   }
 
+  #checkConnectTimeout(now: number): void {
+    const link = this.#link;
+    if (link === undefined || link.wasOpen) return;
+    const timeoutMs = link.connectTimeoutMs * this.#addresses.connectTimeoutFactor;
+    if (now - link.dialledAt <= timeoutMs) return;
+    const summary = `did not respond within ${timeoutMs} ms`;
+    this.#slowLinks.add(link, undefined);
+    this.#addresses.recordFailure(link.name, summary);
+    this.#detachFailedLink(link, { summary });
+    this.#redialOrFailFast();
+  }
+
   #sweepLink(link: Link, now: number): void {
-    const connectTimeoutMs = link.connectTimeoutMs * this.#addresses.connectTimeoutFactor;
-    if (!link.isOpen && now - link.dialledAt > connectTimeoutMs)
-      link.destroy(`did not respond within ${connectTimeoutMs} ms`);
     for (const [id, call] of link.inFlight) {
       const isOverdue = call.deadline + DEADLINE_GRACE_MS <= now;
       // Replies to other requests show that the node is alive, so measure the silence from the last data received.
@@ -607,19 +662,15 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
       const silenceTimeoutMs = this.#silenceTimeoutFor(call);
       const shouldResend = call.isRepeatable && silentMs > silenceTimeoutMs && now < call.deadline;
       if (!isOverdue && !shouldResend) continue;
-      if (link === this.#link && (shouldResend || link.lastReceivedAt < call.sentAt)) {
-        // The node may be hung, or the connection half-open. Try the next address, which may be the same one. A late
-        // reply on this connection is still accepted.
-        const reason = `did not respond within ${isOverdue ? call.timeout : silenceTimeoutMs} ms`;
-        // Internal probes have short timeouts, which a mere pause can exceed, so they do not fail the address.
-        if (isOverdue && !call.isInternal) this.#addresses.recordFailure(link.name, reason);
-        else this.#addresses.recordSilence(link.name, reason);
-        this.#abandonLink(link, reason);
-      }
+      // A call that was sent just before its deadline says nothing about the node.
+      const wasIgnored =
+        link.lastReceivedAt < call.sentAt && silentMs > Math.min(silenceTimeoutMs, call.timeout);
+      if (link === this.#link && (shouldResend || wasIgnored)) this.#leaveSilentLink(link, call, isOverdue);
+      if (call === this.#slowLinks.probeOf(link)) continue;
       // Nobody needs a late reply to an overdue or internal call. One to a watch would open it on the old connection.
       if (isOverdue || call.isInternal || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
-      if (call.op === 'status' && call.isInternal && this.#lacksStatus) this.#acceptLateStatus(link, id);
+      if (call.op === 'watch') this.#slowLinks.delete(link);
       if (!call.isSafe) call.unansweredBy = link.name;
       this.#verifier.handleUnanswered(call);
       if (isOverdue) call.fail(timeoutError(call, link.name));
@@ -629,12 +680,18 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#closeLinkIfIdle(link);
   }
 
-  /** A slow node may still open the session, and the first write should not then have to wait for another probe. */
-  #acceptLateStatus(link: Link, id: number): void {
-    const [next] = link.inFlight.values();
-    if (next?.op !== 'session') return;
-    const request = { op: 'status', fields: {}, timeout: this.#silenceTimeoutFor(next), isInternal: true };
-    link.inFlight.markResent(id, new Call(this.#clock, request, status => this.onStatus(status as Reply)));
+  /**
+   * The node may be hung, or the connection half-open. Tries the next address, which may be the same one. A late reply on
+   * this connection is still accepted.
+   */
+  #leaveSilentLink(link: Link, call: Call, isOverdue: boolean): void {
+    const reason = `did not respond within ${isOverdue ? call.timeout : this.#silenceTimeoutFor(call)} ms`;
+    // Internal probes have short timeouts, which a mere pause can exceed, so they do not fail the address.
+    if (isOverdue && !call.isInternal) this.#addresses.recordFailure(link.name, reason);
+    else this.#addresses.recordSilence(link.name, reason);
+    const { probe } = this.#verifier;
+    if (this.#admittedAt === undefined && probe !== undefined) this.#slowLinks.add(link, probe);
+    this.#abandonLink(link, reason);
   }
 
   /** How many milliseconds the node may stay silent before the request is resent. */

@@ -54,6 +54,7 @@ export class LineLink implements Link {
   #loginError: Failure | undefined;
   #loginRetryTimer: Timer | undefined;
   lastReceivedAt = 0;
+  isAccepted = false;
   #isOpen = false;
   #isClosed = false;
   /** The client has closed the connection. Further lines are ignored. */
@@ -84,6 +85,9 @@ export class LineLink implements Link {
     const socket = openSocket(address, tls, onOpen, network);
     const maxLineBytes = () => (this.streams.size > 0 ? MAX_PUSH_BYTES : MAX_REPLY_BYTES);
     const lineBuffer = new LineBuffer();
+    socket.once('connect', () => {
+      this.isAccepted = true;
+    });
     socket.on('data', chunk => {
       this.lastReceivedAt = clock.now();
       for (const line of lineBuffer.pushChunk(chunk)) this.#handleLine(line);

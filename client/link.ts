@@ -18,6 +18,8 @@ export interface Link {
   readonly dialledAt: number;
   /** Milliseconds that the connection may take to open before the next address is tried. */
   readonly connectTimeoutMs: number;
+  /** Whether the TCP connection was accepted, if the protocol can tell. A TLS handshake may still be pending. */
+  readonly isAccepted?: boolean;
   readonly isOpen: boolean;
   readonly wasOpen: boolean;
   /** Bytes that can be written before backpressure applies. */

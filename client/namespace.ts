@@ -99,8 +99,8 @@ export class Namespace implements ClientContext {
     return this.#parent.absoluteKey(this.#addPrefix(key));
   }
 
-  switchNode(reason: string): void {
-    this.#parent.switchNode(reason);
+  switchNode(reason: string, minServedMs?: number): void {
+    this.#parent.switchNode(reason, minServedMs);
   }
 
   endOnClose(end: () => Promise<void>, until?: () => number): () => void {

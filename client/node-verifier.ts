@@ -74,7 +74,8 @@ export class NodeVerifier {
     return this.#clusterCheck.isSurveying;
   }
 
-  get #probe(): Call | undefined {
+  /** The pending `status` request, if there is one. */
+  get probe(): Call | undefined {
     return this.#state.is === 'probing' || this.#state.is === 'polling' ? this.#state.probe : undefined;
   }
 
@@ -92,7 +93,7 @@ export class NodeVerifier {
     const mayBeDead =
       link.lastReceivedAt === 0 || this.#clock.date() - this.#lastReplyDate > IDLE_PROBE_AFTER_MS;
     if (this.isVerified && (!mayBeDead || outbox.isRepeatable)) return true;
-    const probe = this.#probe;
+    const probe = this.probe;
     if (probe === undefined) this.#sendProbe(link, 'probing');
     else this.#state = { is: 'probing', probe };
     if (this.#cluster.isKnown && !outbox.isClusterIndependent) return false;
@@ -122,10 +123,15 @@ export class NodeVerifier {
     this.#outbox.sendImmediately(probe, link, this.#clock.now());
   }
 
+  /** Takes over a probe that was sent while its connection was not the current one. */
+  adoptProbe(probe: Call): void {
+    this.#state = { is: 'probing', probe };
+  }
+
   /** Sees each reply of the connected node. Returns true if it answers the probe, or is held until the verdict. */
   interceptReply(link: Link, call: Call, reply: Reply, line: string): boolean {
     this.#lastReplyDate = this.#clock.date();
-    if (call === this.#probe) this.#checkCluster(link, reply);
+    if (call === this.probe) this.#checkCluster(link, reply);
     else if (reply.ok && this.#clusterCheck.isPending && isDiscardable(call))
       this.#heldReplies.push({ call, reply, line });
     else return false;
@@ -149,14 +155,14 @@ export class NodeVerifier {
 
   /** The client no longer waits for the reply to this call, which may be the probe. */
   handleUnanswered(call: Call): void {
-    if (call !== this.#probe) return;
+    if (call !== this.probe) return;
     this.#state = { is: this.isVerified ? 'verified' : 'unverified' };
     this.#cancelCheck();
   }
 
   /** Forgets the node, since the next one may run another stage or belong to another cluster. */
   reset(): void {
-    this.#probe?.cancel();
+    this.probe?.cancel();
     this.#state = { is: 'unverified' };
     this.#clusterCheck.reset();
     this.#cancelCheck();

@@ -183,8 +183,8 @@ export class RootContext implements ClientContext {
     return key;
   }
 
-  switchNode(reason: string): void {
-    this.#exchange.switchNode(reason);
+  switchNode(reason: string, minServedMs?: number): void {
+    this.#exchange.switchNode(reason, minServedMs);
   }
 
   endOnClose(end: () => Promise<void>, expiresBy?: () => number): () => void {

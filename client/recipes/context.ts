@@ -58,8 +58,8 @@ export interface ClientContext {
   readonly clusterReplaced: AbortSignal;
   /** Aborted when the client starts to close, before it releases anything. */
   readonly closing: AbortSignal;
-  /** Fails over to another node, if there is one. */
-  switchNode(reason: string): void;
+  /** Fails over to another node, if there is one. Stays at a node that has served for less than `minServedMs`. */
+  switchNode(reason: string, minServedMs?: number): void;
   /**
    * Registers `end` to be called when the client closes, and returns a function that unregisters it. `until` returns
    * the monotonic time at which the lease expires if it cannot be revoked.

@@ -181,9 +181,9 @@ export class Lease {
       if (isPermanent) this.#markLost(error);
       else {
         this.#renewalFailures += 1;
-        // The node may be cut off from the others.
+        // The node may be cut off from the others. But it is not to blame if most of the time was spent reaching it.
         if (hasCode(error, 'TIMEOUT')) {
-          this.#context.switchNode(`did not renew lease ${this.id} in time`);
+          this.#context.switchNode(`did not renew lease ${this.id} in time`, timeout / 2);
         }
         this.#renewAt = this.#context.clock.now() + backoffMs(this.#renewalFailures, this.#context.random);
         this.#scheduleTimer();

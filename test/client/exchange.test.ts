@@ -198,20 +198,75 @@ long.describe(
       expect(link.ops).to.deep.equal(['get']);
     });
 
-    it('an address has 1 s to accept a connection, and twice as long in the next round', async () => {
+    it('an address has 1 s to accept a connection before the next is dialled, and twice as long in the next round', async () => {
       start([A]);
       const read = await send('get', { timeout: 3_500 });
       await advance(990);
-      expect(links[0]?.closeReason).to.equal(undefined);
-      await advance(2_600);
-      expect(links.map(link => link.closeReason)).to.deep.equal([
-        'did not respond within 1000 ms',
-        'did not respond within 2000 ms',
-        undefined,
-      ]);
+      expect(links).to.have.length(1);
+      await advance(2_000);
+      expect(links).to.have.length(2);
+      await advance(600);
+      expect(links).to.have.length(3);
       expect(read.error?.message).to.equal(`no node is reachable: ${A} did not respond within 2000 ms`);
-      await advance(4_000);
-      expect(last().closeReason).to.equal('did not respond within 4000 ms');
+    });
+
+    it('of two connections that are opening, the first to send its status is used, and the other is closed', async () => {
+      for (const winner of [0, 1]) {
+        start([A, B, C]);
+        const read = await send('get');
+        await advance(1_500);
+        const link = await (links[winner] as ScriptedLink).open();
+        await link.answer('status', STATUS);
+        await link.answer('get');
+        expect(read.state).to.equal('resolved');
+        expect(events).to.deep.equal([link.name]);
+        expect(links.filter(({ closeReason }) => closeReason === undefined)).to.deep.equal([link]);
+        await link.drop();
+        expect(exchange.address).to.equal(link.name);
+      }
+    });
+
+    it('a slow connection is closed after 10 s more', async () => {
+      start([A]);
+      await send('get', { timeout: 500 });
+      await advance(10_900);
+      expect(last().closeReason).to.equal(undefined);
+      await advance(200);
+      expect(last().closeReason).to.equal('was left');
+    });
+
+    it('a slow node whose probe has timed out behind a login is asked again, and one that is stopping is left', async () => {
+      start([A, B, C]);
+      await send('set');
+      const loggingIn = await last().open();
+      await advance(1_100);
+      const stopping = await last().open();
+      await advance(1_100);
+      await loggingIn.refuse('status', 'TIMEOUT');
+      await stopping.refuse('status', 'SHUTTING_DOWN');
+      await advance(25);
+      expect(stopping.closeReason).to.equal('was left');
+      await loggingIn.answer('status', STATUS);
+      expect(loggingIn.ops).to.deep.equal(['set']);
+    });
+
+    it('a request that was sent just before its deadline does not cost the new connection', async () => {
+      start([A, B]);
+      const read = await send('get', { timeout: 1_000 });
+      await advance(900);
+      const link = await last().open();
+      await advance(500);
+      expect(read.error).to.include({ code: 'TIMEOUT' });
+      expect(exchange.address).to.equal(link.name);
+    });
+
+    it('a node is left for being slow only once it has served for the given time', async () => {
+      await connected([A, B]);
+      exchange.switchNode('is slow', 1_000);
+      expect(exchange.address).to.equal(A);
+      await advance(1_000);
+      exchange.switchNode('is slow', 1_000);
+      expect(exchange.address).to.equal(B);
     });
 
     it('the next address is dialled at once, and the next round after a backoff', async () => {

@@ -9,11 +9,14 @@ import { parseAddress } from '../../src/wire/address.ts';
  */
 export class LoadBalancer {
   readonly #network = currentPlatform().network;
+  readonly #clock = currentPlatform().clock;
   readonly #server: Server;
   readonly #nodes: readonly string[];
   readonly #connections: (readonly [Socket, Socket])[] = [];
   /** The number of connections that the load balancer has accepted. */
   accepted = 0;
+  /** How long the first bytes of each new connection wait, as they do at a node that is short of CPU. */
+  admissionDelayMs = 0;
 
   private constructor(nodes: readonly string[]) {
     this.#nodes = nodes;
@@ -51,7 +54,12 @@ export class LoadBalancer {
     const node = this.#network.connect({ ...parseAddress(target), noDelay: true });
     const sockets = [client, node] as const;
     this.#connections.push(sockets);
-    client.pipe(node).pipe(client);
+    node.pipe(client);
+    if (this.admissionDelayMs === 0) client.pipe(node);
+    else {
+      const timer = this.#clock.after(this.admissionDelayMs, () => client.pipe(node));
+      client.once('close', () => timer.stop());
+    }
     for (const end of sockets) end.on('error', () => {});
   }
 }
