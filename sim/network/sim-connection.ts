@@ -56,7 +56,7 @@ export class SimConnection implements Client {
       const request = this.#unread.shift();
       if (request === undefined) return;
       const deadline = this.#options.clock.now() + timeoutOf(request);
-      this.pipeline.add(new LineRequest(this, request, 0, deadline));
+      this.pipeline.add(new LineRequest(this, request, deadline));
     }
   }
 

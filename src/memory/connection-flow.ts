@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import type { Request } from '../wire/ops.ts';
 import { Backlog } from './backlog.ts';
 import { ABANDONED_CALL_BYTES, type DisconnectCause, type FlowControl } from './flow-control.ts';
 import { Account } from './ledger.ts';
@@ -6,6 +7,8 @@ import { type Release, ReplyQueue } from './reply-reservations.ts';
 
 /** The memory that an idle connection uses, whatever its protocol. */
 export const CONNECTION_BYTES = 4_096;
+/** The estimated memory of a pending request of the line protocol, excluding its content. */
+export const PENDING_LINE_BYTES = 512;
 /** The stream limit announced to clients uses this fraction of the `calls` account. The rest is for calls in flight. */
 const ANNOUNCED_CALLS_RATIO = 0.75;
 /** A connection whose calls use more memory than this is throttled before the `calls` account is completely full. */
@@ -18,6 +21,7 @@ const NO_ACCOUNT = new Account(Number.POSITIVE_INFINITY);
 
 export interface FlowOwner {
   readonly socket: Socket;
+  estimateReply(request: Request, maxBytes?: number): number;
   disconnect(cause: DisconnectCause): void;
 }
 
@@ -114,14 +118,6 @@ export class ConnectionFlow extends Backlog {
     return this.parts.bytes + this.stalledParts.bytes;
   }
 
-  /** Leases can expire while their renewal waits. So a connection's only renewal waits only if the heap is short. */
-  mayDecodeRenewal(): boolean {
-    const { renewalParts } = this.control;
-    return (
-      renewalParts.isAvailable() || (this.renewalParts.bytes === 0 && renewalParts.hasRoomToExceedLimit())
-    );
-  }
-
   get isAnonymous(): boolean {
     return this.#chargedTo === 'anonymous';
   }
@@ -151,7 +147,9 @@ export class ConnectionFlow extends Backlog {
     if (total !== this.#buffers.bytes) this.#buffers.add(total - this.#buffers.bytes);
   }
 
-  setPendingLines(count: number): void {
+  /** Charges the pending requests of the line protocol, and the replies that are queued behind them. */
+  setPendingLines(count: number, queuedReplyBytes = 0): void {
+    this.calls.add(count * PENDING_LINE_BYTES + queuedReplyBytes - this.calls.bytes);
     if (this.#chargedTo === 'closed') return;
     this.control.pendingLines += count - this.#pendingLines;
     this.#pendingLines = count;
@@ -202,6 +200,10 @@ export class ConnectionFlow extends Backlog {
     this.addUnread(change);
   }
 
+  estimateReply(request: Request, maxBytes?: number): number {
+    return this.#owner.estimateReply(request, maxBytes);
+  }
+
   get hasReservations(): boolean {
     return (this.#reservations?.bytes ?? 0) > 0;
   }
@@ -216,11 +218,11 @@ export class ConnectionFlow extends Backlog {
     return this.#reservations.reserve(bytes, start);
   }
 
-  /** Releases a reservation when everything written so far has left this process, or never will. */
-  releaseAfterWrites(release: Release): void {
+  /** Calls `done` when everything written so far has left this process, or never will. */
+  afterWrites(done: () => void): void {
     const { socket } = this.#owner;
-    if (socket.writableLength === 0 || !socket.writable) release();
-    else socket.write('', release);
+    if (socket.writableLength === 0 || !socket.writable) done();
+    else socket.write('', done);
   }
 
   disconnect(cause: DisconnectCause): void {
@@ -234,7 +236,8 @@ export class ConnectionFlow extends Backlog {
       this.control.addAbandoned(
         ABANDONED_CALL_BYTES + requests.bytes + calls.bytes + partBytes + renewalParts.bytes,
       );
-    this.setPendingLines(0);
+    this.control.pendingLines -= this.#pendingLines;
+    this.#pendingLines = 0;
     this.#chargedTo = 'closed';
     this.#moveShares(NO_ACCOUNT);
     this.parts.moveTo(NO_ACCOUNT);

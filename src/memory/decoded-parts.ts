@@ -21,15 +21,18 @@ const OTHERS_ROOM_RATIO = 1 / 3;
 /** A connection that holds no more than this may decode a small request whatever the others hold. */
 const MAX_LIGHT_BYTES = 32 * PART_BYTES;
 
-export function countParts(request: Request): number {
-  if (request.op === 'renew') return partsOfLeases(request.leases ?? []);
-  let parts = countConditions(request);
-  if (request.op === 'txn') for (const op of operationsOf(request)) parts += 1 + countConditions(op);
-  return parts;
+export interface PartWeights {
+  readonly partsPerOperation: number;
+  readonly partsPerCondition: number;
 }
 
-export function partsOfLeases(ids: readonly unknown[]): number {
-  return Math.floor(ids.length / LEASES_PER_PART);
+export function countParts(request: Request, { partsPerOperation, partsPerCondition }: PartWeights): number {
+  if (request.op === 'renew') return Math.floor((request.leases?.length ?? 0) / LEASES_PER_PART);
+  let parts = partsPerCondition * countConditions(request);
+  if (request.op !== 'txn') return parts;
+  for (const op of operationsOf(request))
+    parts += partsPerOperation + partsPerCondition * countConditions(op);
+  return parts;
 }
 
 function countConditions(op: Request | KeyOp): number {

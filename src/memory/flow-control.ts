@@ -1,14 +1,11 @@
 /*
- * What happens when the clients of a node reach the limit of an account (see docs/design/memory.md):
- *
- * - `requests` rejects new requests, and `calls` makes new calls wait. Each `ConnectionFlow` does that itself.
- * - `DecodedParts` makes further transactions wait before they are decoded.
- * - `HeapGuard` rejects new work if open or abandoned calls fill the heap, whatever the accounts say.
- * - `replies` and `anonymous` count memory that is already allocated, so this class disconnects clients.
+ * The limits that all connections of a node share. admission.ts explains how a request passes them. The accounts
+ * `replies` and `anonymous` count memory that is already allocated, so at their limits this class disconnects clients.
  */
 import type { Clock } from '../ports/clock.ts';
 import { CLIENT_STALLED_AFTER_MS } from '../wire/limits.ts';
 import { DecodedParts } from './decoded-parts.ts';
+import { DecompressionBudget } from './decompression-budget.ts';
 import { HeapGuard } from './heap-guard.ts';
 import type { Account, Ledger } from './ledger.ts';
 import { ReplyReservations } from './reply-reservations.ts';
@@ -47,6 +44,7 @@ export class FlowControl {
   readonly parts: DecodedParts;
   /** Renewals have a limit of their own, since they must not wait for transactions. */
   readonly renewalParts: DecodedParts;
+  readonly decompression: DecompressionBudget;
   readonly heapGuard: HeapGuard;
   /** The pending requests of the line protocol. Other calls are charged more than they can grow to. */
   pendingLines = 0;
@@ -64,6 +62,7 @@ export class FlowControl {
     this.reservations = new ReplyReservations(accounts.replies.maxBytes, clock);
     this.parts = new DecodedParts(accounts, clock);
     this.renewalParts = new DecodedParts(accounts, clock);
+    this.decompression = new DecompressionBudget(clock);
     this.heapGuard = new HeapGuard(
       heap.capacityBytes,
       () => this.#isCrowded,

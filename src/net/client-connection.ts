@@ -1,7 +1,6 @@
 import type { Socket } from 'node:net';
 import { ConnectionFlow } from '../memory/connection-flow.ts';
 import type { DisconnectCause, FlowControl } from '../memory/flow-control.ts';
-import { LARGE_REPLY_BYTES } from '../memory/reply-reservations.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Log } from '../ports/events.ts';
 import type { Identity } from '../ports/requests.ts';
@@ -172,12 +171,9 @@ export class ClientConnection {
     this.caller = caller;
   }
 
-  /** The estimated size of the reply to a request, capped at `maxBytes`; 0 if it needs no reservation. */
-  bytesToReserve(request: Request, maxBytes?: number): number {
-    if (this.isAnonymous) return 0;
-    const bytes = this.#host.service.estimateReply(request, maxBytes);
-    if (maxBytes !== undefined && bytes >= maxBytes) return maxBytes;
-    return bytes < LARGE_REPLY_BYTES ? 0 : bytes;
+  /** An anonymous client gets only short replies. */
+  estimateReply(request: Request, maxBytes?: number): number {
+    return this.isAnonymous ? 0 : this.#host.service.estimateReply(request, maxBytes);
   }
 
   /** Tells the client to move to another node. */

@@ -2,8 +2,6 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { type Failure, failure } from '../wire/errors.ts';
 import type { ClientConnection } from './client-connection.ts';
 
-/** The estimated memory overhead of a pending request, excluding its content. */
-export const PENDING_REQUEST_BYTES = 512;
 /** How long a client has to close its side after the last reply. */
 export const LINGER_MS = 2_000;
 

@@ -34,8 +34,8 @@ export interface Call {
 }
 
 export interface UnaryCall extends Call {
-  /** Backpressure: resolves once memory is reserved for the reply to this request. Undefined for a small reply. */
-  reserveReply(request: Request): Promise<void> | undefined;
+  /** Passes the translated request to admission. Resolves in its turn; undefined if it need not wait. */
+  beforeServing(request: Request): Promise<void> | undefined;
   /** Encodes the `tail` of a `SplitReply`. Only gRPC calls have it, since protobuf messages can be concatenated. */
   encodeTail?(fields: object): Buffer;
 }

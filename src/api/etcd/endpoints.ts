@@ -1,7 +1,9 @@
+import type { EncodedMessage } from '../../memory/admission.ts';
 import type { EtcdService } from './call.ts';
 import { type Method, methodsOf } from './codec.ts';
 
 export interface Endpoint extends Method {
+  readonly lists: EncodedMessage['lists'];
   readonly run: EtcdService[string];
 }
 
@@ -84,7 +86,7 @@ export function buildEndpoints(
     for (const [name, run] of Object.entries(handlers)) {
       const method = methods.get(name);
       if (method === undefined) throw new Error(`proto/etcd has no method ${service}/${name}`);
-      endpoints.set(method.path, { ...method, run });
+      endpoints.set(method.path, { ...method, lists: name === 'Txn' ? 'operations' : undefined, run });
     }
     for (const [path, name] of Object.entries(JSON_PATHS[service] ?? {})) {
       const endpoint = endpoints.get(`/${service}/${name}`);

@@ -1,4 +1,5 @@
 import { gunzipSync } from 'node:zlib';
+import { COSTS } from '../../memory/admission.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { RequestHead } from '../../net/exchange.ts';
 import type { Stream } from '../../net/http2-stream.ts';
@@ -35,14 +36,13 @@ function parseGrpcTimeout(text: string | undefined): number {
 
 export class GrpcCall extends ServerCall {
   readonly encoding = 'protobuf';
-  protected readonly encodedSizeRatio = 1;
   readonly #stream: Stream;
   /** The algorithm of the messages that have the compression flag. Replies are never compressed. */
   readonly #compression: string | undefined;
 
   constructor(stream: Stream, head: RequestHead, connection: ClientConnection) {
     const deadline = connection.clock.now() + parseGrpcTimeout(head.get('grpc-timeout'));
-    super(stream, connection, deadline, head.get('hasleader') === 'true');
+    super(stream, connection, COSTS.etcd, deadline, head.get('hasleader') === 'true');
     this.#stream = stream;
     this.#compression = head.get('grpc-encoding');
   }
@@ -96,9 +96,10 @@ export class GrpcCall extends ServerCall {
     try {
       message = gunzip(payload);
     } finally {
+      this.connection.flow.control.decompression.spend(message?.length ?? MAX_REQUEST_BYTES);
       if (this.connection.isAnonymous) this.#stream.addState(message?.length ?? MAX_REQUEST_BYTES);
     }
-    if (!this.#stream.reserveRequest(message.length)) throw etcdErrorOf('BUSY');
+    if (!this.admission.receive(message.length)) throw etcdErrorOf('BUSY');
     return message;
   }
 

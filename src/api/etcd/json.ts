@@ -1,3 +1,4 @@
+import { COSTS } from '../../memory/admission.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Work } from '../../state/work.ts';
@@ -121,8 +122,6 @@ function textAroundItems(type: MessageType, message: object, list: string): [hea
  */
 class JsonCall extends ServerCall {
   readonly encoding = 'json';
-  /** Keys and values are sent as base64, which is a third longer. */
-  protected readonly encodedSizeRatio = 4 / 3;
   readonly #exchange: Exchange;
   /** How far the response has been written. */
   #output: 'not started' | 'between messages' | 'inside a message' = 'not started';
@@ -132,7 +131,7 @@ class JsonCall extends ServerCall {
   #isInString = false;
 
   constructor(exchange: Exchange, connection: ClientConnection) {
-    super(exchange, connection, Number.POSITIVE_INFINITY);
+    super(exchange, connection, COSTS.etcdJson, Number.POSITIVE_INFINITY);
     this.#exchange = exchange;
   }
 

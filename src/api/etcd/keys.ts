@@ -47,9 +47,9 @@ function sharedRangeResponse(header: ResponseHeader, reply: object, call: UnaryC
   return new SplitReply({ header }, tail);
 }
 
-/** Sends a request once memory for its reply is reserved. */
-function whenReserved<Reply>(call: UnaryCall, request: Request, send: () => Promise<Reply>): Promise<Reply> {
-  return call.reserveReply(request)?.then(send) ?? send();
+/** Sends a request in its turn. */
+function whenAdmitted<Reply>(call: UnaryCall, request: Request, send: () => Promise<Reply>): Promise<Reply> {
+  return call.beforeServing(request)?.then(send) ?? send();
 }
 
 /** etcd's KV service: keys, ranges and transactions. */
@@ -71,7 +71,7 @@ export function createKvService(node: EtcdNode) {
   return {
     async Range(request: RangeRequest, call: UnaryCall): Promise<RangeResponse | SplitReply> {
       const query = toQuery(request);
-      const outcome = await whenReserved(call, query, () =>
+      const outcome = await whenAdmitted(call, query, () =>
         sendQuery(node, query, call, request.serializable),
       );
       const reply = requireRevision(node, request, outcome);
@@ -84,13 +84,13 @@ export function createKvService(node: EtcdNode) {
 
     async Put(request: PutRequest, call: UnaryCall): Promise<PutResponse> {
       const set = toSetOp(request);
-      const reply = await whenReserved(call, set, () => node.send(set, call));
+      const reply = await whenAdmitted(call, set, () => node.send(set, call));
       return putResponse(node.header(reply.rev), request, reply);
     },
 
     async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
       const remove = toRemoveOp(request);
-      const reply = await whenReserved(call, remove, () => sendWithTextFallback(node, remove, call));
+      const reply = await whenAdmitted(call, remove, () => sendWithTextFallback(node, remove, call));
       return deleteResponse(node.header(reply.rev), reply, new EntryConverter());
     },
 
@@ -99,7 +99,7 @@ export function createKvService(node: EtcdNode) {
       // The past ranges of a Txn that writes are read apart from it, but their results are in its reply.
       const pastReads = isReadOnly(request) ? [] : pastRangesOf(request).map(toQuery);
       const whole = pastReads.length === 0 ? txn : { ...txn, then: [...txn.then, ...pastReads] };
-      const [reply, resultOfRange] = await whenReserved(call, whole, () => executeTxn(request, txn, call));
+      const [reply, resultOfRange] = await whenAdmitted(call, whole, () => executeTxn(request, txn, call));
       return txnResponse(request, reply, node.header(reply.rev), new EntryConverter(), resultOfRange);
     },
 

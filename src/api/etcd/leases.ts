@@ -92,7 +92,7 @@ export function createLeaseService(node: EtcdNode): LeaseService {
       const { ID } = request;
       if (ID === 0) return { header: node.header((await node.send({ op: 'ping' }, call)).rev), ID, TTL: -1 };
       const query = { op: 'leases', lease: ID } as const;
-      if (request.keys) await call.reserveReply(query);
+      if (request.keys) await call.beforeServing(query);
       // The reply has the names of the lease's keys, as far as they fit.
       const ask = (caller: Call) => node.send(query, request.keys ? caller : withReplyLimit(caller, 0));
       // Ask as the caller first, which checks its login. raftline hides a lease that belongs to another user or has keys

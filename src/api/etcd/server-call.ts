@@ -1,3 +1,4 @@
+import type { Admission, ProtocolCosts } from '../../memory/admission.ts';
 import type { WorkKind } from '../../memory/heap-guard.ts';
 import { hasRoom } from '../../memory/room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
@@ -21,9 +22,6 @@ import type { Endpoint } from './endpoints.ts';
 import { EtcdError, errorFromThrown, etcdErrorOf } from './errors.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { PacedOutput } from './paced-output.ts';
-import { MAX_REPLY_BYTES } from './requests.ts';
-import type { TxnRequest } from './schema.ts';
-import { countTxnParts } from './transactions.ts';
 
 /**
  * Charged to an anonymous client for each stream message, until its call ends. This far exceeds the message's size, so
@@ -36,8 +34,6 @@ const PENDING_MESSAGE_BYTES = 2_048;
 
 const NO_ROOM_MESSAGE =
   'the request was executed, but this node has no memory left for its reply; read fewer keys at a time';
-
-const isTxn = ({ request }: Endpoint): boolean => request.name === 'TxnRequest';
 
 /**
  * A call as its method sees it: messages, cancellation and backpressure in both directions. A subclass supplies the
@@ -54,12 +50,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
   protected readonly incoming = new IncomingBytes();
+  protected readonly admission: Admission;
   readonly #exchange: Exchange;
   #state: 'receiving' | 'received' | 'finished' = 'receiving';
   /** When a sweep first found the call waiting for its current message. */
   #awaitingSince: number | undefined;
   #unaryRequest: object | undefined;
-  /** A transaction stays encoded until the node has memory for its parts. */
+  /** Admission may keep the next message encoded until its turn. */
   #turn: 'not requested' | 'awaited' | 'granted' = 'not requested';
   /** The number of stream messages that the method has not finished handling. */
   #pendingMessages = 0;
@@ -72,8 +69,15 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #isCancelled = false;
   readonly #cancelListeners = new Set<() => void>();
 
-  constructor(exchange: Exchange, connection: ClientConnection, deadline: number, needsLeader = false) {
+  constructor(
+    exchange: Exchange,
+    connection: ClientConnection,
+    costs: ProtocolCosts,
+    deadline: number,
+    needsLeader = false,
+  ) {
     this.#exchange = exchange;
+    this.admission = exchange.admit(costs);
     this.connection = connection;
     this.identity = connection.identity;
     this.deadline = deadline;
@@ -89,8 +93,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   protected abstract reply(endpoint: Endpoint, message: object): void;
   protected abstract write(endpoint: Endpoint, message: object, shared?: object): void;
   abstract readonly encoding: string;
-  /** The size of a reply in this encoding, relative to its keys and values. */
-  protected abstract readonly encodedSizeRatio: number;
   abstract encodeItems(list: string, items: readonly object[]): Buffer;
   abstract sendWithItems(message: object, list: string, chunks: Iterable<Buffer>, bytes: number): Work<void>;
   /** Sends the final status. */
@@ -128,7 +130,6 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   async #runUnary(endpoint: Endpoint, request: object): Promise<void> {
     this.#unaryRequest = request;
-    if (isTxn(endpoint)) this.#exchange.addParts(countTxnParts(request as TxnRequest));
     try {
       const reply = await (endpoint.run as UnaryMethod<object, object>)(request, this);
       // Another reply in this tick may have caused the client to be disconnected.
@@ -142,7 +143,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   handleData(bytes: Buffer): void {
     if (this.isFinished) return;
-    if (this.#exchange.reserveRequest(bytes.length)) this.#readMessages(bytes);
+    if (this.admission.receive(bytes.length)) this.#readMessages(bytes);
     else this.abort(etcdErrorOf('BUSY'));
   }
 
@@ -173,12 +174,12 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       let accepts = this.#acceptsMessages;
       for (; endpoint !== undefined && start < bytes.length && accepts; accepts = this.#acceptsMessages) {
         const end = this.endOfMessage(bytes, start);
-        if (end === undefined || (isTxn(endpoint) && !this.#takeTurn())) break;
-        const bytesOfOtherMessages = exchange.requestBytes - (end - start);
+        if (end === undefined || !this.#takeTurn(endpoint)) break;
+        const bytesOfOtherMessages = this.admission.bytes - (end - start);
         const message = this.decode(endpoint, bytes, start, end);
         start = end;
         // The message's reserved size is computed after decoding, since decompression increases it.
-        this.#deliver(endpoint, message, exchange.requestBytes - bytesOfOtherMessages);
+        this.#deliver(endpoint, message, this.admission.bytes - bytesOfOtherMessages);
       }
       this.incoming.keepRemainder(bytes, start);
       if (endpoint === undefined || !exchange.hasEnded || !accepts || this.#turn === 'awaited') return;
@@ -191,11 +192,14 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     }
   }
 
-  /** Whether the transaction may be decoded now. Otherwise it is read again in its turn. */
-  #takeTurn(): boolean {
-    if (this.#turn === 'granted' || this.#exchange.mayDecode(this.isCompressed)) return true;
-    this.#turn = 'awaited';
-    this.#exchange.waitToDecode(() => {
+  /** Returns whether the next message may be decoded now. Otherwise it is read again in its turn. */
+  #takeTurn({ lists }: Endpoint): boolean {
+    const { isCompressed } = this;
+    const wait =
+      this.#turn === 'granted' ? undefined : this.admission.beforeDecoding({ lists, isCompressed });
+    this.#turn = wait === undefined ? 'not requested' : 'awaited';
+    if (wait === undefined) return true;
+    wait(() => {
       this.#turn = 'granted';
       this.#readBuffered();
     });
@@ -218,7 +222,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
       this.#pendingMessages -= 1;
       exchange.addState(-PENDING_MESSAGE_BYTES);
       if (this.isFinished) return;
-      exchange.releaseRequest(bytes);
+      this.admission.release(bytes);
       if (this.incoming.size === 0) this.#readBuffered();
       else this.#readBufferedSoon();
     });
@@ -265,10 +269,9 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   // ---- Sending ----
 
-  reserveReply(request: Request): Promise<void> | undefined {
-    const bytes = this.connection.bytesToReserve(request, MAX_REPLY_BYTES);
-    if (bytes === 0 || this.isFinished) return undefined;
-    return new Promise(start => this.#exchange.reserveReply(Math.ceil(bytes * this.encodedSizeRatio), start));
+  beforeServing(request: Request): Promise<void> | undefined {
+    const wait = this.isFinished ? undefined : this.admission.beforeServing(request);
+    return wait && new Promise(wait);
   }
 
   /** Encodes a large reply incrementally, and passes the parts to `send` unless the call has ended. */
@@ -372,7 +375,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #markFinished(): void {
     this.#state = 'finished';
     this.#paced?.stop();
-    this.#exchange.releaseRequest();
+    this.admission.release();
     this.onFinished?.();
   }
 

@@ -28,9 +28,6 @@ import type {
 
 type ConvertRange = (range: RangeRequest) => KeyOp;
 
-const COMPARISON_PARTS = 3;
-const OPERATION_PARTS = 5;
-
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
   const isRead = ({ requestRange, requestTxn }: RequestOp) =>
     requestTxn === null ? requestRange !== null : isReadOnly(requestTxn);
@@ -41,15 +38,6 @@ export function isReadOnly({ success, failure }: TxnRequest): boolean {
 export function isSerializable({ compare, success, failure }: TxnRequest): boolean {
   if (compare.length + failure.length > 0 || success.length === 0) return false;
   return success.every(({ requestRange }) => requestRange?.serializable);
-}
-
-/** The memory of a pending Txn, in parts of a native request. It is held in both forms, and so is its result. */
-export function countTxnParts({ compare, success, failure }: TxnRequest): number {
-  let parts = COMPARISON_PARTS * compare.length;
-  for (const ops of [success, failure])
-    for (const { requestTxn } of ops)
-      parts += OPERATION_PARTS + (requestTxn === null ? 0 : countTxnParts(requestTxn));
-  return parts;
 }
 
 /** Converts a Txn, after etcd's static checks. In particular, no path through it may write a key twice. */

@@ -4,6 +4,7 @@ import {
   ServerInterceptingCall,
   type ServerInterceptingCallInterface as TransportCall,
 } from '@grpc/grpc-js';
+import { COSTS } from '../../memory/admission.ts';
 import { CallFlow } from '../../memory/call-flow.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -69,7 +70,13 @@ export class GrpcAdmission implements ConnectionHandler {
           // Authenticate before reading the request, which may exceed the memory limit for anonymous clients.
           onReceiveMetadata: (metadata, receive) => {
             const proceed = (caller: AdmittedCall['caller']): void => {
-              admittedCalls.set(metadata, { server: this.#server, connection, flow, caller });
+              admittedCalls.set(metadata, {
+                server: this.#server,
+                connection,
+                flow,
+                admission: flow.admit(COSTS.grpc),
+                caller,
+              });
               if (this.#receivingSince.has(call)) receive(metadata);
             };
             const caller = connection.authenticate(metadata.get('authorization')[0]?.toString());

@@ -5,8 +5,8 @@ import {
   type ServiceError,
   type sendUnaryData,
 } from '@grpc/grpc-js';
+import type { Admission } from '../../memory/admission.ts';
 import type { CallFlow } from '../../memory/call-flow.ts';
-import { partsOfLeases } from '../../memory/decoded-parts.ts';
 import { ABANDONED_CALL_BYTES } from '../../memory/flow-control.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
@@ -46,12 +46,10 @@ import { ensureRoomToDecode } from '../request-memory.ts';
 /** The room for each part of a request. It is copied twice while it is decoded, and again when it is logged. */
 const DECODED_MESSAGE_BYTES = 130;
 const DECODED_SCALAR_BYTES = 16;
-/** A renewal of up to this size has too few lease ids to wait before it is decoded. */
-const MAX_SHORT_RENEWAL_BYTES = 128;
 const NO_BYTES = Buffer.alloc(0);
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
-type DecodedRequest = { readonly fields: Fields; readonly partCount: number } | { readonly failure: Failure };
+type DecodedRequest = { readonly fields: Fields } | { readonly failure: Failure };
 
 /** A request as it was received. Its bytes are dropped once they are decoded. */
 export class IncomingRequest {
@@ -85,8 +83,7 @@ function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
     ensureRoomToDecode(DECODED_MESSAGE_BYTES * messages + DECODED_SCALAR_BYTES * scalars);
     const fields = fromMessage(request, definition.requestDeserialize(bytes) as Message);
     if (size > LIMITS.line && fields.large !== true) return tooLong(LIMITS.line);
-    const leaseParts = Array.isArray(fields.leases) ? partsOfLeases(fields.leases) : 0;
-    return { fields: { op, ...fields, ...impliedFields }, partCount: messages + leaseParts };
+    return { fields: { op, ...fields, ...impliedFields } };
   } catch (error) {
     if (error instanceof RaftlineError) return { failure: error.failure };
     return { failure: failure('BAD_REQUEST', `the request is not a valid ${request.name}`) };
@@ -98,6 +95,7 @@ export interface AdmittedCall {
   readonly server: Frontend;
   readonly connection: ClientConnection;
   readonly flow: CallFlow;
+  readonly admission: Admission;
   readonly caller: Identity | Failure;
 }
 
@@ -107,7 +105,7 @@ export interface AdmittedCall {
  */
 function serve(
   method: Method,
-  { server, connection, flow, caller }: AdmittedCall,
+  { server, connection, admission, caller }: AdmittedCall,
   call: ServerUnaryCall<IncomingRequest, Buffer>,
   incoming: DecodedRequest,
   onOutcome: Responder['reply'],
@@ -135,9 +133,9 @@ function serve(
     pending.deadline = Math.min(pending.deadline, server.now() + remainingMs);
     pending.execute();
   };
-  const bytes = connection.bytesToReserve(request);
-  if (bytes === 0) execute();
-  else flow.reserveReply(bytes, execute);
+  const wait = admission.beforeServing(request);
+  if (wait === undefined) execute();
+  else wait(execute);
 }
 
 function encode({ definition, reply }: Method, fields: Readonly<Fields>): Buffer {
@@ -151,9 +149,9 @@ export function serveUnary(
   call: ServerUnaryCall<IncomingRequest, Buffer>,
   done: sendUnaryData<Buffer>,
 ): void {
-  const { server, connection, flow } = admitted;
+  const { server, connection, flow, admission } = admitted;
   const onOutcome: Responder['reply'] = (outcome, onSent) => {
-    flow.releaseRequest();
+    admission.release();
     if (connection.socket.destroyed) return;
     const result = outcome.ok ? encodeReply(server, method, outcome) : outcome.error;
     if (!Buffer.isBuffer(result)) return done(serviceErrorOf(result));
@@ -162,14 +160,18 @@ export function serveUnary(
     onSent?.();
   };
   const start = (incoming: DecodedRequest): void => {
-    if ('fields' in incoming) flow.addParts(incoming.partCount);
     serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
   };
   const decode = (): void => start(call.request.decode(method));
-  if (!flow.reserveRequest(call.request.size)) start({ failure: TOO_MANY_REQUESTS });
-  else if (method.op === 'renew' && call.request.size > MAX_SHORT_RENEWAL_BYTES) flow.decodeRenewal(decode);
-  else if (method.request.byJsonName.has('if') && !flow.mayDecode()) flow.waitToDecode(decode);
-  else decode();
+  if (!admission.receive(call.request.size)) {
+    start({ failure: TOO_MANY_REQUESTS });
+    return;
+  }
+  const lists =
+    method.op === 'renew' ? 'leases' : method.request.byJsonName.has('if') ? 'operations' : undefined;
+  const wait = admission.beforeDecoding({ lists, isCompressed: false });
+  if (wait === undefined) decode();
+  else wait(decode);
 }
 
 function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome): Buffer | Failure {

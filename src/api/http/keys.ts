@@ -1,3 +1,4 @@
+import { COSTS } from '../../memory/admission.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import { type ResponseHeaders, TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend } from '../../net/frontend.ts';
@@ -156,8 +157,8 @@ export class KeyRoutes {
       // A read would keep the closed connection in memory until this node has caught up with its leader.
       if (exchange.isClosed) return undefined;
     }
-    const bytes = connection.bytesToReserve(request);
-    if (bytes > 0) await new Promise<void>(start => exchange.reserveReply(bytes, start));
+    const turn = exchange.admit(COSTS.http).beforeServing(request);
+    if (turn !== undefined) await new Promise<void>(turn);
     const outcome = await this.#execute(request, caller);
     if (!wantsBytes || !outcome.ok || typeof outcome.value !== 'string') return outcome;
     return { ...outcome, value: Buffer.from(decodeBinaryValue(outcome.value)) };

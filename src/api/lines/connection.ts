@@ -1,10 +1,9 @@
-import type { ConnectionFlow, Share } from '../../memory/connection-flow.ts';
-import { countParts, type DecodedParts, isLight, PART_BYTES } from '../../memory/decoded-parts.ts';
+import { Admission, COSTS, type Wait } from '../../memory/admission.ts';
+import type { ConnectionFlow } from '../../memory/connection-flow.ts';
 import type { DisconnectCause } from '../../memory/flow-control.ts';
-import { LARGE_REPLY_BYTES, type Release } from '../../memory/reply-reservations.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import type { ClientConnection, ConnectionHandler } from '../../net/client-connection.ts';
-import { LINGER_MS, PENDING_REQUEST_BYTES, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
+import { LINGER_MS, TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
 import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
@@ -41,14 +40,8 @@ import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, Pipeline } from './pipeline.ts';
 import { helpText } from './status.ts';
 
-/** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_REQUEST_BYTES`. */
+/** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_LINE_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
-/** Operations and conditions are objects in a list. No string can contain this, since its quote would be escaped. */
-const LIST_OF_OBJECTS = /\w"\s*:\s*\[\s*\{/;
-/** A list of more than 16 short items, such as the lease ids of a renewal. */
-const LONG_LIST = /\w"\s*:\s*\[(?:[^,\]{]{1,40},){16}/;
-/** Parsed, such a line takes about as much memory as its connection. */
-const MAX_SMALL_LINE_LENGTH = 2_048;
 /** Before a forced disconnect, requests are rejected for this long, so that the client can close first. */
 const DISCONNECT_GRACE_MS = 250;
 
@@ -103,7 +96,8 @@ export class Connection extends Receiver implements ConnectionHandler {
    * The number of requests that block later lines: a login, which changes the user, or one waiting for memory.
    */
   #barriers = 0;
-  #waitingLine: { parse(): void; stopWaiting(): void } | undefined;
+  /** The line that admission keeps unparsed. */
+  #waiting: { readonly line: string; readonly admission: Admission } | undefined;
   /** While the node lacks memory, a line is read only once the reply to the one before it has been written. */
   #mayPipeline = true;
   /** When the lines that are being handled were read. Their timeouts start then. */
@@ -159,10 +153,7 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   /** Called for each line, since the chunks of many connections can hold far more requests than fit. */
   #chargePending(): void {
-    const { calls } = this.#flow;
-    const { pending } = this;
-    calls.add(pending * PENDING_REQUEST_BYTES + this.pipeline.queuedReplyBytes - calls.bytes);
-    this.#flow.setPendingLines(pending);
+    this.#flow.setPendingLines(this.pending, this.pipeline.queuedReplyBytes);
     this.#mayPipeline = this.#flow.mayPipeline();
   }
 
@@ -171,49 +162,38 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
-    const queue = this.#queueFor(line);
-    // A line whose bytes do not fit is parsed only to be rejected.
-    if (queue !== undefined && this.#flow.requests.reserve(bytes)) this.#parseLater(line, bytes, queue);
-    else this.#parse(line, bytes);
+    const admission = new Admission(this.#flow, COSTS.lines);
+    if (admission.receive(bytes)) {
+      const wait = admission.beforeDecoding(line);
+      if (wait === undefined) this.#serve(line, admission);
+      else this.#serveLater(line, admission, wait);
+    } else this.#serve(line, admission, TOO_MANY_REQUESTS);
     this.#chargePending();
     this.#updateFlowControl();
   }
 
-  /** Where a line must wait before it is parsed, if anywhere. */
-  #queueFor(line: string): DecodedParts | undefined {
-    const { parts, renewalParts } = this.#flow.control;
-    if (!parts.isAvailable() && LIST_OF_OBJECTS.test(line)) {
-      // A connection with only a few small transactions never waits, since the renewals behind them would wait too.
-      if (line.length > MAX_SMALL_LINE_LENGTH || !isLight(this.#flow)) return parts;
-    }
-    if (renewalParts.isAvailable() || !LONG_LIST.test(line)) return undefined;
-    return this.#flow.mayDecodeRenewal() ? undefined : renewalParts;
-  }
-
-  #partsShareOf({ op }: Request): Share {
-    return op === 'renew' ? this.#flow.renewalParts : this.#flow.parts;
-  }
-
-  #parse(line: string, bytes: number): void {
+  /** With a `refusal`, the line is parsed only for its id. */
+  #serve(line: string, admission: Admission, refusal?: Failure): void {
     this.#isHandlingLine = true;
     const parsed = parseRequestLine(line, this.#server.service.stage, parseRequestJson);
-    if ('failure' in parsed) this.#replyImmediately(parsed.id, failed(parsed.failure));
-    else this.#handleRequest(parsed.request, bytes);
+    if ('failure' in parsed) this.#reject(parsed.id, parsed.failure, admission);
+    else this.#handleRequest(parsed.request, admission, refusal);
     this.#isHandlingLine = false;
   }
 
-  /** The request's timeout starts only once it is parsed, like the timeouts of the unread lines behind it. */
-  #parseLater(line: string, bytes: number, queue: DecodedParts): void {
-    this.#barriers += 1;
-    const parse = (): void => {
-      this.#waitingLine = undefined;
-      this.#barriers -= 1;
-      this.#flow.requests.release(bytes);
-      this.#readAt = this.#server.now();
-      this.#parse(line, bytes);
-      this.#updateFlowControl();
-    };
-    this.#waitingLine = { parse, stopWaiting: queue.wait(parse) };
+  #serveLater(line: string, admission: Admission, wait: Wait): void {
+    this.#waiting = { line, admission };
+    wait(() => this.#serveWaitingLine());
+  }
+
+  /** The timeout of a request starts after any wait, like the timeouts of the unread lines behind it. */
+  #serveWaitingLine(): void {
+    if (this.#waiting === undefined) return;
+    const { line, admission } = this.#waiting;
+    this.#waiting = undefined;
+    this.#readAt = this.#server.now();
+    this.#serve(line, admission);
+    this.#updateFlowControl();
   }
 
   /** Handles a line that is not JSON. Returns false if it has to be parsed as a request. */
@@ -265,40 +245,37 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.#connection.logIn();
   }
 
-  #handleRequest(request: Request, bytes: number): void {
+  #handleRequest(request: Request, admission: Admission, refusal: Failure | undefined): void {
     const connection = this.#connection;
     connection.record.countRequest();
     if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startRejecting(connection.overflow.rejection);
-    if (this.#phase.is === 'rejecting') this.#replyImmediately(request.id, failed(this.#phase.reason));
-    else if (!this.#flow.requests.reserve(bytes))
-      this.#replyImmediately(request.id, failed(TOO_MANY_REQUESTS));
-    else {
-      const partBytes = PART_BYTES * countParts(request);
-      if (partBytes > 0) this.#partsShareOf(request).add(partBytes);
-      const replyBytes = connection.isAnonymous ? 0 : this.#server.service.estimateReply(request);
-      if (replyBytes < LARGE_REPLY_BYTES) this.#start(request, bytes, this.#readAt);
-      else this.#startWhenReserved(request, bytes, replyBytes);
+    const reason = this.#phase.is === 'rejecting' ? this.#phase.reason : refusal;
+    if (reason !== undefined) {
+      this.#reject(request.id, reason, admission);
+      return;
     }
+    const wait = admission.beforeServing(request);
+    if (wait === undefined) this.#start(request, admission, this.#readAt);
+    else this.#startLater(request, admission, wait);
   }
 
-  /** The request's timeout starts only once memory is reserved, like the timeouts of the unread lines behind it. */
-  #startWhenReserved(request: Request, bytes: number, replyBytes: number): void {
+  #reject(id: RequestId | null | undefined, reason: Failure, admission: Admission): void {
+    admission.close();
+    this.#replyImmediately(id, failed(reason));
+  }
+
+  #startLater(request: Request, admission: Admission, wait: Wait): void {
     this.#barriers += 1;
-    const { parts, stalledParts } = this.#flow;
-    const partBytes = PART_BYTES * countParts(request);
-    parts.transfer(partBytes, stalledParts);
-    this.#flow.reserveReply(replyBytes, false, release => {
-      stalledParts.transfer(partBytes, parts);
-      this.#start(request, bytes, this.#server.now(), release);
+    wait(() => {
+      this.#start(request, admission, this.#server.now());
       this.#barriers -= 1;
       if (!this.#isHandlingLine) this.#updateFlowControl();
     });
   }
 
-  #start(request: Request, bytes: number, now: number, release?: Release): void {
-    const pending = new LineRequest(this, request, bytes, now + timeoutOf(request));
-    pending.release = release;
+  #start(request: Request, admission: Admission, now: number): void {
+    const pending = new LineRequest(this, request, now + timeoutOf(request), admission);
     if (request.op === 'auth') this.#barriers += 1;
     if (request.id === undefined) this.pipeline.add(pending);
     else {
@@ -325,18 +302,15 @@ export class Connection extends Receiver implements ConnectionHandler {
       meter.recordReply(pending.request.op, outcome, this.#server.now() - startedAt);
     }
     if (pending.request.op === 'auth') this.#barriers -= 1;
-    this.#flow.requests.release(pending.bytes);
-    const partBytes = PART_BYTES * countParts(pending.request);
-    if (partBytes > 0) this.#partsShareOf(pending.request).release(partBytes);
-    if (!outcome.ok && outcome.error.code === 'TIMEOUT')
-      this.#flow.control.addAbandoned(PENDING_REQUEST_BYTES + pending.bytes + partBytes);
+    if (!outcome.ok && outcome.error.code === 'TIMEOUT') pending.admission?.abandon();
+    pending.admission?.release();
     if (pending.request.id === undefined) this.pipeline.advance();
     else {
       this.#pendingWithId.delete(pending);
       this.send(pending.replyLine ?? '');
       pending.onSent?.();
     }
-    if (pending.release !== undefined) this.#flow.releaseAfterWrites(pending.release);
+    pending.admission?.close();
     if (!this.#isHandlingLine) this.#updateFlowControl();
   }
 
@@ -393,7 +367,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   /** Backpressure: pauses reading while too much is pending or unread. Ends the connection when it has drained. */
   #updateFlowControl(): void {
     const { pending } = this;
-    const isBlocked = this.pipeline.blocked !== undefined || this.#barriers > 0;
+    const isBlocked =
+      this.pipeline.blocked !== undefined || this.#waiting !== undefined || this.#barriers > 0;
     const isFull =
       isBlocked ||
       pending >= MAX_PENDING_REQUESTS ||
@@ -454,8 +429,7 @@ export class Connection extends Receiver implements ConnectionHandler {
   shutDown(): void {
     this.#startRejecting(SHUTTING_DOWN);
     this.pipeline.rejectBlocked(failed(SHUTTING_DOWN));
-    this.#waitingLine?.stopWaiting();
-    this.#waitingLine?.parse();
+    this.#serveWaitingLine();
     this.#updateFlowControl();
   }
 
@@ -483,8 +457,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   #markClosed(): void {
     this.#phase = { is: 'closed' };
     this.#input.destroy();
-    this.#waitingLine?.stopWaiting();
-    this.#waitingLine = undefined;
+    this.#waiting?.admission.close();
+    this.#waiting = undefined;
   }
 }
 

@@ -1,4 +1,4 @@
-import type { Release } from '../../memory/reply-reservations.ts';
+import type { Admission } from '../../memory/admission.ts';
 import { stringBytes } from '../../memory/sizes.ts';
 import {
   type Client,
@@ -28,22 +28,19 @@ export class LineRequest implements Responder, ClientOrigin {
   readonly request: Request;
   /** The time at which the request times out, on the server's clock. */
   readonly deadline: number;
-  /** The memory that is reserved for the request. */
-  readonly bytes: number;
+  readonly admission: Admission | undefined;
   login: number | undefined = undefined;
   certificateName: string | undefined = undefined;
   /** The reply line; undefined while the request is pending. */
   replyLine: ReplyLine | undefined = undefined;
   /** The connection calls this when it has sent the reply. */
   onSent: (() => void) | undefined = undefined;
-  /** Releases the memory that is reserved for the reply, if any. */
-  release: Release | undefined = undefined;
 
-  constructor(client: RequestSource, request: Request, bytes: number, deadline: number) {
+  constructor(client: RequestSource, request: Request, deadline: number, admission?: Admission) {
     this.client = client;
     this.pipeline = request.id === undefined ? client.pipeline : undefined;
     this.request = request;
-    this.bytes = bytes;
+    this.admission = admission;
     this.deadline = deadline;
   }
 

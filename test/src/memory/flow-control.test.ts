@@ -1,7 +1,9 @@
 import { expect } from 'chai';
+import { Admission, COSTS } from '../../../src/memory/admission.ts';
 import { CallFlow } from '../../../src/memory/call-flow.ts';
 import { PART_BYTES } from '../../../src/memory/decoded-parts.ts';
 import type { ClientConnection } from '../../../src/net/client-connection.ts';
+import type { Request } from '../../../src/wire/ops.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -12,6 +14,9 @@ const ACCOUNTS = ['connections', 'calls', 'requests', 'replies', 'anonymous'] as
 
 const closedOf = (...connections: ClientConnection[]): boolean[] =>
   connections.map(({ socket }) => socket.destroyed);
+
+const txnWith = (parts: number): Request => ({ op: 'txn', if: Array(parts), then: [] });
+const renewalWith = (parts: number): Request => ({ op: 'renew', leases: Array(4 * parts) });
 
 describe(
   'flow control',
@@ -34,7 +39,6 @@ describe(
       const host = new TestHost({ calls: 10 * MIB });
       const flows = [16, 17, 6_000].map(count => {
         const { flow } = host.connect();
-        flow.calls.add(512 * count);
         flow.setPendingLines(count);
         return flow;
       });
@@ -102,15 +106,15 @@ describe(
         bytes = 1_000,
         isRenewal = false,
       ) {
-        const call = Object.assign(new CallFlow(connection.flow, 0), { isDecoded: false });
-        call.reserveRequest(bytes);
+        const call = Object.assign(new Admission(connection.flow, COSTS.grpc), { isDecoded: false });
+        call.receive(bytes);
         const decode = () => {
           call.isDecoded = true;
-          call.addParts(parts);
+          call.beforeServing(isRenewal ? renewalWith(parts) : txnWith(parts))?.(() => {});
         };
-        if (isRenewal) call.decodeRenewal(decode);
-        else if (call.mayDecode()) decode();
-        else call.waitToDecode(decode);
+        const wait = call.beforeDecoding({ lists: isRenewal ? 'leases' : 'operations', isCompressed: false });
+        if (wait === undefined) decode();
+        else wait(decode);
         return call;
       }
       const decodedOf = (calls: readonly { isDecoded: boolean }[]) => calls.map(({ isDecoded }) => isDecoded);
@@ -120,7 +124,7 @@ describe(
         const calls = [LIMIT_PARTS - 1, 1, 1, LIMIT_PARTS, 1].map(parts => send(host, parts));
         expect(decodedOf(calls)).to.eql([true, true, false, false, false]);
         calls[2]?.close();
-        calls[0]?.releaseRequest();
+        calls[0]?.release();
         await advance(1);
         expect(decodedOf(calls)).to.eql([true, true, false, true, false]);
         calls[3]?.close();
@@ -171,7 +175,9 @@ describe(
         send(host, LIMIT_PARTS, heavy);
         const calls = [heavy, host.connect()].map(connection => send(host, 1, connection, 100));
         expect(decodedOf(calls)).to.eql([false, true]);
-        expect(new CallFlow(host.connect().flow, 0).mayDecode(true), 'if it is compressed').to.equal(false);
+        const compressed = { lists: 'operations', isCompressed: true } as const;
+        const wait = new Admission(host.connect().flow, COSTS.grpc).beforeDecoding(compressed);
+        expect(wait, 'if it is compressed').to.be.a('function');
       });
 
       it('unapplied entries leave room for only one request at a time', async () => {
@@ -187,7 +193,9 @@ describe(
       function connectSlowReader(host: TestHost) {
         const reader = host.connect();
         for (const _ of [1, 2]) reader.flow.reserveReply(4 * MIB, true, () => reader.flow.addUnread(MIB));
-        send(host, LIMIT_PARTS, reader).reserveReply(MIB, () => {});
+        host.service.estimateReply = () => MIB;
+        send(host, LIMIT_PARTS, reader);
+        host.service.estimateReply = () => 0;
         return reader;
       }
 
@@ -226,6 +234,35 @@ describe(
           resetRoom();
         }
       });
+    });
+
+    it('one iteration of the event loop decompresses about 8 MiB, or 512 small messages', async () => {
+      const host = new TestHost();
+      const { flow } = host.connect();
+      async function countsPerTurn(count: number, bytes: number): Promise<number[]> {
+        let doneCount = 0;
+        const decompress = () => {
+          doneCount += 1;
+          host.flowControl.decompression.spend(bytes);
+        };
+        for (let index = 0; index < count; index += 1) {
+          const wait = new Admission(flow, COSTS.grpc).beforeDecoding({
+            lists: undefined,
+            isCompressed: true,
+          });
+          if (wait === undefined) decompress();
+          else wait(decompress);
+        }
+        const counts: number[] = [];
+        while (doneCount > 0) {
+          counts.push(doneCount);
+          doneCount = 0;
+          await new Promise<void>(resolve => host.clock.soon(resolve));
+        }
+        return counts;
+      }
+      expect(await countsPerTurn(7, 3_000_000)).to.eql([3, 3, 1]);
+      expect(await countsPerTurn(600, 20)).to.eql([512, 88]);
     });
 
     it('connections with many calls wait before the others, and one without a call never waits', () => {
@@ -269,15 +306,23 @@ describe(
       withSeed(async random => {
         const host = new TestHost({ anonymous: 8 * MIB, replies: 8 * MIB, requests: 8 * MIB });
         const connections = Array.from({ length: 30 }, () => host.connect());
-        const calls = connections.map(({ flow }) => new CallFlow(flow, 100));
+        const open = ({ flow }: ClientConnection) => {
+          const call = new CallFlow(flow, 100);
+          return { call, admission: call.admit(COSTS.grpc) };
+        };
+        const calls = connections.map(open);
+        host.service.estimateReply = () => random.pick([0, random.below(MIB)]);
         const act = (): unknown => {
-          const [connection, call, bytes] = [random.pick(connections), random.pick(calls), random.below(MIB)];
+          const [connection, { call, admission }, bytes] = [
+            random.pick(connections),
+            random.pick(calls),
+            random.below(MIB),
+          ];
           return random.pick<() => unknown>([
-            () => calls.push(new CallFlow(connection.flow, 100)),
-            () => call.reserveRequest(bytes),
-            () => call.addParts(random.below(10_000)),
-            () => call.reserveReply(bytes, () => {}),
-            () => call.releaseRequest(),
+            () => calls.push(open(connection)),
+            () => admission.receive(bytes),
+            () => admission.beforeServing(txnWith(random.below(10_000)))?.(() => {}),
+            () => admission.release(),
             () => call.addUnread(bytes),
             () => call.close(),
             () => connection.flow.reserveReply(bytes, true, () => {}),

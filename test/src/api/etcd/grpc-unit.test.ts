@@ -109,7 +109,7 @@ long.describe(
       service.estimateReply = () => 5_000;
       await open(RANGE, {}, EMPTY_MESSAGE);
       await settle(stream.end());
-      await methods.call.reserveReply({});
+      await methods.call.beforeServing({});
       expect(held()).to.deep.equal([2_048, 5, true, 0]);
       await settle(methods.reply.open({ count: 1 }));
       expect([result.status, replyBytes().toString('hex')]).to.deep.equal(['0', '00000000022001']);

@@ -99,11 +99,14 @@ long.describe(
       const reserved: number[] = [];
       for (const hasEnded of [false, true]) {
         await open('/v3/kv/range', '{}');
-        stream.reserveReply = bytes => void reserved.push(bytes);
-        expect(methods.call.reserveReply({})).to.equal(undefined);
+        connection.flow.reserveReply = bytes => {
+          reserved.push(bytes);
+          return () => {};
+        };
+        expect(methods.call.beforeServing({})).to.equal(undefined);
         host.service.estimateReply = () => 6_000;
         if (hasEnded) methods.call.end();
-        methods.call.reserveReply({});
+        methods.call.beforeServing({});
       }
       expect(reserved).to.deep.equal([8_000]);
     });

@@ -53,7 +53,7 @@ long.describe(
     it('a Txn that writes reserves memory for its past ranges too', async () => {
       let reserved: Any;
       const call = Object.assign(new RecordingCall(), {
-        reserveReply(request?: object) {
+        beforeServing(request?: object) {
           reserved = request;
           return undefined;
         },

@@ -119,7 +119,7 @@ describe(
     it('TimeToLive reads the names of the keys only if it returns them, and reserves their memory first', async () => {
       node.on('leases', { leases: [{ lease: 1, ttl: 9, left: 4 }] });
       const reservation = gate();
-      const call = Object.assign(new RecordingCall(), { reserveReply: () => reservation.opened });
+      const call = Object.assign(new RecordingCall(), { beforeServing: () => reservation.opened });
       const withKeys = lease('LeaseTimeToLive', { ID: 1, keys: true }, call);
       await lease('LeaseTimeToLive', { ID: 1 }, call);
       reservation.open();

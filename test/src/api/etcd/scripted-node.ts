@@ -126,7 +126,7 @@ export class RecordingCall {
     return () => this.cancelListeners.delete(listener);
   }
 
-  reserveReply(): Promise<void> | undefined {
+  beforeServing(): Promise<void> | undefined {
     return this.reservation;
   }
 
