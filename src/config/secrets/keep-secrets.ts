@@ -127,9 +127,9 @@ export class SecretKeeper {
       const secrets = old.leaves.filter(leaf => isSecret(policies, leaf));
       // A secret that was set before the first import has no item yet.
       if (secrets.length === old.leaves.length) return true;
-      // An item without a name may only have been edited. Its secret stays if the list has not shifted, or if even
+      // The item may only have been edited. Its secret stays if the list has not shifted, or if even
       // an import without --keep-secrets would leave it.
-      return !hasName(old) && (!hasShifted || secrets.every(stays));
+      return !hasShifted || secrets.every(stays);
     };
     for (const [index, item] of wanted.entries()) {
       const [match, old] = [stored[matches[index] ?? -1], byPosition.get(item.key)];
@@ -190,10 +190,6 @@ export class SecretKeeper {
     const secrets = leaves.filter(leaf => isSecret(this.#target.policies, leaf) && !isBlankText(leaf.text));
     this.findings.push({ code, keys: secrets.map(({ key }) => key) });
   }
-}
-
-function hasName({ key, leaves }: ListItem): boolean {
-  return leaves.some(leaf => leaf.key.slice(key.length + 1) === 'name');
 }
 
 /** Keys are stored sorted, so the file says which string of an item is the first. */

@@ -87,13 +87,11 @@ const rearrangeList: Writer = async (team, layer) => {
   const blank = rng.pick([{ password: '' }, {}]);
   const next = randomUsers(rng).map(user => ({ ...user, ...blank }));
   const staying = old.filter(({ login }) => next.some(user => user.login === login));
-  // In properties, an unnamed item that is replaced in place cannot be told from an edited one.
+  // In properties, an item that is replaced in place cannot be told from an edited one.
   const isInPlace =
     next.length >= old.length && staying.every(user => next[old.indexOf(user)]?.login === user.login);
   const edited = old.flatMap((user, index) =>
-    isInPlace && !staying.includes(user) && !('name' in user)
-      ? { ...next[index], password: user.password }
-      : [],
+    isInPlace && !staying.includes(user) ? { ...next[index], password: user.password } : [],
   );
   const importUsers = (prefix: string, users: readonly Document[], ...flags: string[]) => {
     if (prefix !== SPRING) return runImport(team, prefix, { users }, flags);

@@ -36,7 +36,6 @@ const CASES: [string, Item[], Item[], string[]][] = [
     ['', 'p0'],
   ],
   ['a changed item in a shortened list gets no secret', [WRITER, READER], [{ host: 'pg' }], ['']],
-  ['an item gets no secret of the named one that it replaces', [A], [B], ['']],
   ['a changed item is matched by its name', [A, B], [{ host: 'x', ...B }, A], ['p1', 'p0']],
   [
     'a changed item without a name is matched by its first string',
@@ -44,6 +43,10 @@ const CASES: [string, Item[], Item[], string[]][] = [
     [{ pool: 2, url: 'u', mode: 'w' }],
     ['p0'],
   ],
+];
+/** In properties, the first item counts as edited. */
+const YAML_CASES: typeof CASES = [
+  ['an item gets no secret of the named one that it replaces', [A], [B], ['']],
   ['neither copy of a duplicated item gets its secret', [A], [A, A], ['', '']],
 ];
 
@@ -64,7 +67,7 @@ describe(
     }
 
     for (const [format, print] of Object.entries(FORMATS))
-      for (const [title, before, after, expected] of CASES)
+      for (const [title, before, after, expected] of format === 'yaml' ? [...CASES, ...YAML_CASES] : CASES)
         long.it(`${format}: ${title}`, async () => {
           await importText(format, print(withPasswords(before)));
           const err = await importText(format, print(withBlanks(after)), '--prune');
@@ -84,15 +87,24 @@ describe(
 
     for (const [edit, before, after] of [
       ['changes its first string', [{ url: 'old' }], [{ url: 'new' }]],
+      ['changes its name', [A], [B]],
       ['gets a name', [WRITER], [{ ...A, ...WRITER }]],
       ['changes a member after a shared label', [MAIN, PARTNER], [{ ...MAIN, host: 'moved' }, PARTNER]],
     ] as [string, Item[], Item[]][])
-      long.it(`an unnamed properties item that ${edit} in place keeps its secret`, async () => {
+      long.it(`a properties item that ${edit} in place keeps its secret`, async () => {
         await importText('properties', FORMATS.properties(withPasswords(before)));
         const err = await importText('properties', FORMATS.properties(withBlanks(after)), '--prune');
         expect(await stored('db[0]/password')).to.equal('p0');
         expect(err).to.include('leaves the secret "/p/db[0]/password" in place');
       });
+
+    slow.it('an edited properties item keeps its secret although another item has its name', async () => {
+      const itemsAt = (...hosts: string[]) => hosts.map(host => ({ host, name: 'shop' }));
+      await importText('properties', FORMATS.properties(withPasswords(itemsAt('primary', 'replica'))));
+      const err = await importText('properties', FORMATS.properties(itemsAt('primary', 'moved')));
+      expect(await stored('db[1]/password')).to.equal('p1');
+      expect(err).to.include('leaves the secret "/p/db[1]/password" in place');
+    });
 
     long.it('without --prune, a shifted property keeps its secret, also beside its stale copy', async () => {
       await importText('properties', FORMATS.properties(withPasswords([A, B])));
