@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
 import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../client/config/secret-keys.ts';
+import { reviewSpelling } from '../../client/config/spellings.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
 import { findingsOfKey } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
@@ -218,6 +219,7 @@ With --ttl, the key expires after that time unless it is set again.
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
     findingPrinter('set')(await reviewRequest(context.client, 'set', { key, value }, replaced?.value));
+    findingPrinter('set')(await reviewSpelling(context.client, key));
     return 0;
   },
 });

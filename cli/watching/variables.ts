@@ -19,13 +19,27 @@ export class Environment {
   readonly sources = new Map<string, LayerValue>();
   readonly #reading: Reading;
   readonly #keepsCase: boolean;
+  readonly #superseded: ReadonlyMap<string, Finding>;
 
   constructor(layers: readonly Layer[], keepsCase = false) {
     this.#keepsCase = keepsCase;
     this.#reading = read(layers, READERS.env);
     // The findings need this search. It comes first, so that its document and the variables are not in memory together.
     this.#reading.hiddenKeys();
-    for (const value of this.#reading.values()) this.sources.set(nameOf(value, keepsCase), value);
+    const rivals: LayerValue[] = [];
+    for (const value of this.#reading.values()) {
+      const name = nameOf(value, keepsCase);
+      const other = this.sources.get(name);
+      if (other?.layerIndex === value.layerIndex) rivals.push(other, value);
+      this.sources.set(name, value);
+    }
+    this.#superseded = this.#reading.supersededKeys(rivals);
+    if (this.#superseded.size > 0)
+      for (const value of this.#currentValues()) this.sources.set(nameOf(value, keepsCase), value);
+  }
+
+  *#currentValues(): Generator<LayerValue, void> {
+    for (const value of this.#reading.values()) if (!this.#superseded.has(value.key)) yield value;
   }
 
   get variables(): Variables {
@@ -38,13 +52,13 @@ export class Environment {
   }
 
   get findings(): Finding[] {
-    return this.#reading.findings([...this.sources.values()]);
+    return [...this.#superseded.values(), ...this.#reading.findings([...this.sources.values()])];
   }
 
   /** Throws if a key cannot become a variable, or two of one layer have one name. */
   check({ allowsReserved = false } = {}): void {
     const named = new Map<string, LayerValue>();
-    for (const value of this.#reading.values()) {
+    for (const value of this.#currentValues()) {
       const name = nameOf(value, this.#keepsCase);
       checkVariable(name, value, allowsReserved);
       const first = named.get(name);

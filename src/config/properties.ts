@@ -25,16 +25,16 @@ export interface PropertiesFile {
   readonly findings: readonly ReadFinding[];
 }
 
-/** Throws a `DocumentError` if two members of one layer get the same name, as `a.b` and `a: {b: …}` do. */
+/** Throws a `DocumentError` if one revision gave a layer two members with one name, such as `a.b` and `a: {b: …}`. */
 export function readProperties(reading: Reading): PropertiesFile {
-  const all = listProperties(reading.document());
+  const { properties: all, findings: spellings } = listProperties(reading.document());
   const overridden = findOverridden(all, name => name);
   const properties = all.filter(property => !overridden.has(property));
   const secrets = [
     ...properties.flatMap(({ value, source }) => secretsIn(value, source) ?? []),
     ...allMembers(reading.document()).flatMap(member => (member.base && member.secrets) ?? []),
   ];
-  const findings = [...findUndecrypted(secrets), ...findReplacedItems(overridden, properties)];
+  const findings = [...spellings, ...findUndecrypted(secrets), ...findReplacedItems(overridden, properties)];
   const respelled = findOverriddenInSpring(properties);
   if (respelled.size === 0) return { documents: [properties], secrets, findings };
   // A second document would not share the conditions under which Spring uses the first.

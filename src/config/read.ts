@@ -14,6 +14,7 @@ import { findHiders, type Hider } from './reading/hidden-keys.ts';
 import { type Interpreter, lastLayerOf, type Member, membersOf, merge } from './reading/merge.ts';
 import { Place, type StoredValue } from './reading/precedence.ts';
 import { interpreterOf, keepsKeysBelow, type ReadOptions } from './reading/reader-options.ts';
+import { findSuperseded, withSlashes } from './reading/spellings.ts';
 import { type Layer, type LayerEntry, TypedLayer } from './reading/typed-layer.ts';
 import type { ReadFinding } from './reading/warnings.ts';
 import { type Secret, secretsInValue } from './secrets.ts';
@@ -107,6 +108,15 @@ export class Reading {
           yield { prefix, layerIndex, key, text: value ?? '' };
       }
     }
+  }
+
+  /** Those of these keys that their layer has in a later write too, with dots in place of slashes or the reverse. */
+  supersededKeys(values: readonly LayerValue[]): Map<string, ReadFinding> {
+    const rivals = values.map(({ key, layerIndex }) => ({
+      source: { key, layer: this.#layers[layerIndex] as TypedLayer },
+    }));
+    const superseded = findSuperseded(rivals, ({ source }) => withSlashes(source.key));
+    return new Map(Array.from(superseded, ([{ source }, finding]) => [source.key, finding]));
   }
 
   /** The ciphertexts that the document needs, or those of the `values` that a reader has chosen. */

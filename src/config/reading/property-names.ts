@@ -5,6 +5,8 @@
 import { type ConfigNode, DocumentError, Literal } from '../../document/tree.ts';
 import { type Member, membersOf } from './merge.ts';
 import type { StoredValue } from './precedence.ts';
+import { findSuperseded } from './spellings.ts';
+import type { ReadFinding } from './warnings.ts';
 
 export interface Property {
   readonly name: string;
@@ -37,9 +39,21 @@ export function findOverriddenInSpring(all: readonly Property[]): Set<Property> 
   return new Set(SPRING_IDS.flatMap(idOf => [...findOverridden(all, idOf)]));
 }
 
-export function listProperties(document: Member): Property[] {
+export function listProperties(document: Member): { properties: Property[]; findings: ReadFinding[] } {
   const all: ListedProperty[] = [];
   for (const [name, member] of membersOf(document)) addProperties(all, [name], member, false);
+  // A name that only brackets make ambiguous keeps both values, since it can fall back to its literal name.
+  const hasDots = ({ source: { key, layer } }: Property): boolean => key.includes('.', layer.prefix.length);
+  const dotted = new Set(all.filter(hasDots).map(({ name }) => name));
+  const rivals = all.filter(({ name, literalName }) => literalName === undefined || dotted.has(name));
+  const superseded = findSuperseded(rivals, ({ name }) => name);
+  return {
+    properties: withUniqueNames(all.filter(property => !superseded.has(property))),
+    findings: [...superseded.values()],
+  };
+}
+
+function withUniqueNames(all: readonly ListedProperty[]): Property[] {
   const namesByLayer: Set<string>[] = [];
   const takeName = ({ name, source: { layer } }: Property): boolean => {
     const names = namesByLayer[layer.index] ?? new Set();

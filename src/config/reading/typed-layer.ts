@@ -19,6 +19,7 @@ import { byCodePoint } from '../../wire/key-order.ts';
 export interface LayerEntry {
   readonly key: string;
   readonly value: string | null;
+  readonly mod?: number;
 }
 
 /** The part of a `Map` from keys to entries that `read` needs. */
@@ -64,6 +65,11 @@ export class TypedLayer {
   /** The entries that are not outlines, in the order of their keys. */
   values(): LayerEntry[] {
     return sorted([...this.#layer.entries.values()].filter(({ key, value }) => !isOutline(key, value)));
+  }
+
+  /** The revision of a key's last write, or 0 if that is unknown. */
+  modOf(key: string): number {
+    return this.#layer.entries.get(key)?.mod ?? 0;
   }
 
   /** The node of a key, without its members. */

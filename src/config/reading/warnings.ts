@@ -13,6 +13,8 @@ export type ReadFinding =
   | { readonly code: 'replaced-item'; readonly keys: readonly string[] }
   /** A later layer spells these properties differently, and the file cannot tell Spring which spelling wins. */
   | { readonly code: 'respelled-property'; readonly keys: readonly string[] }
+  /** The key `later` of the same layer stands for the same property or variable, and was written after these. */
+  | { readonly code: 'second-spelling'; readonly keys: readonly string[]; readonly later: string }
   /** `env` has variables for these keys, which the document lacks because those of `hiddenBy` take their place. */
   | {
       readonly code: 'hidden-variable';
@@ -35,6 +37,8 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
     `the output lacks ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member, repeat all items with all their members in that layer`,
   'respelled-property': ({ keys }) =>
     `Spring may ignore the override of ${listKeys(keys)}, because a later layer spells the name differently and the file has spring.config.activate; use one spelling in all layers`,
+  'second-spelling': ({ keys, later }) =>
+    `${quoteKey(later)} is another spelling of a name in ${listKeys(keys)}, and as the later write it wins, but only in properties and env; put the right value in the original key, and remove the other spelling`,
   'hidden-variable': ({ keys, hiddenBy }) =>
     `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };

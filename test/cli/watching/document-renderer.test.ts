@@ -44,7 +44,11 @@ describe(
         ...['app.hosts[0].name=a', 'app.hosts[1]=b', 'app.none=', 'app.unset=', 'app.x.y=1.5'],
         ...['app.routes[/a\\ b]=true', 'app.routes[/c]=1', 'text=\\ \\u00e9\\ud83d\\ude00\\=\\\\\\n\\#', ''],
       ]);
-      await write({ '/canary/app/x/y': '2', '/canary/app/x.y': '3' });
+      await cluster.run(
+        'import',
+        cluster.write('clash.yaml', 'app: {x: {y: 2}, x.y: 3}'),
+        '--prefix=/canary/',
+      );
       const clash = await cluster.run(...RENDER, '--format', 'properties');
       expect([clash.status, clash.out, clash.err.includes('app.x.y is the property name')]).to.deep.equal([
         2,

@@ -182,6 +182,23 @@ describe(
       expect({ status, out }).to.deep.equal({ status: 0, out: 'kafka.hosts[0]=a\nkafka[hosts[0]]=b\n' });
     });
 
+    for (const name of ['spring.datasource.url', 'shop.db[0].url'])
+      slow.it(`of two keys for ${name}, the later write wins with a warning, also in env`, async () => {
+        const [dotted, nested] = [`/app/${name}`, `/app/${name.replaceAll('.', '/')}`];
+        async function expectWinner(key: string, value: string): Promise<void> {
+          for (const reader of [['render', '--format=properties'], ['env']]) {
+            const { out, err } = await cluster.run(...reader, '/app/');
+            expect(out.replace(/^.*=/, ''), err).to.equal(`${value}\n`);
+            expect(err).to.include(`warning: "${key}" is another spelling`);
+          }
+        }
+        expect(await cluster.run('set', dotted, 'first')).to.include({ status: 0, err: '' });
+        await cluster.run('set', nested, 'second');
+        await expectWinner(nested, 'second');
+        expect((await cluster.run('set', dotted, 'third')).err).to.include(`of a name in "${nested}"`);
+        await expectWinner(dotted, 'third');
+      });
+
     slow.it('a name with an empty element is kept beside a later one without it', async () => {
       await cluster.run('set', '/base/a..b', '1');
       await cluster.run('set', '/prod/a.b', '2');

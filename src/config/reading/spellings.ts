@@ -1,0 +1,34 @@
+/*
+ * The property `db.host` is imported as the key `db/host`. Whoever then sets the key `db.host` means the same property,
+ * so a reader that has one name for both keys takes the one that was written last.
+ */
+import type { LayerKey } from './precedence.ts';
+import type { ReadFinding } from './warnings.ts';
+
+export function withSlashes(key: string): string {
+  return key.replaceAll('.', '/');
+}
+
+/** The items for which their layer has a later write with the same id. Writes of one revision have no order. */
+export function findSuperseded<Item extends { readonly source: LayerKey }>(
+  items: readonly Item[],
+  idOf: (item: Item) => string,
+): Map<Item, ReadFinding> {
+  const modOf = ({ layer, key }: LayerKey): number => layer.modOf(key);
+  const latestByLayer: Map<string, LayerKey>[] = [];
+  for (const item of items) {
+    const { source } = item;
+    const latest = latestByLayer[source.layer.index] ?? new Map();
+    latestByLayer[source.layer.index] = latest;
+    const other = latest.get(idOf(item));
+    if (other === undefined || modOf(source) > modOf(other)) latest.set(idOf(item), source);
+  }
+  const superseded = new Map<Item, ReadFinding>();
+  for (const item of items) {
+    const { source } = item;
+    const latest = latestByLayer[source.layer.index]?.get(idOf(item)) ?? source;
+    if (modOf(latest) > modOf(source))
+      superseded.set(item, { code: 'second-spelling', keys: [source.key], later: latest.key });
+  }
+  return superseded;
+}
