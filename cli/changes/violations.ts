@@ -1,5 +1,6 @@
 import type { Client, Diff, Violation } from '../../client/client.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
+import { unwrapTokens } from '../../src/config/secrets.ts';
 import { hasOutlineName } from '../../src/document/outline-changes.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
@@ -66,7 +67,7 @@ export async function findViolations(
       documentWrites
         .set(policy, documentWrites.get(policy) ?? [])
         .get(policy)
-        ?.push({ key, value: isLeased ? null : value });
+        ?.push({ key, value: isLeased || value === null ? null : unwrapTokens(all, key, value) });
   }
   await checkBatch();
   for (const [policy, planned] of documentWrites)

@@ -5,8 +5,9 @@
 
 import type { Finding } from '../../src/config/findings.ts';
 import { plan } from '../../src/config/plan.ts';
-import { leavesOf, looksSecret, mayHoldCiphertext } from '../../src/config/secrets.ts';
+import { isLineWithNewline, leavesOf, looksSecret, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
+import { mayHoldToken } from '../../src/document/token.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Fields } from '../call.ts';
 import type { Client } from '../client.ts';
@@ -18,7 +19,7 @@ import { valueFieldsOf } from '../encryption/value-fields.ts';
 import { ClientError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
-import { contextOfClient, type IdentityOption } from './target.ts';
+import { contextOfClient, type IdentityOption, isStoredAlready } from './target.ts';
 
 export function createIdentity(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
   return generateKeyPair();
@@ -48,8 +49,9 @@ export async function isEncryptedFormOf(
   { key, stored, value }: { readonly key: string; readonly stored: string; readonly value: string },
   { identity }: IdentityOption,
 ): Promise<boolean> {
-  if (identity === undefined) return false;
-  return new Identity(identity).isStored(await policiesAround(client, [key]), key, stored, value);
+  if (identity === undefined && !(mayHoldToken(value) && mayHoldCiphertext(stored))) return false;
+  const decrypter = identity === undefined ? undefined : new Identity(identity);
+  return isStoredAlready(await policiesAround(client, [key]), { key, stored, value }, decrypter);
 }
 
 /** Whether a value or a member of it looks like a secret, or a policy masks or encrypts it. */
@@ -90,7 +92,11 @@ export async function reviewRequest(
 ): Promise<Finding[]> {
   const suspects = valueFieldsOf(op, fields).filter(
     ({ key, value, isCondition }) =>
-      !isCondition && (leavesOf(key, value, looksSecret).length > 0 || mayHoldCiphertext(value)),
+      !isCondition &&
+      (leavesOf(key, value, looksSecret).length > 0 ||
+        mayHoldCiphertext(value) ||
+        mayHoldToken(value) ||
+        isLineWithNewline(value)),
   );
   if (suspects.length === 0) return [];
   try {

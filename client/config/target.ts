@@ -2,6 +2,7 @@
 
 import { describeFindings, type Finding, isRefusal } from '../../src/config/findings.ts';
 import type { Target, Version } from '../../src/config/plan.ts';
+import { mayHoldToken, unwrapTokens } from '../../src/document/token.ts';
 import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { Identity } from '../encryption/identity.ts';
 import { ignoreUnsupported, localError } from '../errors.ts';
@@ -85,16 +86,34 @@ export async function withoutReencryptions(
   values: ReadonlyMap<string, Version>,
   identity: Identity | undefined,
 ): Promise<ReadonlyMap<string, Version>> {
-  if (identity === undefined) return values;
+  if (identity === undefined && ![...values.values()].some(({ value }) => mayHoldToken(value ?? '')))
+    return values;
   const result = new Map(values);
   for (const [key, version] of values) {
     const { value: stored = null, lease } = entries.get(key) ?? {};
     if (stored === null || lease !== undefined || version.value === null || stored === version.value)
       continue;
-    if (await identity.isStored(policies, canonicalKey?.(key) ?? key, stored, version.value))
+    if (
+      await isStoredAlready(
+        policies,
+        { key: canonicalKey?.(key) ?? key, stored, value: version.value },
+        identity,
+      )
+    )
       result.set(key, { ...version, value: stored });
   }
   return result;
+}
+
+/** Whether `stored` is the encrypted form of `value`. Without an identity, that can be told only of a token. */
+export async function isStoredAlready(
+  policies: Target['policies'],
+  { key, stored, value }: { readonly key: string; readonly stored: string; readonly value: string },
+  identity: Identity | undefined,
+): Promise<boolean> {
+  const unwrapped = unwrapTokens(policies, key, value);
+  if (unwrapped !== value && unwrapped === stored) return true;
+  return identity?.isStored(policies, key, stored, unwrapped) ?? false;
 }
 
 /** Throws if a rule forbids the plan. */

@@ -1,5 +1,6 @@
 /* Every request with a value under an encrypting policy passes through here before it is sent. */
 import { plainParts, recipientsOf, replaceParts, type ValuePart } from '../../src/document/encrypted.ts';
+import { unwrapTokens } from '../../src/document/token.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -34,12 +35,13 @@ export async function encryptRequest(
     throw localError('BAD_REQUEST', message, { op }, { key: condition.key, field: 'if' });
   }
   const writes = all.filter(({ isCondition }) => !isCondition);
-  const violation = await checker.findViolation(plain, writes);
+  const unwrapped = plain.map(field => ({ ...field, value: unwrapTokens(policies, field.key, field.value) }));
+  const violation = await checker.findViolation(unwrapped, writes);
   const values = new Map<Fields, string>();
   const encrypt = async ({ key, value, owner }: ValueField) =>
     values.set(owner, await encryptValue(policies, key, value));
-  for (let start = 0; start < plain.length; start += CONCURRENT_VALUES)
-    await Promise.all(plain.slice(start, start + CONCURRENT_VALUES).map(encrypt));
+  for (let start = 0; start < unwrapped.length; start += CONCURRENT_VALUES)
+    await Promise.all(unwrapped.slice(start, start + CONCURRENT_VALUES).map(encrypt));
   return { fields: withValues(fields, values), violation };
 }
 

@@ -14,8 +14,11 @@ import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-member
 import { isOutline } from '../document/outline.ts';
 import { parentsOf } from '../document/paths.ts';
 import { isSensitive } from '../document/sensitive.ts';
+import { unwrapTokens } from '../document/token.ts';
 import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
 import type { SecretFinding } from './secrets/warnings.ts';
+
+export { unwrapTokens };
 
 const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
 const POST_QUANTUM_START = 'age1pq1';
@@ -82,6 +85,11 @@ export function isContainer(text: string): boolean {
 /** Whether a text stands for no value. */
 export function isBlankText(text: string): boolean {
   return ['', 'null', '{}', '[]'].includes(text.trim()) || isEmptyCiphertext(text);
+}
+
+/** `echo` and editors end a password with a newline. A text of several lines, such as a PEM file, needs its own. */
+export function isLineWithNewline(text: string): boolean {
+  return /^[^\r\n]+\r?\n$/.test(text);
 }
 
 /** The length of an age file shows whether its text is empty, so this needs no identity. */

@@ -1,43 +1,19 @@
-/*
- * A token is an encrypted secret as one word in a file:
- *
- *     encrypted:4f1c9a2e:07b3:YWdlLWVuY3J5cHRpb24…
- *
- * Its parts are a digest of the recipients, a checksum, and an age file in base64. The first two catch a token of
- * another layer and a cut-off paste. They are no signature.
- */
-import { createHash } from 'node:crypto';
+/* Creates, checks and decrypts the tokens in the files of `apply`. */
 import { ciphertextsOf, leavesOf } from '../../../src/config/secrets.ts';
 import {
   type EncryptionPolicy,
   encryptsKey,
-  isCiphertext,
   plainParts,
   replaceParts,
   type ValuePart,
 } from '../../../src/document/encrypted.ts';
+import { digestOf, fitsScope, formatToken, parseToken, scopeOf } from '../../../src/document/token.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { encryptText } from '../../encryption/age.ts';
 import { Identity } from '../../encryption/identity.ts';
 
-/**
- * Where a token may stand. Readers take the plain text of a key as it is, but parse that of a list's member if it is
- * valid JSON. So the password 1234 needs quotes in a list, and must have none elsewhere. The index of the scope is
- * added to the checksum, which lets `apply` tell without a secret key.
- */
-const SCOPES = ['anywhere', 'key', 'list'] as const;
-type Scope = (typeof SCOPES)[number];
-
-const TOKEN = /^encrypted:([\da-f]{8}):([\da-f]{4}):([A-Za-z\d+/]+=*)$/;
 /** What remains of a token if either end is lost. Every age file starts with the same base64. */
 const TOKEN_FRAGMENT = /^encrypted:[\da-f]+$|encrypted:[\da-f]{8}:|YWdlLWVuY3J5cHRpb24/;
-
-interface Token {
-  readonly recipientsDigest: string;
-  readonly scope: Scope;
-  /** The armoured age file that the store holds. */
-  readonly ciphertext: string;
-}
 
 export interface SecretFault {
   readonly key: string;
@@ -66,7 +42,7 @@ export function resolveTokens(
     const token = parseToken(part.text);
     if (token === undefined) faults.set(part.key, 'damaged');
     else if (token.recipientsDigest !== digestOf(policy.recipients)) faults.set(part.key, 'other-recipients');
-    else if (token.scope !== 'anywhere' && token.scope !== scopeOf(part)) faults.set(part.key, 'other-scope');
+    else if (!fitsScope(token, part)) faults.set(part.key, 'other-scope');
     else ciphertexts.push({ ...part, text: token.ciphertext });
   }
   const resolved = replaceParts(value, ciphertexts);
@@ -126,35 +102,4 @@ function tokenPartsOf(key: string, value: string): ValuePart[] {
   return leavesOf(key, value)
     .filter(({ text }) => isToken(text))
     .map(part => ({ ...part, text: part.text.trim() }));
-}
-
-function scopeOf({ span }: ValuePart): Scope {
-  return span === undefined ? 'key' : 'list';
-}
-
-function formatToken(ciphertext: string, recipients: readonly string[], scope: Scope): string {
-  const base64 = ciphertext.replace(/-----[A-Z ]+-----|\s/g, '');
-  return `encrypted:${digestOf(recipients)}:${checksumOf(base64, scope)}:${base64}`;
-}
-
-function parseToken(text: string): Token | undefined {
-  const [, recipientsDigest = '', checksum, base64 = ''] = TOKEN.exec(text) ?? [];
-  const scope = SCOPES.find(candidate => checksumOf(base64, candidate) === checksum);
-  const lines = base64.replace(/.{1,64}/g, '$&\n');
-  const ciphertext = `-----BEGIN AGE ENCRYPTED FILE-----\n${lines}-----END AGE ENCRYPTED FILE-----\n`;
-  return scope !== undefined && isCiphertext(ciphertext)
-    ? { recipientsDigest, scope, ciphertext }
-    : undefined;
-}
-
-function digestOf(recipients: readonly string[] = []): string {
-  return createHash('sha256')
-    .update([...new Set(recipients)].sort().join('\n'))
-    .digest('hex')
-    .slice(0, 8);
-}
-
-function checksumOf(base64: string, scope: Scope): string {
-  const sum = createHash('sha256').update(base64).digest().readUInt16BE() + SCOPES.indexOf(scope);
-  return (sum & 0xffff).toString(16).padStart(4, '0');
 }

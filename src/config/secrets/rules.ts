@@ -8,6 +8,7 @@ import { isOutline } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { isSensitive } from '../../document/sensitive.ts';
+import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
 import type { Change, Draft, Goal, PlanPolicy, Target, Version } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
@@ -17,6 +18,8 @@ import {
   isBlankText,
   isContainer,
   isEncryptedAgain,
+  isLineWithNewline,
+  isSecret,
   leavesOf,
   looksSecret,
   markedLeavesOf,
@@ -40,6 +43,8 @@ const RULES: readonly Rule[] = [
   plainSecrets,
   plainSources,
   foreignCiphertext,
+  unusableTokens,
+  finalNewlines,
   incompleteRotation,
 ];
 
@@ -96,7 +101,9 @@ function* replacedSecrets({ goal, policies, writes, draft }: Change): Iterable<S
   const next = writes.flatMap(({ key, after }) => filledSecretsOf(policies, key, after));
   const [oldTexts, texts] = [new Set(old.map(({ text }) => text)), new Set(next.map(({ text }) => text))];
   const explained = new Set([
-    ...next.flatMap(({ key, text }) => (isCiphertext(text) && !oldTexts.has(text) ? key : [])),
+    ...next.flatMap(({ key, text }) =>
+      (isCiphertext(text) || startsWithToken(text)) && !oldTexts.has(text) ? key : [],
+    ),
     ...draft.findings.flatMap(({ code, keys }) => (code === 'secret-unmatched' ? keys : [])),
   ]);
   for (const { key, before } of writes) {
@@ -221,6 +228,27 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
       const policy = policies.find(other => other.recipients === recipients);
       yield { code: 'foreign-ciphertext', keys: [part.key], prefix: policy?.prefix ?? '' };
     }
+  }
+}
+
+/** A token does not fit the place that it is written to, so it is stored like any other text. */
+function* unusableTokens({ goal, policies, writes }: Change): Iterable<SecretFinding> {
+  if (goal.kind !== 'import' && goal.kind !== 'edit') return;
+  for (const { key, after } of writes) {
+    const value = unwrapTokens(policies, key, after?.value ?? '');
+    if (!mayHoldToken(value)) continue;
+    const tokens = leavesOf(key, value, ({ text }) => startsWithToken(text));
+    yield { code: 'unusable-token', keys: tokens.map(token => token.key) };
+  }
+}
+
+/** A secret of one line ends in a newline. After JSON or a token, that does no harm. */
+function* finalNewlines({ goal, policies, writes }: Change): Iterable<SecretFinding> {
+  if (goal.kind !== 'edit') return;
+  for (const { key, after } of writes) {
+    const text = after?.value ?? '';
+    if (!isLineWithNewline(text) || isContainer(text) || startsWithToken(text)) continue;
+    if (isSecret(policies, { key, text })) yield { code: 'secret-newline', keys: [key] };
   }
 }
 
