@@ -1,35 +1,33 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
 import { createToken } from '../../client/config/apply/tokens.ts';
+import { isLineWithNewline } from '../../src/config/secrets.ts';
 import { trimName } from '../../src/document/shape.ts';
 import type { ConfigNode } from '../../src/document/tree.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { promptSecret } from '../access/access.ts';
+import { stageIfChanged } from '../files/atomic-file.ts';
 import { TYPED_FORMATS } from '../files/settings.ts';
-import type { CommandContext } from '../program/command-context.ts';
+import { type CommandContext, printConfirmation } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { readStdin } from '../program/stdin.ts';
 import { readSourceOf } from './layer-files.ts';
-import { type Layer, readManifest } from './manifest.ts';
+import type { Layer } from './manifest.ts';
 import { Problems } from './problems.ts';
+import { replaceValue } from './replace-value.ts';
 import { describeViolation, hasDeclaredType, ruleBrokenBy } from './schema-checks.ts';
-import { formatOf } from './source-file.ts';
+import { resolveSecretKey, type SecretKey } from './secret-key.ts';
+import { describeFileError, formatOf, locate, readSourceFile } from './source-file.ts';
 
 const COMMAND = 'secrets encrypt';
 
 export async function encryptSecret(invocation: Invocation, { isPrompt }: CommandContext): Promise<number> {
-  const [, key] = invocation.args;
-  if (key === undefined) reject('missing argument KEY');
   if (isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
   const problems = new Problems(COMMAND);
-  const { layers } = await readManifest(invocation, problems);
-  const layer = layers.find(({ prefix }) => key.startsWith(prefix) && key !== prefix);
-  // The argument is not quoted, since it may be the secret itself.
-  if (layer === undefined)
-    reject(`KEY must be below one of the layers ${layers.map(({ prefix }) => prefix).join(', ')}`);
+  const { key, layer, path } = await resolveSecretKey(invocation, problems);
   if (layer.recipients.length === 0)
     reject(
       `${layer.location}: ${layer.prefix} has no recipients; add the public key from raftline secrets keygen`,
@@ -50,8 +48,34 @@ export async function encryptSecret(invocation: Invocation, { isPrompt }: Comman
     layer.recipients,
     place.some(name => typeof name === 'number'),
   );
-  await print(invocation.flags.json ? JSON.stringify({ token }) : token);
+  if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
+  else await printToken(invocation, token);
   return 0;
+}
+
+function printToken({ flags }: Invocation, token: string): Promise<void> {
+  return print(flags.json ? JSON.stringify({ token }) : token);
+}
+
+async function writeToken(
+  invocation: Invocation,
+  { key, layer: { file }, path }: SecretKey,
+  token: string,
+): Promise<void> {
+  let location = file;
+  try {
+    // The file is read again, since it may have been saved while the prompt was waiting.
+    const source = await readSourceFile(file);
+    location = locate(source, path);
+    stageIfChanged(file, await replaceValue(source, path, token))?.commit();
+  } catch (error) {
+    await printToken(invocation, token);
+    reject(
+      `cannot write ${key}: ${describeFileError(error, location)}; paste the token into the file yourself`,
+    );
+  }
+  if (invocation.flags.json) await print(JSON.stringify({ token, file }));
+  await printConfirmation(invocation, `${location}: ${quoteIfNeeded(key)} has a new token`);
 }
 
 async function readSecret(key: string): Promise<string> {
@@ -60,8 +84,7 @@ async function readSecret(key: string): Promise<string> {
     : decodeTextFile(await readStdin(COMMAND, LIMITS.value), 'standard input');
   if (process.stdin.isTTY && /^(?:-----BEGIN [A-Z ]+-----|\{)$/.test(input))
     reject('the prompt has read only the first line of a file; pass the file on standard input');
-  // `echo` and editors end a password with a newline. A text of several lines, such as a PEM file, needs its own.
-  const secret = input.replace(/^([^\r\n]*)\r?\n$/, '$1');
+  const secret = isLineWithNewline(input) ? input.replace(/\r?\n/, '') : input;
   if (secret.trim() === '') reject('the secret is blank; if there is none, write null in the file');
   return secret;
 }

@@ -2,7 +2,6 @@
 import { realpathSync } from 'node:fs';
 import { outdatedTokensOf, rotateToken } from '../../client/config/apply/tokens.ts';
 import { hasCode } from '../../client/errors.ts';
-import { findBom } from '../../src/files/text-file.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { identityOptionOf } from '../keys/identity.ts';
 import { printConfirmation } from '../program/command-context.ts';
@@ -11,7 +10,7 @@ import { formatCount, print } from '../program/output.ts';
 import { describeFault, locateKey, readSourceOf } from './layer-files.ts';
 import { type Layer, readManifest } from './manifest.ts';
 import { Problems } from './problems.ts';
-import type { SourceFile } from './source-file.ts';
+import { encodeLike, type SourceFile } from './source-file.ts';
 
 interface RotatedFile {
   readonly layer: Layer;
@@ -64,10 +63,9 @@ async function rotateFile(
     outdatedTokensOf(prefix + path, text, recipients),
   );
   const distinct = new Map(outdated.map(token => [token.text, token]));
-  const [encoding] = findBom(source.bytes) ?? [];
   // In Latin-1, each character is one byte.
   let content = source.bytes.toString('latin1');
-  const spell = (token: string): string => encode(token, encoding).toString('latin1');
+  const spell = (token: string): string => encodeLike(source, token).toString('latin1');
   for (const old of distinct.values()) {
     const report = (message: string): void => problems.add(locateKey({ prefix, source }, old.key), message);
     try {
@@ -81,9 +79,4 @@ async function rotateFile(
     }
   }
   return { layer, bytes: Buffer.from(content, 'latin1'), count: distinct.size };
-}
-
-function encode(text: string, encoding: string | undefined): Buffer {
-  if (encoding === 'utf-16be') return Buffer.from(text, 'utf16le').swap16();
-  return Buffer.from(text, encoding === 'utf-16le' ? 'utf16le' : 'utf8');
 }

@@ -3,9 +3,9 @@ import { trimName } from '../../src/document/shape.ts';
 import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
-import { decodeTextFile } from '../../src/files/text-file.ts';
+import { decodeTextFile, findBom } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { SettingsError } from '../files/formats/tree.ts';
+import { SettingsError, type Span } from '../files/formats/tree.ts';
 import { readIfLatin1 } from '../files/key-sources.ts';
 import {
   MAX_SETTINGS_CHARS,
@@ -18,11 +18,14 @@ import {
 } from '../files/settings.ts';
 
 type Parent = ConfigMap | ConfigNode[];
-type Lines = Map<Parent, Map<string | number, number>>;
+type Positions = Map<Parent, Map<string | number, Omit<SourceMember, 'node'>>>;
 
 export interface SourceFile {
   readonly path: string;
   readonly bytes: Buffer;
+  readonly encoding: string;
+  /** Without a byte-order mark. */
+  readonly text: string;
   /** Whether it has nothing but white space, not even a comment. */
   readonly isBlank: boolean;
   readonly root: ConfigMap;
@@ -36,11 +39,19 @@ export interface SourceFile {
 interface SourceMember {
   readonly node: ConfigNode;
   readonly line: number | undefined;
+  readonly span: Span | undefined;
 }
 
 /** Throws an error for `describeFileError`. */
 export async function readSourceFile(path: string, format = formatOf(path)): Promise<SourceFile> {
-  const bytes = readSmallFile(path);
+  return parseSourceFile(path, readSmallFile(path), format);
+}
+
+export async function parseSourceFile(
+  path: string,
+  bytes: Buffer,
+  format = formatOf(path),
+): Promise<SourceFile> {
   if (format === undefined)
     throw new SettingsError(
       `its format is unknown; give it one of the extensions ${SETTING_FORMATS.join(', ')}`,
@@ -49,10 +60,11 @@ export async function readSourceFile(path: string, format = formatOf(path)): Pro
   const text = latin1 ?? decodeTextFile(bytes, path);
   if (text.length > MAX_SETTINGS_CHARS)
     throw new SettingsError(`it exceeds the limit of ${MAX_SETTINGS_CHARS} characters; split it into layers`);
-  const lines: Lines = new Map();
+  const positions: Positions = new Map();
   const [first, second] = await parseDocuments(text, format, {
     warn() {},
-    onMember: (parent, name, line) => lines.set(parent, (lines.get(parent) ?? new Map()).set(name, line)),
+    onMember: (parent, name, line, span) =>
+      positions.set(parent, (positions.get(parent) ?? new Map()).set(name, { line, span })),
   });
   if (second !== undefined)
     throw new SettingsError(
@@ -68,10 +80,12 @@ export async function readSourceFile(path: string, format = formatOf(path)): Pro
     warn: message => warnings.push(message),
   });
   const root = (first?.root ?? new Map()) as ConfigMap;
-  const members = new Map(membersBelow(root, '', lines));
+  const members = new Map(membersBelow(root, '', positions));
   return {
     path,
     bytes,
+    encoding: latin1 === undefined ? (findBom(bytes)?.[0] ?? 'utf-8') : 'latin1',
+    text,
     isBlank: text.trim() === '',
     root,
     members,
@@ -80,16 +94,27 @@ export async function readSourceFile(path: string, format = formatOf(path)): Pro
   };
 }
 
+/** A text in the encoding of a file. */
+export function encodeLike({ encoding }: SourceFile, text: string): Buffer {
+  if (encoding === 'utf-16be') return Buffer.from(text, 'utf16le').swap16();
+  return Buffer.from(text, encoding as BufferEncoding);
+}
+
 export function formatOf(path: string): SettingFormat | undefined {
   return settingFormatsOf(path)[0] ?? (/\.jsonc?$/i.test(path) ? 'json' : undefined);
 }
 
-function* membersBelow(parent: Parent, directory: string, lines: Lines): Generator<[string, SourceMember]> {
+function* membersBelow(
+  parent: Parent,
+  directory: string,
+  positions: Positions,
+): Generator<[string, SourceMember]> {
   for (const [name, node] of parent.entries()) {
     const path = directory + trimName(String(name));
     const below =
-      node instanceof Map || Array.isArray(node) ? [...membersBelow(node, `${path}/`, lines)] : [];
-    yield [path, { node, line: lines.get(parent)?.get(name) ?? below[0]?.[1].line }];
+      node instanceof Map || Array.isArray(node) ? [...membersBelow(node, `${path}/`, positions)] : [];
+    const { line = below[0]?.[1].line, span } = positions.get(parent)?.get(name) ?? {};
+    yield [path, { node, line, span }];
     yield* below;
   }
 }

@@ -18,15 +18,21 @@ export const secrets = commandGroup(
   {
     name: 'secrets',
     hasSession: true,
-    about: 'creates a key, encrypts a secret for a file, or encrypts secrets again',
+    about: 'creates a key, and encrypts, decrypts or rotates secrets',
     usage:
-      'secrets keygen FILE | secrets encrypt KEY [--file FILE] | secrets rotate PREFIX [--identity FILE] [-m TEXT] | secrets rotate --file FILE --identity FILE',
+      'secrets keygen FILE | secrets encrypt KEY [--write] [--file FILE] | secrets decrypt KEY --identity FILE [--file FILE] | secrets rotate PREFIX [--identity FILE] [-m TEXT] | secrets rotate --file FILE --identity FILE',
     details: `"secrets keygen" writes a new age identity to FILE, which only you can read, and prints its public key for raftline.yaml or
 policy set --recipient. It never replaces a file, and contacts no node.
 
 "secrets encrypt" prints the token that stands for a secret in the files of raftline apply. It reads the secret from a hidden prompt or
 from standard input, and drops the final newline of a single line. It checks the secret against the schema of KEY's layer in
 raftline.yaml, and encrypts it for that layer's recipients. In KEY, an item of a list is named by its index. It contacts no node.
+
+With --write, the token replaces the value of KEY in the layer's file, and no other byte changes. The file must have that member, with
+a blank or a value of one line. Otherwise the token is printed, an error says why, and the exit status is 2.
+
+"secrets decrypt" prints the secret of KEY's token in the layer's file, with a newline if it is a single line. It exits with 1 if the
+file has no such token. It contacts no node.
 
 "secrets rotate --file" replaces each token in the layers' files that is not for the layer's current recipients, and changes no other
 byte. If the identity cannot decrypt one of them, no file is changed. It contacts no node.
@@ -37,15 +43,17 @@ nothing is written. Keys keep their leases. A warning says if the identity is no
 readable with the old key.
 
   raftline secrets keygen production.key
-  raftline secrets encrypt /production/db/password
+  raftline secrets encrypt /production/db/password --write
+  raftline secrets decrypt /production/db/password --identity production.key
   raftline secrets rotate --file raftline.yaml --identity old.key
   raftline secrets rotate /production/ --identity old.key`,
     flags: {
       file: {
         type: 'string',
         value: 'FILE',
-        about: 'the file that lists the layers (default for encrypt: raftline.yaml)',
+        about: 'the file that lists the layers (default for encrypt and decrypt: raftline.yaml)',
       },
+      write: { type: 'boolean', about: "with encrypt: put the token into the layer's file" },
       ...IDENTITY_FLAG,
       ...MESSAGE_FLAG,
       json: { type: 'boolean', about: 'print the result as a JSON object' },
@@ -59,6 +67,7 @@ readable with the old key.
     // The parsers and the validator are loaded only when they are needed.
     encrypt: async (invocation, context) =>
       (await import('../apply/encrypt-secret.ts')).encryptSecret(invocation, context),
+    decrypt: async invocation => (await import('../apply/decrypt-secret.ts')).decryptSecret(invocation),
     rotate: async (invocation, context) =>
       invocation.flags.file === undefined
         ? rotate(invocation, context)

@@ -6,10 +6,12 @@ import {
   type ParseOptions,
   rejectDuplicate,
   rejectLine,
+  spanFinderOf,
 } from './tree.ts';
 
 /** The first line of a setting: its name, the opening quote of its value, and the rest. */
 const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
+const QUOTED_VALUE = /^(?:'[^']*'|(["`])(?:\\.|[^\\])*?\1)/s;
 const BLANK_OR_COMMENT = /^\s*(?:#|$)/;
 /** A shell and Docker Compose expand this, except in single quotes. */
 const REFERENCE = /\$\{\w/;
@@ -24,12 +26,13 @@ const NON_PATH_CHARACTER = /[?<>|^+[]/;
 export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const root: ConfigMap = new Map();
   const namesWithReferences: string[] = [];
+  const spanAt = spanFinderOf(text);
   const lines = text.split('\n');
   for (let index = 0; index < lines.length; index += 1) {
     const line = index + 1;
     const firstLine = lines[index] ?? '';
     if (BLANK_OR_COMMENT.test(firstLine)) continue;
-    const [, name, quote, rest = ''] = SETTING.exec(firstLine) ?? [];
+    const [, name, quote = '', rest = ''] = SETTING.exec(firstLine) ?? [];
     if (name === undefined) rejectLine(line, NOT_A_SETTING);
     // A quoted value may span lines.
     for (let part = rest; quote && !hasClosingQuote(part, quote); part = lines[index] ?? '') {
@@ -47,7 +50,9 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
     if (root.has(name)) rejectDuplicate(line, name);
     root.set(name, value);
     if (quote !== "'" && REFERENCE.test(value)) namesWithReferences.push(name);
-    options?.onMember?.(root, name, line);
+    const column = firstLine.length - rest.length - quote.length;
+    const [spelling = value] = QUOTED_VALUE.exec(setting.slice(column)) ?? [];
+    options?.onMember?.(root, name, line, spanAt(line, column, spelling.length));
   }
   if (namesWithReferences.length > 0)
     options?.warn(

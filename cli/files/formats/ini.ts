@@ -7,6 +7,7 @@ import {
   rejectDuplicate,
   rejectInvisibleSpace,
   rejectLine,
+  spanFinderOf,
 } from './tree.ts';
 
 const SECTION = /^\s*\[([^\]]*)\]\s*(?:[#;].*)?$/;
@@ -17,6 +18,7 @@ const QUOTED_VALUE = /^(["'])((?:(?!\1).)*)\1\s*(?:[#;].*)?$/;
 /** INI has no standard, so syntax that parsers interpret differently is rejected. */
 export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const root: ConfigMap = new Map();
+  const spanAt = spanFinderOf(text);
   let section = '';
   let indent = Number.POSITIVE_INFINITY;
   for (const [index, content] of text.split('\n').entries()) {
@@ -43,8 +45,10 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
     if (name === '') rejectLine(line, 'is not NAME = value; correct it, or comment it out with ;');
     if (hasInvisibleEdge(name)) rejectInvisibleSpace(line);
     if (root.has(section + name)) rejectDuplicate(line, section + name);
-    root.set(section + name, parseValue(raw, line));
-    options?.onMember?.(root, section + name, line);
+    const value = parseValue(raw, line);
+    root.set(section + name, value);
+    const length = value === raw ? raw.length : value.length + '""'.length;
+    options?.onMember?.(root, section + name, line, spanAt(line, content.lastIndexOf(raw), length));
   }
   return [{ line: 1, root }];
 }

@@ -8,7 +8,7 @@ import {
   Literal,
 } from '../../../src/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../../src/text/json-fault.ts';
-import { type ConfigDocument, type ParseOptions, rejectDuplicate, SettingsError } from './tree.ts';
+import { type ConfigDocument, type ParseOptions, rejectDuplicate, SettingsError, type Span } from './tree.ts';
 
 /**
  * Parses JSON with the comments and trailing commas that .NET and TypeScript allow. `JSON.parse` would reject those,
@@ -22,9 +22,9 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   const nonStandardRanges: [offset: number, length: number][] = [];
   let pendingComma: number | undefined;
 
-  function add(node: ConfigNode, lineIndex: number): void {
+  function add(node: ConfigNode, lineIndex: number, span?: Span): void {
     const parent = containers.at(-1) ?? values;
-    options?.onMember?.(parent, Array.isArray(parent) ? parent.length : name, lineIndex + 1);
+    options?.onMember?.(parent, Array.isArray(parent) ? parent.length : name, lineIndex + 1, span);
     if (Array.isArray(parent)) parent.push(node);
     else parent.set(name, node);
     pendingComma = undefined;
@@ -57,6 +57,7 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
             ? value
             : withFloatTag(new Literal(text.substr(offset, length))),
           lineIndex,
+          [offset, offset + length],
         );
       },
       onSeparator(character, offset) {

@@ -1,4 +1,4 @@
-import { Properties } from 'properties-file/parser';
+import { Properties, type PropertyNode } from 'properties-file/parser';
 import { keepsBrackets } from '../../../src/config/properties.ts';
 import type { ConfigMap } from '../../../src/document/tree.ts';
 import { lineAt } from '../../../src/text/json-fault.ts';
@@ -9,6 +9,7 @@ import {
   rejectDuplicate,
   rejectInvisibleSpace,
   rejectLine,
+  spanFinderOf,
 } from './tree.ts';
 
 /** Spring Boot separates documents with this comment. */
@@ -19,7 +20,7 @@ const UNESCAPED_WINDOWS_PATH = /^[A-Za-z]\\?:\\[^\\ntrf]/;
 export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   let root: ConfigMap = new Map();
   const sections = [{ line: 1, root }];
-  const lines = new Map<string, number>();
+  const nodes = new Map<string, PropertyNode>();
   for (const node of parseNodes(text)) {
     if (node.type === 'comment' && DOCUMENT_SEPARATOR.test(node.rawLine)) {
       root = new Map();
@@ -41,7 +42,7 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
     if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
       options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
     root.set(name, value);
-    lines.set(name, line);
+    nodes.set(name, node);
   }
   const documents = sections.filter(section => section.root.size > 0);
   if (options.documents !== undefined) return documents;
@@ -49,10 +50,21 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   // activation conditions.
   const entries = documents.flatMap(document => [...document.root]);
   const merged = new Map(entries);
-  for (const [name, line] of lines) options.onMember?.(merged, name, line);
+  const spanAt = spanFinderOf(text);
+  for (const [name, node] of nodes) {
+    const { startingLineNumber: line, rawLines } = node;
+    // A continuation may even be in the name, so the span of such a property is all of it.
+    const column = rawLines.length > 1 ? 0 : valueColumnOf(node);
+    options.onMember?.(merged, name, line, spanAt(line, column, rawLines.join('\n').length - column));
+  }
   const hasAlternatives =
     merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
   return hasAlternatives ? documents : [{ line: 1, root: merged }];
+}
+
+function valueColumnOf(node: PropertyNode): number {
+  const { leadingWhitespace, escapedKey, separatorLeading, separatorChar = '', separatorTrailing } = node;
+  return (leadingWhitespace + escapedKey + separatorLeading + separatorChar + separatorTrailing).length;
 }
 
 function parseNodes(text: string): Properties['nodes'] {

@@ -10,6 +10,7 @@ const TOKEN =
 interface Scalar {
   readonly spelling: string;
   readonly line: number;
+  readonly offset: number;
 }
 
 /**
@@ -37,10 +38,11 @@ function protectSpellings(text: string): { copy: string; scalars: Scalar[] } {
   const brackets: string[] = [];
   let isValue = false;
   let nextLine = 1;
-  const copy = text.replace(TOKEN, token => {
+  const copy = text.replace(TOKEN, (token, offset: number) => {
     const line = nextLine;
     nextLine += token.split('\n').length - 1;
-    if (isValue && /^["'\w+.:-]/.test(token)) return String(scalars.push({ spelling: token, line }) - 1);
+    if (isValue && /^["'\w+.:-]/.test(token))
+      return String(scalars.push({ spelling: token, line, offset }) - 1);
     if (/^["']/.test(token)) return `${token[0]}_${token.slice(1)}`;
     if (/^[\w+.:-]/.test(token)) return token.replace(/[\w-]+/g, '_$&');
     if (token === '{' || (token === '[' && isValue)) brackets.push(token);
@@ -64,7 +66,10 @@ function toNode(
   const parent: ConfigMap | ConfigNode[] = Array.isArray(value) ? [] : new Map();
   for (const [key, child] of Object.entries(value as object)) {
     const name = Array.isArray(parent) ? parent.length : key.slice(1);
-    if (typeof child === 'number') options?.onMember?.(parent, name, (scalars[child] as Scalar).line);
+    if (typeof child === 'number') {
+      const { spelling, line, offset } = scalars[child] as Scalar;
+      options?.onMember?.(parent, name, line, [offset, offset + spelling.length]);
+    }
     const node = toNode(child, scalars, depth + 1, options);
     if (Array.isArray(parent)) parent.push(node);
     else parent.set(String(name), node);

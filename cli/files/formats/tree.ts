@@ -12,6 +12,9 @@ export interface ConfigDocument {
   readonly root: ConfigNode;
 }
 
+/** The offsets of a value in the parsed text, with its quotes. */
+export type Span = readonly [start: number, end: number];
+
 export interface ParseOptions {
   /** The numbers of the documents to read, starting at 1. Later ones override earlier ones. */
   readonly documents?: readonly number[] | undefined;
@@ -19,8 +22,11 @@ export interface ParseOptions {
   readonly shape?: Shape | undefined;
   /** Reports a null or an empty object that the schemas reject. */
   onMisfit?(misfit: Misfit): void;
-  /** Reports the line of a member or a list item. A TOML table or list has none, nor has a merged YAML entry. */
-  onMember?(parent: ConfigMap | ConfigNode[], name: string | number, line: number): void;
+  /**
+   * Reports the line of a member or a list item, and the span of a scalar. A TOML table or list has neither, nor has a
+   * merged YAML entry.
+   */
+  onMember?(parent: ConfigMap | ConfigNode[], name: string | number, line: number, span?: Span): void;
   /** Reports something that does not prevent the import, but that the user may not expect. */
   warn(message: string): void;
 }
@@ -38,6 +44,16 @@ const INVISIBLE_AT_EDGE = /^(?! )[\p{Zs}\u200b\u2060\ufeff]|(?! )[\p{Zs}\u200b\u
 
 export function hasInvisibleEdge(text: string): boolean {
   return INVISIBLE_AT_EDGE.test(text);
+}
+
+/** Returns a function that gives the span of `length` characters at a column. Lines start at 1, and columns at 0. */
+export function spanFinderOf(text: string): (line: number, column: number, length: number) => Span {
+  let lineStarts: number[] | undefined;
+  return (line, column, length) => {
+    lineStarts ??= [0, ...Array.from(text.matchAll(/\n/g), ({ index }) => index + 1)];
+    const start = (lineStarts[line - 1] as number) + column;
+    return [start, start + length];
+  };
 }
 
 export function rejectLine(line: number, reason: string): never {

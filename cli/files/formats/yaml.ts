@@ -28,6 +28,7 @@ import {
   rejectInvisibleSpace,
   rejectLine,
   SettingsError,
+  type Span,
 } from './tree.ts';
 
 type ParsedPair = Pair<ParsedNode, ParsedNode | null>;
@@ -130,6 +131,10 @@ function describeProblem({ code, message, pos }: YAMLError, lines: LineCounter):
   return `${problem} at line ${line}, column ${col}${hint === undefined ? '' : `; ${hint}`}`;
 }
 
+function spanOf({ range: [start, end] }: ParsedNode): Span {
+  return [start, end];
+}
+
 /** Converts the parser's nodes, and resolves aliases and merge keys. */
 class TreeBuilder {
   readonly #text: string;
@@ -190,7 +195,12 @@ class TreeBuilder {
   #buildList(items: readonly (ParsedNode | ParsedPair)[], depth: number): ConfigNode[] {
     const list: ConfigNode[] = [];
     for (const item of items) {
-      this.#onMember?.(list, list.length, this.#lineOf(isPair(item) ? item.key : item));
+      this.#onMember?.(
+        list,
+        list.length,
+        this.#lineOf(isPair(item) ? item.key : item),
+        isPair(item) ? undefined : spanOf(item),
+      );
       list.push(isPair(item) ? this.#buildMap([item], depth + 1) : this.#build(item, depth + 1));
     }
     return list;
@@ -216,7 +226,7 @@ class TreeBuilder {
         if (ownNames.has(name)) rejectDuplicate(this.#lineOf(key), name);
         ownNames.add(name);
         map.set(name, child);
-        this.#onMember?.(map, name, this.#lineOf(key));
+        this.#onMember?.(map, name, this.#lineOf(key), spanOf(value));
       }
     }
     return map;

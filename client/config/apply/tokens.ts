@@ -98,7 +98,16 @@ export async function rotateToken(
   return formatToken(await encryptText(secret, recipients), recipients, token.scope);
 }
 
-function tokenPartsOf(key: string, value: string): ValuePart[] {
+/** The secret as readers get it; undefined if the token is damaged. Rejects if the identity cannot read it. */
+export async function decryptToken({ key, text }: ValuePart, identity: string): Promise<string | undefined> {
+  const token = parseToken(text);
+  if (token === undefined) return undefined;
+  const plain = await new Identity(identity).decrypt(key, token.ciphertext);
+  const unquoted = token.scope === 'list' ? parseJson(plain) : undefined;
+  return typeof unquoted === 'string' ? unquoted : plain;
+}
+
+export function tokenPartsOf(key: string, value: string): ValuePart[] {
   return leavesOf(key, value)
     .filter(({ text }) => isToken(text))
     .map(part => ({ ...part, text: part.text.trim() }));

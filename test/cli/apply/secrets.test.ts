@@ -54,6 +54,54 @@ describe(
       await repo.encrypt('/canary/password', '1234');
     });
 
+    const write = (key: string, input: string) => repo.run(['secrets', 'encrypt', key, '--write'], input);
+    const show = (key: string, identity = 'own.key') =>
+      repo.run(['secrets', 'decrypt', key, '--identity', repo.path(identity)]);
+
+    for (const [name, text, path, input] of [
+      ['app.yaml', 'users: [{name: a, password: }]', 'users/0/password', '1234\n'],
+      ['app.json', '{"password": ""}', 'password', '"quoted"\n'],
+      ['app.properties', 'db.password=', 'db.password', 'two\nlines\n'],
+    ] as const)
+      slow.it(`decrypt prints what encrypt --write has put into ${name}`, async () => {
+        const key = `/canary/${path}`;
+        repo.write({ [name]: text });
+        repo.replace('raftline.yaml', 'canary.yaml', name);
+        expect(await write(key, input)).to.deep.equal({
+          status: 0,
+          out: `${name}:1: ${key} has a new token\n`,
+          err: '',
+        });
+        expect(await show(key)).to.deep.equal({ status: 0, out: input, err: '' });
+        await repo.apply('--check');
+      });
+
+    slow.it('encrypt --write prints the token and the reason if it cannot write', async () => {
+      const before = repo.read('prod.yaml');
+      const { status, out, err } = await write('/prod/db/password', 'hunter2');
+      expect(err).to.include('prod.yaml:1: the file has no such member');
+      expect({ status, secret: await decrypt(out), file: repo.read('prod.yaml') }).to.deep.equal({
+        status: 2,
+        secret: 'hunter2',
+        file: before,
+      });
+    });
+
+    slow.it('decrypt says why it prints no secret', async () => {
+      const token = await repo.token('hunter2');
+      repo.write({ 'prod.yaml': `password: ${token}\ncut: ${token.slice(0, -9)}\nplain: hunter2` });
+      for (const [{ err, ...rest }, status, reason] of [
+        [await show('/prod/password', 'other.key'), 2, 'prod.yaml:1: "/prod/password" cannot be decrypted'],
+        [await show('/prod/cut'), 2, 'damaged token'],
+        [await show('/prod/plain'), 1, 'prod.yaml:3: there is no token'],
+        [await show('/canary/password'), 1, 'name its key in /common/ or /prod/'],
+        [await repo.run(['secrets', 'decrypt', '/prod/password']), 2, '--identity'],
+      ] as const) {
+        expect(err).to.include(reason).and.not.include('hunter2');
+        expect(rest, reason).to.deep.equal({ status, out: '' });
+      }
+    });
+
     it('the hint for a plain secret has its key as one argument', async () => {
       repo.write({ 'canary.yaml': 'Main Database:\n  password: plain\n$(echo a)password: plain\n' });
       expect((await repo.run(['apply', '--check'])).err)
