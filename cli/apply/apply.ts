@@ -4,9 +4,10 @@ import {
   checkLayers,
   commitLayers,
   diffIdOfLayers,
+  writesOf,
 } from '../../client/config/apply/commit-layers.ts';
-import { countOf } from '../../client/config/apply/members.ts';
 import { type LayerPlan, planLayers } from '../../client/config/apply/plan-layers.ts';
+import type { RunSource } from '../../client/config/apply/provenance.ts';
 import { RECORD_PREFIX, recordDirectoryOf } from '../../client/config/apply/record.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -28,10 +29,11 @@ import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { hasFeatureLevel } from '../program/feature-level.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
-import { describeDrift } from './drift.ts';
+import { reviewDrift } from './drift.ts';
+import { readCheckout } from './git-checkout.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { type LayerFile, locateKey, readLayerFiles } from './layer-files.ts';
-import { type Layer, MANIFEST_FLAG, readManifest } from './manifest.ts';
+import { type Layer, MANIFEST_FLAG, type Manifest, readManifest } from './manifest.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems } from './problems.ts';
@@ -48,6 +50,7 @@ export const apply: ClientCommand = clientCommand({
   usage: 'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--overwrite] [-m TEXT] [--yes]',
   details: `raftline.yaml names a file for each layer, with paths relative to itself. Without a PREFIX, all layers are applied.
 
+  name: shop
   schema: schema.json
   encrypt: ['*password', '*_TOKEN']
   layers:
@@ -60,7 +63,8 @@ no secret key.
 
 It writes nothing and exits with 2 if a file has a problem, such as plain text in place of a token, or a violation of the schema once
 the layer is merged over its bases. It writes nothing and exits with 1 if it would undo a change that was made in the store. Put that
-change into the file, or pass --overwrite.
+change into the file, or pass --overwrite. With a name, it also exits with 1 if it would change a layer that was last applied under
+another name, or from a git commit that this checkout lacks.
 
 To recognise such changes, it keeps a record of each layer under ${RECORD_PREFIX}. So applying /app/ needs write permission for /app/
 and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both. Only a changed policy needs all permissions.
@@ -71,7 +75,7 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
   flags: {
     ...MANIFEST_FLAG,
     check: { type: 'boolean', about: 'only validate the files, without a cluster' },
-    overwrite: { type: 'boolean', about: 'also undo the changes that were made in the store' },
+    overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
     ...REVIEW_FLAGS,
     json: {
       type: 'boolean',
@@ -86,12 +90,12 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     if (flags.check && (flags['dry-run'] || flags['diff-id'] !== undefined))
       throw new UsageError('apply: --check cannot be combined with --dry-run or --diff-id');
     const problems = new Problems('apply');
-    const { name, layers } = await readManifest(invocation, problems);
-    const selected = selectLayers(layers, invocation.args);
+    const manifest = await readManifest(invocation, problems);
+    const selected = selectLayers(manifest.layers, invocation.args);
     const files = await readLayerFiles(selected, problems);
     for (const file of files.values()) checkMisspeltPatterns(file, problems);
     for (const { location, message } of findMisplacedTokens(files)) {
-      if (name === undefined) warn(`${location}: ${message}`);
+      if (manifest.name === undefined) warn(`${location}: ${message}`);
       else problems.add(location, message);
     }
     checkSchemas(files, problems);
@@ -103,7 +107,8 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     }
     const { client } = context;
     try {
-      const plans = await planAndShow(invocation, client, wanted, layers, problems);
+      const plans = await planAndShow(invocation, client, wanted, manifest, problems);
+      if (!(await reviewDrift(invocation, client, manifest, plans))) return 1;
       return await carryOut(invocation, client, plans);
     } catch (error) {
       if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
@@ -125,15 +130,29 @@ function selectLayers(layers: readonly Layer[], names: readonly string[]): Layer
   return layers.filter(({ prefix }) => prefixes.length === 0 || prefixes.includes(prefix));
 }
 
+function readSource({ args, flags }: Invocation, { name, path }: Manifest): RunSource {
+  const checkout = readCheckout(path, reason =>
+    warn(`git cannot read the repository of ${path} (${reason}), so an old checkout would go unnoticed`),
+  );
+  // An --overwrite that is meant for one layer must not take over the others.
+  return { name, checkout, takesOver: Boolean(flags.overwrite) && args.length > 0 };
+}
+
 async function planAndShow(
   invocation: Invocation,
   client: Client,
   wanted: readonly LayerFile[],
-  layers: readonly Layer[],
+  manifest: Manifest,
   problems: Problems,
 ): Promise<Plans> {
   const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
-  const { plans, policies: listed } = await planLayers(client, wanted, await loadJsonParser(), onWait);
+  const { plans, policies: listed } = await planLayers(
+    client,
+    wanted,
+    readSource(invocation, manifest),
+    await loadJsonParser(),
+    onWait,
+  );
   if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))
     throw new UsageError(
       `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
@@ -142,7 +161,7 @@ async function planAndShow(
   checkBlankFiles(plans, problems);
   checkSize(client, plans, problems);
   await checkOtherPolicies(client, plans, policies, problems);
-  await checkUnselectedLayers(client, plans, layers, problems);
+  await checkUnselectedLayers(client, plans, manifest.layers, problems);
   problems.stopIfAny();
   for (const plan of plans) await printLayerDiff(invocation, plan, policies);
   for (const { layer, writes, leased = [] } of plans) {
@@ -176,12 +195,7 @@ function warn(message: string): void {
 
 /** Resolves with the exit status. */
 async function carryOut(invocation: Invocation, client: Client, plans: Plans): Promise<number> {
-  const { 'dry-run': isDryRun, 'diff-id': approvedId, overwrite, yes, json } = invocation.flags;
-  const drifted = plans.filter(({ drift }) => countOf(drift) > 0);
-  if (drifted.length > 0) {
-    await reportDrift(client, drifted, Boolean(overwrite));
-    if (!overwrite) return 1;
-  }
+  const { 'dry-run': isDryRun, 'diff-id': approvedId, yes, json } = invocation.flags;
   const id = diffIdOfLayers(plans);
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff('apply', invocation);
   const summary = plans.some(changesLayer) ? summariseLayers(plans) : undefined;
@@ -194,7 +208,7 @@ async function carryOut(invocation: Invocation, client: Client, plans: Plans): P
     printNote(invocation, `apply: to apply only this diff, use --diff-id ${id}`);
     return 0;
   }
-  if (plans.every(({ recordWrite }) => recordWrite === undefined)) {
+  if (writesOf(plans).length === 0) {
     await printConfirmation(invocation, 'the store is up to date, and nothing was written');
     return 0;
   }
@@ -208,16 +222,6 @@ async function carryOut(invocation: Invocation, client: Client, plans: Plans): P
     summary === undefined ? 'the store already equals the files, which is recorded' : `${summary} changed`;
   await printConfirmation(invocation, `${result} in revision ${rev}`);
   return 0;
-}
-
-async function reportDrift(client: Client, plans: Plans, overwrites: boolean): Promise<void> {
-  for (const plan of plans)
-    for (const line of await describeDrift(client, plan, !overwrites)) printError(`apply: ${line}`);
-  printError(
-    overwrites
-      ? 'apply: --overwrite undoes these changes'
-      : 'apply: nothing was written; put these changes into the files to keep them, or add --overwrite to undo them',
-  );
 }
 
 async function checkMaySetPolicies(client: Client, plans: Plans): Promise<void> {

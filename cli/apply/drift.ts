@@ -1,16 +1,68 @@
-/* Explains the changes made in the store that `apply` would undo. */
+/* Explains what `apply` would undo: the changes made in the store, by another manifest, or by a later commit. */
 import type { Change, Client } from '../../client/client.ts';
-import type { MemberChange } from '../../client/config/apply/members.ts';
+import { countOf, type MemberChange } from '../../client/config/apply/members.ts';
 import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
+import type { ProvenanceConflict } from '../../client/config/apply/provenance.ts';
 import { tokensOfStored } from '../../client/config/apply/tokens.ts';
 import { isOutline } from '../../src/config/read.ts';
 import { isJsonList } from '../../src/document/json-members.ts';
 import { parentsOf } from '../../src/document/paths.ts';
 import { pagesOf } from '../program/command-context.ts';
+import type { Invocation } from '../program/command-spec.ts';
+import { printError } from '../program/output.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
+import type { Manifest } from './manifest.ts';
+
+const SHORT_COMMIT_CHARS = 12;
+
+const REMEDIES = {
+  'other-name':
+    'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
+  'missing-commit': 'pull or merge that commit to keep its changes',
+  drift: 'put these changes into the files to keep them',
+};
+
+/** Prints what the run would undo, and resolves with whether it may go on. */
+export async function reviewDrift(
+  { flags }: Invocation,
+  client: Client,
+  manifest: Manifest,
+  plans: readonly LayerPlan<LayerFile>[],
+): Promise<boolean> {
+  // The branch of a pull request may lack a commit that its merge will have.
+  const requiresCommit = manifest.name !== undefined && !flags['dry-run'];
+  const remedies = new Set<string>();
+  for (const plan of plans) {
+    const { layer, conflict, drift } = plan;
+    if (conflict !== undefined) {
+      const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
+      const remedy = REMEDIES[conflict.code];
+      const isWarning = conflict.code === 'missing-commit' && !requiresCommit;
+      printError(isWarning ? `apply: warning: ${finding}; ${remedy}` : `apply: ${finding}`);
+      if (!isWarning) remedies.add(remedy);
+    }
+    if (countOf(drift) === 0) continue;
+    for (const line of await describeDrift(client, plan, !flags.overwrite)) printError(`apply: ${line}`);
+    remedies.add(REMEDIES.drift);
+  }
+  if (remedies.size === 0) return true;
+  printError(
+    flags.overwrite
+      ? 'apply: --overwrite undoes these changes'
+      : `apply: nothing was written; ${[...remedies].join('; ')}, or add --overwrite to undo them`,
+  );
+  return Boolean(flags.overwrite);
+}
+
+function describeConflict(conflict: ProvenanceConflict): string {
+  if (conflict.code === 'other-name')
+    return `was last applied by the manifest named ${JSON.stringify(conflict.name)}`;
+  const { id, time } = conflict.commit;
+  return `was last applied from commit ${id.slice(0, SHORT_COMMIT_CHARS)} of ${time}, which this checkout lacks`;
+}
 
 /** With `advises`, the lines also say how a file can keep a change. */
-export async function describeDrift(
+async function describeDrift(
   client: Client,
   plan: LayerPlan<LayerFile>,
   advises: boolean,

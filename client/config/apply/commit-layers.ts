@@ -118,8 +118,8 @@ async function checkPoliciesUnchanged(client: Client, plans: readonly LayerPlan[
   }
 }
 
-function writesOf(plans: readonly LayerPlan[]): Write[] {
-  return plans.flatMap(({ writes, recordWrite }) =>
-    recordWrite === undefined ? [] : [...writes, recordWrite],
+export function writesOf(plans: readonly LayerPlan[]): Write[] {
+  return plans.flatMap(({ writes, recordWrite, provenanceWrites }) =>
+    recordWrite === undefined ? provenanceWrites : [...writes, recordWrite, ...provenanceWrites],
   );
 }

@@ -12,8 +12,18 @@ import {
   flatMembersOf,
   flatSettingsOf,
   type LayerChanges,
+  type LayerState,
 } from './members.ts';
-import { driftOf, isRecorded, lockKeyOf, recordKeyOf, recordWriteOf } from './record.ts';
+import {
+  adoptedProvenance,
+  conflictOf,
+  type ProvenanceConflict,
+  parseProvenance,
+  provenanceAfterChange,
+  provenanceWritesOf,
+  type RunSource,
+} from './provenance.ts';
+import { driftOf, isRecorded, lockKeyOf, provenanceKeyOf, recordKeyOf, recordWriteOf } from './record.ts';
 
 export interface WantedLayer {
   readonly prefix: string;
@@ -32,16 +42,29 @@ export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan
   readonly drift: LayerChanges;
   /** The revision of the last `apply`, or 0. */
   readonly appliedRev: number;
-  /** Undefined if the layer, its policy and its record all stay as they are. */
-  readonly recordWrite: Write | undefined;
+  /** Set only if the run changes the layer or takes it over. */
+  readonly conflict?: ProvenanceConflict | undefined;
+  /** Undefined if the layer, its policy and their digests all stay as they are. */
+  readonly recordWrite?: Write | undefined;
+  /** Without a `recordWrite`, these need no condition but their own guards. */
+  readonly provenanceWrites: readonly Write[];
   /** Holds until another run locks or records this layer. */
   readonly noOtherRun: Plan['conditions'][number];
+}
+
+interface StoredLayer {
+  readonly target: Target;
+  readonly record: Entry;
+  readonly provenance: Entry;
+  /** No run has written the layer between this revision and the reads. */
+  readonly rev: number;
 }
 
 /** If another run is changing policies, this waits until that ends or its lock expires. */
 export async function planLayers<Layer extends WantedLayer>(
   client: Client,
   layers: readonly Layer[],
+  source: RunSource,
   parseJson: JsonParser,
   onWait: () => void,
 ): Promise<{ readonly plans: readonly LayerPlan<Layer>[]; readonly policies: readonly ListedPolicy[] }> {
@@ -54,13 +77,22 @@ export async function planLayers<Layer extends WantedLayer>(
     const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, policies)));
     // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
     const [locks, records] = [await readAll(lockKeyOf), await readAll(recordKeyOf)];
-    if (locks.every(({ lease }) => lease === undefined) && records.every(({ mod }) => mod <= rev))
-      return {
-        policies,
-        plans: layers.map((layer, index) =>
-          planLayer(layer, targets[index] as Target, records[index] as Entry, rev, parseJson),
-        ),
-      };
+    const provenances = await readAll(provenanceKeyOf);
+    if (
+      locks.every(({ lease }) => lease === undefined) &&
+      [...records, ...provenances].every(({ mod }) => mod <= rev)
+    ) {
+      const plans = layers.map((layer, index) => {
+        const stored = {
+          target: targets[index],
+          record: records[index],
+          provenance: provenances[index],
+          rev,
+        };
+        return planLayer(layer, stored as StoredLayer, source, parseJson);
+      });
+      return { plans, policies };
+    }
     if (attempt === 1) onWait();
     await backOff(context, attempt);
   }
@@ -68,12 +100,12 @@ export async function planLayers<Layer extends WantedLayer>(
 
 function planLayer<Layer extends WantedLayer>(
   layer: Layer,
-  target: Target,
-  record: Entry,
-  rev: number,
+  storedLayer: StoredLayer,
+  source: RunSource,
   parseJson: JsonParser,
 ): LayerPlan<Layer> {
   const { prefix, policy } = layer;
+  const { target, record, rev } = storedLayer;
   const isInLayer = (key: string): boolean => key.startsWith(prefix);
   const storedPolicy = target.policies.find(other => other.prefix === prefix) as ListedPolicy | undefined;
   const policies = [
@@ -95,7 +127,7 @@ function planLayer<Layer extends WantedLayer>(
   const wanted = { members: flatMembersOf(prefix, texts, parseJson), settings: flatSettingsOf(policy) };
 
   const changes = changesBetween(stored, wanted);
-  const isUpToDate = writes.length === 0 && changes.settings.length === 0 && isRecorded(record, wanted);
+  const isChanged = writes.length + changes.settings.length > 0;
   return {
     ...planned,
     writes,
@@ -104,7 +136,34 @@ function planLayer<Layer extends WantedLayer>(
     changes,
     drift: driftOf(record, stored, wanted),
     appliedRev: record.mod,
-    recordWrite: isUpToDate ? undefined : recordWriteOf(record, wanted),
+    ...planRecord(storedLayer, source, wanted, isChanged),
     noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
   };
+}
+
+type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites'>;
+
+function planRecord(
+  { record, provenance }: StoredLayer,
+  source: RunSource,
+  wanted: LayerState,
+  isChanged: boolean,
+): RecordPlan {
+  const recorded = record.value === null ? {} : parseProvenance(provenance);
+  const conflict = conflictOf(recorded, source);
+  const isForeign = conflict?.code === 'other-name';
+  if (isChanged || (isForeign && source.takesOver)) {
+    const provenanceWrites = provenanceWritesOf(provenance, provenanceAfterChange(recorded, source));
+    return { conflict, recordWrite: recordWriteOf(record, wanted), provenanceWrites };
+  }
+  // New digests would let the owner's next run undo a change that was made in the store.
+  if (isForeign) return { provenanceWrites: [] };
+  const adopt = (isOutdated: boolean): Write[] =>
+    provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
+  if (!isRecorded(record, wanted))
+    return { recordWrite: recordWriteOf(record, wanted), provenanceWrites: adopt(true) };
+  if (source.name === undefined) return { provenanceWrites: [] };
+  // raftline 0.9.0 writes a record without its provenance.
+  const writes = adopt(provenance.mod < record.mod);
+  return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
 }

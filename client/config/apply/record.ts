@@ -43,6 +43,11 @@ export function recordKeyOf(prefix: string): string {
   return `${recordDirectoryOf(prefix)}record`;
 }
 
+/** It sorts between the record and the lock, so one condition covers all three. */
+export function provenanceKeyOf(prefix: string): string {
+  return `${recordKeyOf(prefix)}.from`;
+}
+
 /** Exists, with a lease, while a run changes policies. */
 export function lockKeyOf(prefix: string): string {
   return `${recordKeyOf(prefix)}.lock`;

@@ -29,14 +29,7 @@ describe(
         (await cluster.run('render', ...layers, '--format=json', '--identity', repo.path('own.key'))).out,
       );
     }
-    async function expectStop(expected: number, text: string, ...args: string[]) {
-      const rev = await revision();
-      const { status, out, err } = await repo.run(['apply', ...args]);
-      expect(err).to.include(text);
-      expect(out + err).not.to.include('hunter2');
-      expect({ status, rev: await revision() }).to.deep.equal({ status: expected, rev });
-      return err;
-    }
+    const expectStop = repo.expectNoWrite.bind(repo);
 
     it('writes all layers in one revision with their policies, and nothing on a second run', async () => {
       await repo.apply('-m', 'first');
@@ -344,7 +337,7 @@ describe(
       }
 
       async function planCommit(layers: readonly WantedLayer[], own = cluster.client()) {
-        const { plans } = await planLayers(own, layers, await loadJsonParser(), () => {});
+        const { plans } = await planLayers(own, layers, {}, await loadJsonParser(), () => {});
         return (onPolicySet = () => {}) => commitLayers(own, plans, {}, onPolicySet);
       }
 

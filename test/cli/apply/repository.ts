@@ -101,6 +101,17 @@ layers:
     return err;
   }
 
+  /** Expects a run that prints `text` on standard error, writes nothing and shows no secret. */
+  async expectNoWrite(expectedStatus: number, text: string, ...args: string[]): Promise<string> {
+    const client = (this.#cluster as TestCluster).client();
+    const { rev } = await client.ping();
+    const { status, out, err } = await this.run(['apply', ...args]);
+    expect(err).to.include(text);
+    expect(out + err).not.to.include('hunter2');
+    expect({ status, rev: (await client.ping()).rev }).to.deep.equal({ status: expectedStatus, rev });
+    return err;
+  }
+
   async encrypt(key: string, input: string): Promise<string> {
     const { out, ...rest } = await this.run(['secrets', 'encrypt', key], input);
     expect(rest).to.deep.equal({ status: 0, err: '' });
