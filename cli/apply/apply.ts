@@ -15,7 +15,6 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { checkDiffId, REVIEW_FLAGS, reportChangedDiff } from '../changes/apply-plan.ts';
 import { toClusterPolicies } from '../changes/policies.ts';
 import { loadJsonParser } from '../files/settings.ts';
-import { directoryPrefix } from '../keys/prefix.ts';
 import {
   type ClientCommand,
   clientCommand,
@@ -27,27 +26,35 @@ import {
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { hasFeatureLevel } from '../program/feature-level.ts';
-import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { formatCount, print, printError } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { reviewDrift } from './drift.ts';
 import { readCheckout } from './git-checkout.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { type LayerFile, locateKey, readLayerFiles } from './layer-files.ts';
-import { type Layer, MANIFEST_FLAG, type Manifest, readManifest } from './manifest.ts';
+import { MANIFEST_FLAG, type Manifest, readManifest } from './manifest.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
-import { Problems } from './problems.ts';
+import { Problems, warn } from './problems.ts';
 import { describeRecipientChanges } from './recipients.ts';
 import { checkSchemas } from './schema-checks.ts';
+import {
+  hasFile,
+  type SelectedLayer,
+  type SelectedPlan,
+  selectDeclaredLayers,
+  selectRemovedLayers,
+} from './selection.ts';
 import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
 
-type Plans = readonly LayerPlan<LayerFile>[];
+type Plans = readonly SelectedPlan[];
 
 export const apply: ClientCommand = clientCommand({
   name: 'apply',
   hasSession: true,
   about: 'makes prefixes and their policies equal to the files of raftline.yaml',
-  usage: 'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--overwrite] [-m TEXT] [--yes]',
+  usage:
+    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--overwrite] [--prune] [-m TEXT] [--yes]',
   details: `raftline.yaml names a file for each layer, with paths relative to itself. Without a PREFIX, all layers are applied.
 
   name: shop
@@ -76,6 +83,10 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     ...MANIFEST_FLAG,
     check: { type: 'boolean', about: 'only validate the files, without a cluster' },
     overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
+    prune: {
+      type: 'boolean',
+      about: 'remove the keys, policy and record of the layers that have left a manifest with a name',
+    },
     ...REVIEW_FLAGS,
     json: {
       type: 'boolean',
@@ -89,9 +100,11 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     checkDiffId('apply', flags['diff-id']);
     if (flags.check && (flags['dry-run'] || flags['diff-id'] !== undefined))
       throw new UsageError('apply: --check cannot be combined with --dry-run or --diff-id');
+    if (flags.check && flags.prune)
+      throw new UsageError('apply: --prune needs a cluster; use --dry-run in place of --check');
     const problems = new Problems('apply');
     const manifest = await readManifest(invocation, problems);
-    const selected = selectLayers(manifest.layers, invocation.args);
+    const selected = selectDeclaredLayers(invocation, manifest);
     const files = await readLayerFiles(selected, problems);
     for (const file of files.values()) checkMisspeltPatterns(file, problems);
     for (const { location, message } of findMisplacedTokens(files)) {
@@ -106,13 +119,14 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
       return 0;
     }
     const { client } = context;
+    const layers = [...wanted, ...(await selectRemovedLayers(invocation, client, manifest))];
     try {
-      const plans = await planAndShow(invocation, client, wanted, manifest, problems);
+      const plans = await planAndShow(invocation, client, layers, manifest, problems);
       if (!(await reviewDrift(invocation, client, manifest, plans))) return 1;
       return await carryOut(invocation, client, plans);
     } catch (error) {
       if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
-        const directories = wanted.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
+        const directories = layers.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
         printError(
           `apply: a role needs the same permission for the records of layers as for the layers; add ${directories} with raftline role set`,
         );
@@ -121,14 +135,6 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     }
   },
 });
-
-function selectLayers(layers: readonly Layer[], names: readonly string[]): Layer[] {
-  const [known, prefixes] = [layers.map(({ prefix }) => prefix), names.map(directoryPrefix)];
-  const unknown = prefixes.find(prefix => !known.includes(prefix));
-  if (unknown !== undefined)
-    throw new UsageError(`apply: ${quoteIfNeeded(unknown)} is not one of the layers ${known.join(', ')}`);
-  return layers.filter(({ prefix }) => prefixes.length === 0 || prefixes.includes(prefix));
-}
 
 function readSource({ args, flags }: Invocation, { name, path }: Manifest): RunSource {
   const checkout = readCheckout(path, reason =>
@@ -141,7 +147,7 @@ function readSource({ args, flags }: Invocation, { name, path }: Manifest): RunS
 async function planAndShow(
   invocation: Invocation,
   client: Client,
-  wanted: readonly LayerFile[],
+  wanted: readonly SelectedLayer[],
   manifest: Manifest,
   problems: Problems,
 ): Promise<Plans> {
@@ -158,12 +164,19 @@ async function planAndShow(
       `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
     );
   const policies = await toClusterPolicies(client, listed);
-  checkBlankFiles(plans, problems);
+  const filePlans = plans.filter(hasFile);
+  checkBlankFiles(filePlans, problems);
   checkSize(client, plans, problems);
   await checkOtherPolicies(client, plans, policies, problems);
-  await checkUnselectedLayers(client, plans, manifest.layers, problems);
+  await checkUnselectedLayers(client, filePlans, manifest.layers, problems);
   problems.stopIfAny();
   for (const plan of plans) await printLayerDiff(invocation, plan, policies);
+  printPlanWarnings(filePlans);
+  for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
+  return plans;
+}
+
+function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
   for (const { layer, writes, leased = [] } of plans) {
     if (writes.length > 0)
       printFileWarnings(
@@ -176,21 +189,15 @@ async function planAndShow(
       );
   }
   for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
-  for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
   // Plain secrets are reported above. Their finding advises `policy set`, which would be a change in the store.
   findingPrinter('apply')(
     plans.flatMap(({ findings }) => findings).filter(({ code }) => code !== 'plain-secret'),
   );
-  return plans;
 }
 
 function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
   for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
   for (const warning of describeLikelySecrets(file, keys)) warn(warning);
-}
-
-function warn(message: string): void {
-  printError(`apply: warning: ${message}`);
 }
 
 /** Resolves with the exit status. */
@@ -243,7 +250,7 @@ async function write({ flags }: Invocation, client: Client, plans: Plans): Promi
   } catch (error) {
     if (withNewPolicy.length > 0)
       printError(
-        `apply: the policy of ${withNewPolicy.join(', ')} is already set, and the next run completes the change`,
+        `apply: the policy of ${withNewPolicy.join(', ')} is already changed, and the next run completes the change`,
       );
     if (hasCode(error, 'CONFLICT'))
       rejectRequest(

@@ -10,12 +10,15 @@ import { parentsOf } from '../../src/document/paths.ts';
 import { pagesOf } from '../program/command-context.ts';
 import type { Invocation } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
-import { type LayerFile, locateKey } from './layer-files.ts';
+import type { LayerFile } from './layer-files.ts';
 import type { Manifest } from './manifest.ts';
+import { warn } from './problems.ts';
+import { hasFile, locateIn, type SelectedPlan } from './selection.ts';
 
 const SHORT_COMMIT_CHARS = 12;
 
 const REMEDIES = {
+  unnamed: 'pull if a later commit gives this manifest that name',
   'other-name':
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
   'missing-commit': 'pull or merge that commit to keep its changes',
@@ -27,7 +30,7 @@ export async function reviewDrift(
   { flags }: Invocation,
   client: Client,
   manifest: Manifest,
-  plans: readonly LayerPlan<LayerFile>[],
+  plans: readonly SelectedPlan[],
 ): Promise<boolean> {
   // The branch of a pull request may lack a commit that its merge will have.
   const requiresCommit = manifest.name !== undefined && !flags['dry-run'];
@@ -37,9 +40,12 @@ export async function reviewDrift(
     if (conflict !== undefined) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
       const remedy = REMEDIES[conflict.code];
-      const isWarning = conflict.code === 'missing-commit' && !requiresCommit;
-      printError(isWarning ? `apply: warning: ${finding}; ${remedy}` : `apply: ${finding}`);
-      if (!isWarning) remedies.add(remedy);
+      if (conflict.code === 'missing-commit' && !requiresCommit) warn(`${finding}; ${remedy}`);
+      else {
+        printError(`apply: ${finding}`);
+        if (manifest.name === undefined) remedies.add(REMEDIES.unnamed);
+        remedies.add(remedy);
+      }
     }
     if (countOf(drift) === 0) continue;
     for (const line of await describeDrift(client, plan, !flags.overwrite)) printError(`apply: ${line}`);
@@ -62,40 +68,46 @@ function describeConflict(conflict: ProvenanceConflict): string {
 }
 
 /** With `advises`, the lines also say how a file can keep a change. */
-async function describeDrift(
-  client: Client,
-  plan: LayerPlan<LayerFile>,
-  advises: boolean,
-): Promise<string[]> {
-  const { layer, drift, changes, appliedRev } = plan;
-  const { prefix, location, file, recipients } = layer;
+async function describeDrift(client: Client, plan: SelectedPlan, advises: boolean): Promise<string[]> {
+  const { layer, drift, appliedRev } = plan;
+  const { prefix, location } = layer;
   const history = await latestChanges(client, prefix, appliedRev + 1);
   const lines = drift.settings.map(
     change => `${location}: "${change.path}" in the policy of ${prefix} was ${verbOf(change)} the store`,
   );
-  // A token claims to be for the layer's recipients, which an age file does not name.
-  const knowsRecipients =
-    appliedRev > 0 && recipients.length > 0 && changes.settings.every(({ path }) => path !== 'recipients');
   for (const change of drift.members) {
     const { path, before, after } = change;
     const key = prefix + path;
     const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
-    lines.push(`${locateKey(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
-    if (!advises) continue;
-    const list = parentsOf(key).find(parent => isJsonList(layer.values.get(parent) ?? ''));
-    if (list !== undefined && before?.key === key) {
-      lines.push(
-        `${list} is a list, which hides that key from readers; change the item in the file, and add --overwrite`,
-      );
-      continue;
-    }
-    // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
-    for (const token of knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [])
-      lines.push(`the token of the stored ${token.key} is ${token.text}`);
+    lines.push(`${locateIn(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
+    if (advises && hasFile(plan)) lines.push(...adviseOnKeeping(plan, change));
   }
   if (drift.isReordered)
-    lines.push(`${file}: the members of ${prefix} were reordered in the store${byWhom(history.structure)}`);
+    lines.push(
+      `${locateIn(layer, prefix)}: the members of ${prefix} were reordered in the store${byWhom(history.structure)}`,
+    );
   return lines;
+}
+
+function adviseOnKeeping(
+  { layer, changes, appliedRev }: LayerPlan<LayerFile>,
+  { path, before }: MemberChange,
+): string[] {
+  const { prefix, values, recipients } = layer;
+  const key = prefix + path;
+  const list = parentsOf(key).find(parent => isJsonList(values.get(parent) ?? ''));
+  if (list !== undefined && before?.key === key)
+    return [
+      `${list} is a list, which hides that key from readers; change the item in the file, and add --overwrite`,
+    ];
+  // A token claims to be for the layer's recipients, which an age file does not name.
+  const knowsRecipients =
+    appliedRev > 0 &&
+    recipients.length > 0 &&
+    changes.settings.every(setting => setting.path !== 'recipients');
+  // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
+  const tokens = knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [];
+  return tokens.map(token => `the token of the stored ${token.key} is ${token.text}`);
 }
 
 function verbOf({ before }: MemberChange): string {

@@ -8,16 +8,16 @@ import { formatDifference } from '../changes/diff-output.ts';
 import type { ClusterPolicy } from '../changes/policies.ts';
 import type { Invocation } from '../program/command-spec.ts';
 import { colourise, formatCount, print, quoteIfNeeded } from '../program/output.ts';
-import type { LayerFile } from './layer-files.ts';
+import { hasFile, type SelectedPlan } from './selection.ts';
 
 /** False if at most the record of the layer changes. */
-export function changesLayer({ writes, changes }: LayerPlan): boolean {
-  return writes.length + countOf(changes) > 0;
+export function changesLayer({ layer, writes, changes }: LayerPlan): boolean {
+  return layer.removal !== undefined || writes.length + countOf(changes) > 0;
 }
 
 export async function printLayerDiff(
   { flags }: Invocation,
-  plan: LayerPlan<LayerFile>,
+  plan: SelectedPlan,
   policies: readonly ClusterPolicy[],
 ): Promise<void> {
   if (flags.quiet || !changesLayer(plan)) return;
@@ -25,8 +25,8 @@ export async function printLayerDiff(
   const { prefix } = layer;
   const show = (fields: object, lines: readonly string[]): Promise<void> =>
     print(flags.json ? JSON.stringify({ prefix, ...fields }) : lines.join('\n'));
-  if (!flags.json)
-    await print(colourise('heading', `--- ${quoteIfNeeded(prefix)}\n+++ ${quoteIfNeeded(layer.file)}`));
+  const file = hasFile(plan) ? quoteIfNeeded(plan.layer.file) : '(removed from the manifest)';
+  if (!flags.json) await print(colourise('heading', `--- ${quoteIfNeeded(prefix)}\n+++ ${file}`));
   for (const difference of changes.settings.map(differenceOf)) {
     const { path: setting, ...fields } = difference;
     const isWholeSchema = setting === 'schema' && fields.type !== 'changed';
@@ -49,7 +49,8 @@ export async function printLayerDiff(
       formatDifference(withTypes(difference, change), path, masked),
     );
   }
-  if (changes.isReordered) await show({ type: 'reordered' }, ['~ (the order of members)']);
+  if (!hasFile(plan)) await show({ type: 'pruned' }, ['- (record)']);
+  else if (changes.isReordered) await show({ type: 'reordered' }, ['~ (the order of members)']);
   else if (changes.members.length === 0 && plan.writes.length > 0)
     await show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
 }

@@ -98,7 +98,8 @@ class ManifestReader {
       TOP_SETTINGS,
     );
     const declared = root.get('layers');
-    if (!(declared instanceof Map) || declared.size === 0)
+    // With a name, `layers: {}` lets --prune remove the last layer.
+    if (!(declared instanceof Map) || (declared.size === 0 && this.#shared.name === undefined))
       this.#stop('layers', '"layers" must name a file for each prefix, as in /app/: { file: app.yaml }');
     for (const [name, node] of declared) {
       const prefix = directoryPrefix(name);

@@ -30,3 +30,7 @@ export class Problems {
     );
   }
 }
+
+export function warn(message: string): void {
+  printError(`apply: warning: ${message}`);
+}

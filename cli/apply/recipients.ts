@@ -9,9 +9,12 @@ export function describeRecipientChanges(
 ): string[] {
   const changed = plans
     .filter(({ changes }) => changes.settings.some(({ path }) => path === 'recipients'))
-    .map(({ layer }) => layer.policy);
-  const after = [...before.filter(old => changed.every(({ prefix }) => prefix !== old.prefix)), ...changed];
-  const findings = changed.flatMap(({ prefix }) => reviewRecipients(prefix, before, after));
+    .map(({ layer }) => layer);
+  const unchanged = before.filter(old => changed.every(({ prefix }) => prefix !== old.prefix));
+  const after = [...unchanged, ...changed.map(({ policy }) => policy)];
+  const findings = changed.flatMap(({ prefix, removal }) =>
+    removal ? [] : reviewRecipients(prefix, before, after),
+  );
   const prefixesWith = (code: (typeof findings)[number]['code']): string =>
     [...new Set(findings.flatMap(finding => (finding.code === code ? finding.keys : [])))].join(', ');
   const dropped = prefixesWith('dropped-recipients');

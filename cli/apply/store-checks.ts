@@ -13,14 +13,15 @@ import { findViolations } from '../changes/violations.ts';
 import { listEntries } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { formatCount } from '../program/output.ts';
-import { type LayerFile, locateKey } from './layer-files.ts';
+import type { LayerFile } from './layer-files.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
 import { describeViolation, mergedViolationsOf } from './schema-checks.ts';
+import { hasFile, locateIn, type SelectedPlan } from './selection.ts';
 
 type Plans = readonly LayerPlan<LayerFile>[];
 
-export function checkSize(client: Client, plans: Plans, problems: Problems): void {
+export function checkSize(client: Client, plans: readonly SelectedPlan[], problems: Problems): void {
   const count = requiredLayersOf(plans).length;
   if (count > MAX_LAYERS_PER_RUN)
     throw new UsageError(
@@ -29,7 +30,7 @@ export function checkSize(client: Client, plans: Plans, problems: Problems): voi
   if (fitInOneRevision(client, plans)) return;
   for (const { layer, writes } of plans.filter(({ recordWrite }) => recordWrite !== undefined))
     problems.add(
-      layer.file,
+      'file' in layer ? layer.file : layer.prefix,
       `with ${formatCount(writes.length, 'changed key')} here, the change exceeds the limit of about 1 MB for one revision; apply one PREFIX at a time, or change the file in several steps`,
     );
 }
@@ -47,26 +48,27 @@ export function checkBlankFiles(plans: Plans, problems: Problems): void {
 /** An administrator may have set policies above or inside a layer. */
 export async function checkOtherPolicies(
   client: Client,
-  plans: Plans,
+  plans: readonly SelectedPlan[],
   policies: readonly ClusterPolicy[],
   problems: Problems,
 ): Promise<void> {
+  const removed = plans.filter(plan => !hasFile(plan)).map(({ layer }) => layer.prefix);
   for (const { layer, writes } of plans) {
-    const others = policies.filter(({ prefix }) => prefix !== layer.prefix);
+    const others = policies.filter(({ prefix }) => prefix !== layer.prefix && !removed.includes(prefix));
     for (const key of writes.flatMap(({ key, after }) =>
       after ? unencryptedKeysOf(others, key, after.value ?? '') : [],
     ))
       problems.add(
-        locateKey(layer, key),
+        locateIn(layer, key),
         `the policy of another prefix encrypts ${key}; add it to "encrypt", and replace it with a token`,
       );
     // The next check may send values to a node.
     problems.stopIfAny();
     const planned = writes.map(({ key, after }) => ({ key, value: after?.value ?? null }));
     for (const violation of await findViolations(client, others, planned))
-      if (violation.prefix !== layer.prefix)
+      if (others.some(({ prefix }) => prefix === violation.prefix))
         problems.add(
-          locateKey(layer, violation.key),
+          locateIn(layer, violation.key),
           `${describeViolation(violation)}; correct the file, or the schema in the policy of ${violation.prefix}`,
         );
   }

@@ -95,7 +95,8 @@ export async function commitLayers(
       // A request for a policy takes no condition. This at least stops a run that was paused for longer than its lease.
       await client.renew(lease.id);
       const settings = Object.fromEntries(MANAGED_SETTINGS.map(name => [name, layer.policy[name] ?? null]));
-      await client.setPolicy(layer.prefix, settings, { signal: lease.lost });
+      if (layer.removal) await client.removePolicy(layer.prefix, { signal: lease.lost });
+      else await client.setPolicy(layer.prefix, settings, { signal: lease.lost });
       onPolicySet(layer.prefix);
     }
     const releases = locks.map(lock => ({ ...lock, after: undefined, guard: rev }));

@@ -5,7 +5,7 @@ import { isOutline } from '../../../src/document/outline.ts';
 import { trimName } from '../../../src/document/shape.ts';
 import { type ConfigNode, type JsonParser, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
 import { parseJson as parseStrictJson } from '../../../src/wire/json.ts';
-import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
+import type { ListedPolicy, PolicySettings } from '../../../src/wire/policy-ops.ts';
 
 /** The settings that the files decide. The others, such as `pinned`, stay as an administrator has set them. */
 export const MANAGED_SETTINGS = ['schema', 'partial', 'keepVersions', 'encrypt', 'recipients'] as const;
@@ -88,9 +88,12 @@ function textOf(node: ConfigNode): string | undefined {
   return node instanceof Literal ? node.spelling : unlessTooComplex(() => jsonTextOf(node, ''));
 }
 
-export function flatSettingsOf(policy: ListedPolicy | undefined): FlatMembers {
+export function flatSettingsOf(
+  policy: ListedPolicy | undefined,
+  names: readonly (keyof PolicySettings)[] = MANAGED_SETTINGS,
+): FlatMembers {
   const settings = new Map<string, FlatMember>();
-  for (const name of MANAGED_SETTINGS) {
+  for (const name of names) {
     const value = policy?.[name];
     // The order of a list and the layout of a schema have no meaning.
     const canonical = Array.isArray(value)

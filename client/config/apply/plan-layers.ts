@@ -1,8 +1,9 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 import { type Plan, plan, type Target, type Write } from '../../../src/config/plan.ts';
 import type { JsonParser } from '../../../src/document/tree.ts';
-import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
+import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
+import { localError } from '../../errors.ts';
 import { backOff } from '../../recipes/context.ts';
 import type { Entry } from '../../results.ts';
 import { contextOfClient, loadPolicies, loadTarget } from '../target.ts';
@@ -32,6 +33,8 @@ export interface WantedLayer {
   readonly policy: ListedPolicy;
   /** By key, with the outlines. */
   readonly values: ReadonlyMap<string, string>;
+  /** Set if its keys, its policy and its record are to be removed. `except` has the overlapping layers, whose keys stay. */
+  readonly removal?: { readonly except: readonly string[] };
 }
 
 export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan {
@@ -68,11 +71,13 @@ export async function planLayers<Layer extends WantedLayer>(
   parseJson: JsonParser,
   onWait: () => void,
 ): Promise<{ readonly plans: readonly LayerPlan<Layer>[]; readonly policies: readonly ListedPolicy[] }> {
+  const [first] = layers;
+  if (first === undefined) return { plans: [], policies: [] };
   const context = contextOfClient(client);
   const readAll = (keyOf: (prefix: string) => string): Promise<Entry[]> =>
     Promise.all(layers.map(({ prefix }) => client.get(keyOf(prefix))));
   for (let attempt = 1; ; attempt += 1) {
-    const { rev } = await client.get(recordKeyOf((layers[0] as Layer).prefix));
+    const { rev } = await client.get(recordKeyOf(first.prefix));
     const policies = await loadPolicies(context);
     const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, policies)));
     // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
@@ -104,9 +109,10 @@ function planLayer<Layer extends WantedLayer>(
   source: RunSource,
   parseJson: JsonParser,
 ): LayerPlan<Layer> {
-  const { prefix, policy } = layer;
+  const { prefix, policy, removal } = layer;
   const { target, record, rev } = storedLayer;
-  const isInLayer = (key: string): boolean => key.startsWith(prefix);
+  const isInLayer = (key: string): boolean =>
+    key.startsWith(prefix) && !removal?.except.some(other => key.startsWith(other));
   const storedPolicy = target.policies.find(other => other.prefix === prefix) as ListedPolicy | undefined;
   const policies = [
     ...target.policies.filter(other => other !== storedPolicy),
@@ -126,7 +132,9 @@ function planLayer<Layer extends WantedLayer>(
   }
   const wanted = { members: flatMembersOf(prefix, texts, parseJson), settings: flatSettingsOf(policy) };
 
-  const changes = changesBetween(stored, wanted);
+  // A removal also takes the settings that no file can have.
+  const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
+  const changes = changesBetween({ ...stored, settings }, wanted);
   const isChanged = writes.length + changes.settings.length > 0;
   return {
     ...planned,
@@ -136,7 +144,9 @@ function planLayer<Layer extends WantedLayer>(
     changes,
     drift: driftOf(record, stored, wanted),
     appliedRev: record.mod,
-    ...planRecord(storedLayer, source, wanted, isChanged),
+    ...(removal
+      ? planRecordRemoval(storedLayer, source)
+      : planRecord(storedLayer, source, wanted, isChanged)),
     noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
   };
 }
@@ -166,4 +176,19 @@ function planRecord(
   // raftline 0.9.0 writes a record without its provenance.
   const writes = adopt(provenance.mod < record.mod);
   return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
+}
+
+function planRecordRemoval({ target, record, provenance }: StoredLayer, source: RunSource): RecordPlan {
+  const recorded = parseProvenance(provenance);
+  if (recorded.name !== source.name)
+    throw localError(
+      'CONFLICT',
+      `another run has just taken over or removed ${target.base}; run apply again`,
+      { op: 'txn' },
+    );
+  return {
+    conflict: conflictOf(recorded, source),
+    recordWrite: { key: record.key, before: record, after: undefined, guard: record.mod },
+    provenanceWrites: provenanceWritesOf(provenance, {}),
+  };
 }

@@ -43,6 +43,12 @@ export function recordKeyOf(prefix: string): string {
   return `${recordDirectoryOf(prefix)}record`;
 }
 
+/** The inverse of `recordKeyOf`. Undefined for any other key under `RECORD_PREFIX`. */
+export function prefixOfRecord(key: string): string | undefined {
+  const path = /^(.+\/)record$/s.exec(key.slice(RECORD_PREFIX.length))?.[1];
+  return path && (path.startsWith('./') ? path.slice('./'.length) : `/${path}`);
+}
+
 /** It sorts between the record and the lock, so one condition covers all three. */
 export function provenanceKeyOf(prefix: string): string {
   return `${recordKeyOf(prefix)}.from`;

@@ -148,6 +148,13 @@ describe(
         expect(status).to.equal(0);
       });
 
+      long.it('keeps an old checkout from pruning a layer that was added since', async () => {
+        repo.replace('raftline.yaml', 'layers:', 'layers:\n  /new/: { file: app.yaml }');
+        await deploy(1);
+        git('checkout', 'old');
+        await repo.expectNoWrite(1, 'raftline.yaml: /new/ was last applied from commit', '--prune');
+      });
+
       long.it('lets a revert pass, and stays if a commit does not change the layer', async () => {
         await deploy(2);
         git('revert', '--no-edit', 'HEAD');
