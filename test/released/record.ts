@@ -7,7 +7,7 @@
  * release. This script records their output, a small data directory, a backup, and the content of both. With PROGRAM
  * arguments, it records only the output of those programs, which is useful for programs that are added later.
  */
-import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { contentOf, fill, run, startNewCluster, withClient, withTempDirectory } from './release.ts';
@@ -44,8 +44,17 @@ async function recordPrograms(data: string): Promise<void> {
   }
 }
 
+/** Resolves with the output of a script that must succeed. */
+async function runScript(script: string, address: string): Promise<string> {
+  const { status, out, err } = await run(script, program, address);
+  if (status !== 0) throw new Error(`${script} ended with ${status}: ${out}${err}`);
+  return out;
+}
+
 async function recordData(data: string): Promise<void> {
   const node = await startNewCluster(program, data);
+  const hasScripts = existsSync(join(release, 'store.sh'));
+  if (hasScripts) await runScript(join(release, 'store.sh'), node.address);
   await withClient(node.address, async client => {
     const sessionWrites = await fill(client);
     const content = await contentOf(client);
@@ -56,12 +65,15 @@ async function recordData(data: string): Promise<void> {
   });
   const script = join(data, 'backup.sh');
   writeFileSync(script, `raftline backup '${join(release, 'backup.ndjson')}'`);
-  const { status, err } = await run(script, program, node.address);
+  await runScript(script, node.address);
   rmSync(script);
-  if (status !== 0) throw new Error(err);
   await node.stop();
   rmSync(join(release, 'data'), { recursive: true, force: true });
   cpSync(data, join(release, 'data'), { recursive: true });
+  if (!hasScripts) return;
+  await node.start();
+  const out = await runScript(join(release, 'reopen.sh'), node.address).finally(() => node.stop());
+  writeFileSync(join(release, 'reopen.sh.out'), out);
 }
 
 /** Records the commands and fields that the release can log. Later additions need a higher feature level. */

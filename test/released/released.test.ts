@@ -41,6 +41,12 @@ async function startReadyCluster(data: string): Promise<NodeProcess> {
   return node;
 }
 
+async function expectRecordedOutput(file: string, address: string): Promise<void> {
+  const { status, out, err } = await run(file, PROGRAM, address);
+  expect(status, `${out}${err}`).to.equal(0);
+  if (existsSync(`${file}.out`)) expect(out).to.equal(readFileSync(`${file}.out`, 'utf8'));
+}
+
 for (const release of directoriesIn(releases))
   long.describe(`data and programs of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
@@ -60,6 +66,16 @@ for (const release of directoriesIn(releases))
         );
         expect(status).to.equal(0);
       }));
+
+    if (existsSync(releasePath('reopen.sh')))
+      it('commands continue with the records and tokens that the release wrote', () =>
+        withTempDirectory(async directory => {
+          const data = join(directory, 'n1');
+          cpSync(releasePath('data'), data, { recursive: true });
+          await withNode(data, await freeAddress(), node =>
+            expectRecordedOutput(releasePath('reopen.sh'), node.address),
+          );
+        }));
 
     it('a backup is restored with every key', () =>
       withTempDirectory(async directory => {
@@ -103,11 +119,7 @@ for (const release of directoriesIn(releases))
       });
 
       for (const file of readdirSync(releasePath('programs')).filter(file => /\.(js|sh)$/.test(file)))
-        it(`${file} prints the same as with raftline ${release}`, async () => {
-          const { status, out, err } = await run(releasePath('programs', file), PROGRAM, node.address);
-          expect(status, `${out}${err}`).to.equal(0);
-          const recorded = releasePath('programs', `${file}.out`);
-          if (existsSync(recorded)) expect(out).to.equal(readFileSync(recorded, 'utf8'));
-        });
+        it(`${file} prints the same as with raftline ${release}`, () =>
+          expectRecordedOutput(releasePath('programs', file), node.address));
     });
   });
