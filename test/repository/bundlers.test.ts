@@ -9,7 +9,7 @@ import { connect } from '../../client/client.ts';
 import { generateKeyPair } from '../../client/encryption/age.ts';
 import { startStore } from '../../client/testing.ts';
 import { long } from '../shared/long.ts';
-import { installPackages } from '../shared/npm.ts';
+import { installPackages, pack } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
@@ -89,8 +89,7 @@ long.describe('an application on the packed packages', function () {
     const clientArchive: string = packClient(root, directory);
     createProject('alone', 'raftline-client', clientArchive, []);
     createProject('optional', 'raftline-client', clientArchive, OPTIONAL_PACKAGES);
-    const packArgs = ['pack', '--ignore-scripts', '--json', '--pack-destination', directory];
-    const [{ filename }] = JSON.parse(spawnSync('npm', packArgs, { cwd: root, encoding: 'utf8' }).stdout);
+    const { filename } = pack(root, '--pack-destination', directory);
     const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     createProject('full', 'raftline', join(directory, filename), Object.keys(dependencies));
 

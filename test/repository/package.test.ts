@@ -23,7 +23,7 @@ import { startStore } from '../../client/testing.ts';
 import { callConsole, urlOf } from '../cli/console/console-requests.ts';
 import { eventually, startCluster } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
-import { installPackages, NPM_INSTALL_FLAGS } from '../shared/npm.ts';
+import { installPackages, NPM_INSTALL_FLAGS, pack } from '../shared/npm.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -42,6 +42,14 @@ const EXAMPLE_DEPENDENCIES = [
 
 function run(command: string, args: readonly string[], cwd: string) {
   return spawnSync(command, args, { cwd, encoding: 'utf8', timeout: 600_000 });
+}
+
+/** The arguments with which the manual installs from git, for a local repository. */
+function documentedInstall(repository: string, branch = ''): string[] {
+  const page = readFileSync(join(root, 'docs/guides/installation.md'), 'utf8');
+  const [, flags = ''] =
+    new RegExp(`npm install ([^\`]*) git\\+https://HOST/raftline.git${branch}\``).exec(page) ?? [];
+  return [...flags.split(' '), `git+file://${repository}${branch}`];
 }
 
 describe('the files of the package', function () {
@@ -72,16 +80,8 @@ describe('the files of the package', function () {
       mkdirSync(dirname(join(directory, file)), { recursive: true });
       writeFileSync(join(directory, file), 'x');
     }
-    const { status, stdout, stderr, error } = run(
-      'npm',
-      ['pack', '--dry-run', '--ignore-scripts', '--json'],
-      directory,
-    );
-    if (error !== undefined) skip(this, 'needs npm');
-    expect(status, stderr).to.equal(0);
-    const [{ files }] = JSON.parse(stdout);
-    const paths = files.map(({ path }: { readonly path: string }) => path);
-    expect(paths).to.have.members(['package.json', ...expected]);
+    if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
+    expect(pack(directory, '--dry-run').files).to.have.members(['package.json', ...expected]);
   });
 
   it('git ignores the credentials and backups that the documented commands create', function () {
@@ -116,11 +116,11 @@ describe('the files of the package', function () {
         if (run('git', args, directory).status !== 0) skip(this, 'needs git');
       const url = `git+file://${directory}`;
       const flags = ['--global', '--install-links', '--prefix', join(directory, 'prefix'), '--offline'];
-      const { status, stderr, error } = run('npm', ['install', ...flags, url], directory);
+      const { status, stderr, error } = run('npm', ['install', ...flags, '--allow-git=all', url], directory);
       if (error !== undefined) skip(this, 'needs npm');
       expect(status).to.not.equal(0);
       expect(stderr)
-        .to.include(`npm pack "${url}`)
+        .to.include(`npm pack --allow-git=all "${url}`)
         .and.include(`npm install --global ./raftline-${version}.tgz`);
     },
   );
@@ -145,10 +145,8 @@ long.describe('the package', function () {
     if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
     project = mkdtempSync(join(tmpdir(), 'raftline-package-'));
     // The tests run from dist, so it is packed as it is, without a rebuild.
-    const packed = run('npm', ['pack', '--ignore-scripts', '--json', '--pack-destination', project], root);
-    expect(packed.status, packed.stderr).to.equal(0);
-    const [tarball] = JSON.parse(packed.stdout);
-    files = tarball.files.map((file: { path: string }) => file.path);
+    const tarball = pack(root, '--pack-destination', project);
+    files = tarball.files;
     writeFileSync(join(project, 'package.json'), '{"name":"project","private":true,"type":"module"}');
     archive = join(project, tarball.filename);
     installPackages(this, project, [archive]);
@@ -162,7 +160,7 @@ long.describe('the package', function () {
     const expected =
       /^((package|raftline\.schema)\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/README\.md|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|serve|program)\.cjs(\.map)?|raftline\.1)$/;
+      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|serve|program)\.cjs|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
@@ -660,7 +658,7 @@ describe('the client-only package', function () {
       } finally {
         process.env = before;
       }
-      installPackages(this, directory, [`git+file://${repository}#client`]);
+      installPackages(this, directory, documentedInstall(repository, '#client'));
       const packages = readdirSync(join(directory, 'node_modules')).filter(name => !name.startsWith('.'));
       expect(packages).to.deep.equal(['raftline-client']);
       const store = await startStore();
@@ -701,7 +699,7 @@ long.describe('an installation from a git repository', function () {
       const project = join(directory, 'project');
       mkdirSync(project);
       writeFileSync(join(project, 'package.json'), '{"private":true}');
-      installPackages(this, project, [`git+file://${source}`]);
+      installPackages(this, project, documentedInstall(source));
       const program = join(project, 'node_modules', '.bin', 'raftline');
       const { status, stdout, stderr } = run(program, ['--version'], project);
       expect(status, stderr).to.equal(0);

@@ -7,6 +7,17 @@ const NETWORK_ERROR = /ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ECONNRESET|ENETUNREACH|E
 /** The npm flags that avoid unnecessary registry requests. */
 export const NPM_INSTALL_FLAGS = ['--prefer-offline', '--no-audit', '--no-fund', '--fetch-retries=0'];
 
+/** Runs `npm pack` without a build. npm 11 prints an array, and npm 12 an object with a member for each package. */
+export function pack(directory: string, ...flags: string[]): { filename: string; files: string[] } {
+  const args = ['pack', '--ignore-scripts', '--json', ...flags];
+  const { status, stdout, stderr } = spawnSync('npm', args, { cwd: directory, encoding: 'utf8' });
+  expect(status, stderr).to.equal(0);
+  const [{ filename, files }] = Object.values(JSON.parse(stdout)) as [
+    { filename: string; files: { path: string }[] },
+  ];
+  return { filename, files: files.map(({ path }) => path) };
+}
+
 /** Installs packages into a project, or skips the test if the registry is unreachable. */
 export function installPackages(test: Mocha.Context, project: string, packages: readonly string[]): void {
   const args = ['install', ...NPM_INSTALL_FLAGS, ...packages];

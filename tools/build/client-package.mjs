@@ -24,7 +24,8 @@ export function packClient(root, destination, npm = ['npm']) {
   const [command = 'npm', ...args] = npm;
   return withPackage(root, directory => {
     const packed = run(command, [...args, 'pack', '--json', '--pack-destination', destination], directory);
-    return join(destination, JSON.parse(packed)[0].filename);
+    // npm 11 prints an array, and npm 12 an object with a member for each package.
+    return join(destination, Object.values(JSON.parse(packed))[0].filename);
   });
 }
 
@@ -131,10 +132,10 @@ function optionalRequireOf(literal) {
 
 /**
  * Packages that are only imported dynamically (gRPC and age) become optional peer dependencies.
- * @param {Record<'version' | 'license' | 'type', string> & Record<'engines' | 'exports' | 'dependencies', Record<string, unknown>>} manifest
+ * @param {Record<'version' | 'license' | 'type', string> & Record<'exports' | 'dependencies', Record<string, unknown>>} manifest
  * @param {{ needed: string[], onDemand: string[] }} packages
  */
-function manifestOf({ version, license, type, engines, exports, dependencies }, { needed, onDemand }) {
+function manifestOf({ version, license, type, exports, dependencies }, { needed, onDemand }) {
   const optional = onDemand.filter(name => !needed.includes(name) && !UNDECLARED_PACKAGES.includes(name));
   return {
     name: NAME,
@@ -142,7 +143,8 @@ function manifestOf({ version, license, type, engines, exports, dependencies }, 
     description: 'The client library of raftline, a Raft-replicated configuration store',
     license,
     type,
-    engines,
+    // Wider than the program's range, since the library's modules do not `require` ES modules.
+    engines: { node: '>=20.19' },
     exports: { '.': exports['.'], './package.json': './package.json' },
     types: `./${ENTRY}.d.ts`,
     dependencies: Object.fromEntries(needed.map(name => [name, dependencies[name]])),

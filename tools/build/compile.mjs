@@ -96,6 +96,7 @@ const BUNDLE = {
 
 /** Resolves with the files that it read. */
 export async function bundleProgram() {
+  // The source maps are for debugging in a clone, and are not packed.
   // An escape moves the rest of its line away from its place in the source map, so lines stay short.
   const inputs = await emit(
     { ...BUNDLE, entryPoints: PROGRAM, plugins: [separateParts], sourcemap: true, lineLimit: 200 },

@@ -47,6 +47,6 @@ export function rejectInstallWithoutProgram() {
   const source = process.env._PACOTE_NO_PREPARE_?.split('\n').at(-1) ?? root;
   const { version } = JSON.parse(readFileSync(at('package.json'), 'utf8'));
   fail(`npm cannot build raftline during this install. Build the package first, and install that:
-  npm pack "${source}"
+  npm pack --allow-git=all "${source}"
   npm install ${isGlobal ? '--global ' : ''}./raftline-${version}.tgz`);
 }

@@ -16,6 +16,8 @@ if (major < 20 || (major === 20 && minor < 19)) {
     `needs Node 20.19 or newer, and this is ${process.versions.node}: see https://nodejs.org, or nvm install 20`,
   );
 }
+if (major === 21 || (major === 22 && minor < 12))
+  log(`Node.js ${process.versions.node} cannot run the tests, certs or secrets: upgrade to 22.12 or later`);
 
 /** @typedef {import('./build.mjs').Target} Target */
 /** What `npm start` and `npx raftline` run. An error in a test or a tool does not stop them. @type {Target[]} */
