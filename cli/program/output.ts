@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { ClientError } from '../../client/errors.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { type ErrorCode, RaftlineError } from '../../src/wire/errors.ts';
+import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { escapeControls, escapeInvisible, truncateText } from '../../src/wire/text.ts';
 import { monotonicNow } from './clock.ts';
 import { type Command, DEFAULT_ADDRESS, type Invocation, UsageError } from './command-spec.ts';
@@ -163,6 +164,8 @@ export function reportError(error: unknown, prefix: string): number {
   }
   const message = error instanceof Error ? error.message : String(error);
   printError(`${prefix} failed: ${message}`);
+  const advice = outdatedNodeAdvice();
+  if (advice !== undefined) printError(advice);
   if (process.env.DEBUG !== undefined && error instanceof Error) process.stderr.write(`${error.stack}\n`);
   return 3;
 }

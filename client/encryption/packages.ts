@@ -2,6 +2,7 @@
  * Loads the packages that only encrypted values need. The client-only package has no dependencies, so there the
  * application must install them, and tools/build/client-package.mjs hides these imports from bundlers.
  */
+import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { type ClientError, localError } from '../errors.ts';
 
 type Age = typeof import('age-encryption');
@@ -43,6 +44,7 @@ export async function loadValidator(): Promise<Validator> {
 
 function missingPackagesError(purpose: string, packages: string, cause: unknown): ClientError {
   const advice = `run npm install ${packages}, and if a bundler has built this program, make raftline an external package there`;
-  const message = `${purpose} a package that could not be loaded; ${advice}`;
+  const isMissing = (cause as NodeJS.ErrnoException).code?.endsWith('MODULE_NOT_FOUND');
+  const message = `${purpose} a package that could not be loaded; ${isMissing ? advice : (outdatedNodeAdvice() ?? advice)}`;
   return localError('BAD_REQUEST', message, { op: 'encrypt', cause });
 }

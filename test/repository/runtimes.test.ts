@@ -1,7 +1,11 @@
 import { spawnSync } from 'node:child_process';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { long } from '../shared/long.ts';
+import { installPackages } from '../shared/npm.ts';
+import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
@@ -20,6 +24,31 @@ await client.close();
 const locked = ['lock', 'job', '--address', address, '--', 'echo', 'held'];
 console.log(execFileSync(process.execPath, ['dist/raftline.cjs', ...locked], { encoding: 'utf8' }).trim());
 `;
+
+long.describe('a version of Node.js that cannot require an ES module', function () {
+  this.timeout(180_000);
+
+  it('is named as the cause by the commands that fail, and the others still work', function () {
+    if (process.platform !== 'linux') skip(this, 'needs Linux');
+    const cwd = makeScratchDirectory();
+    try {
+      installPackages(this, cwd, ['--prefix', cwd, `node-linux-${process.arch}@22.11.0`]);
+      const raftline = (...args: string[]) =>
+        spawnSync(join(cwd, 'node_modules/.bin/node'), [join(root, 'dist/raftline.cjs'), ...args], {
+          cwd,
+          encoding: 'utf8',
+        });
+      for (const { stderr } of [
+        raftline('certs', 'certs', '--nodes', 'n1=localhost:7001'),
+        raftline('secrets', 'keygen', 'key'),
+      ])
+        expect(stderr).to.include('Node.js 22.11.0 is not supported').and.not.to.include('npm install');
+      expect(raftline('--version')).to.include({ status: 0, stderr: '' });
+    } finally {
+      rmSync(cwd, { recursive: true });
+    }
+  });
+});
 
 describe('runtimes other than Node.js', function () {
   this.timeout(180_000).slow(10_000);
