@@ -11,6 +11,7 @@ import { FLEET_PARTS, type FleetPart, fleetSubjects } from './fleet-subjects.ts'
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
+import { slowFigure } from './slow.ts';
 import { allTables, comparisonTables, type Table, transportsTable } from './tables.ts';
 import { transportBytes } from './transports.ts';
 import { formatWorkloadRow, WORKLOADS_ABOUT, WORKLOADS_HEADER, WORKLOADS_TITLE } from './workload-report.ts';
@@ -25,7 +26,7 @@ const SUBJECT_START_MS = 2_500;
 
 const WORKLOADS_TABLE = 'workloads';
 const FLEET_TABLE = 'fleet';
-const ETCD_TABLES = [WORKLOADS_TABLE, FLEET_TABLE, 'etcd', 'open', 'values'];
+const ETCD_TABLES = [WORKLOADS_TABLE, FLEET_TABLE, 'etcd', 'open', 'values', 'slow'];
 /** The minimum duration of a workload's run, and for the time estimate, that of the runs before it. */
 const WORKLOAD_SECONDS = 10;
 const QUICK_WORKLOAD_SECONDS = 2;
@@ -61,7 +62,7 @@ process and syncs to a real disk. A machine's speed varies from minute to minute
 interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
   --quick          fewer and shorter rounds
-  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, restart, workloads, fleet
+  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, restart, slow, workloads, fleet
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
@@ -212,7 +213,7 @@ async function main(): Promise<void> {
       ? [comparisonTables(resolve(values.beside)), []]
       : values.transports
         ? [[transportsTable()], [transportBytes]]
-        : [allTables(etcd), FIGURES];
+        : [allTables(etcd), [...FIGURES, slowFigure(etcd)]];
   const tables = selectTables(suiteTables, suiteFigures, flags);
   // `--only` selects table rows, so it excludes the standalone measurements.
   const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);

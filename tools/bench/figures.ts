@@ -2,7 +2,7 @@ import { mkdtempSync } from 'node:fs';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { measureConnections, measureHandover, measureLeases, possibleConnections } from './crowds.ts';
 import { type Spread, spread } from './measure.ts';
-import { type Disruption, measureRestart } from './restart.ts';
+import { type Disruption, measureLimitedRestart, measureRestart } from './restart.ts';
 import { secureRaftline, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
 import { measureSnapshots } from './snapshots.ts';
 import { cluster, echo } from './subjects.ts';
@@ -94,14 +94,17 @@ const crowds: Figure = {
 };
 
 const QUICK_USER_COUNT = 20;
+/** What the pod in examples/deploy requests. */
+const LIMITED_CORES = 0.25;
 
 const restart: Figure = {
   name: 'restart',
   title: 'A rolling restart with many users',
   about:
     `Three nodes with TLS. Each of ${USER_COUNT} users (${QUICK_USER_COUNT} with --quick) holds a lock, and sends a request every second. ` +
-    'The nodes restart one by one, and then the one with the most clients is killed.',
-  estimateMs: isQuick => (isQuick ? 35_000 : 90_000),
+    'The nodes restart one by one, and then the one with the most clients is killed. ' +
+    `Both are repeated with each node held to ${LIMITED_CORES} cores.`,
+  estimateMs: isQuick => (isQuick ? 75_000 : 180_000),
   async measure(directory, isQuick) {
     const userCount = isQuick ? QUICK_USER_COUNT : USER_COUNT;
     await using nodes = await startSecureCluster(
@@ -121,7 +124,15 @@ const restart: Figure = {
       },
       { name: `${phase}: slowest request`, value: spread([seen.slowestRequestMs]), unit: 'ms', digits: 0 },
     ];
-    return [...linesOf('restart', restart), ...linesOf('kill -9', crash)];
+    const lines = [...linesOf('restart', restart), ...linesOf('kill -9', crash)];
+    const limited = await measureLimitedRestart(nodes, userCount, LIMITED_CORES);
+    if (limited === undefined) return lines;
+    if (limited.restart.lostLocks > 0) process.exitCode = 1;
+    return [
+      ...lines,
+      ...linesOf(`restart, ${LIMITED_CORES} cores`, limited.restart),
+      ...linesOf(`kill -9, ${LIMITED_CORES} cores`, limited.crash),
+    ];
   },
 };
 

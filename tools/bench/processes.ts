@@ -2,6 +2,7 @@ import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
 import { readOptionalFile, readProcessStat } from '../../cli/program/optional-file.ts';
+import type { CpuLimit } from './cpu-limit.ts';
 
 export interface RunningSubject {
   /** The address for requests; in a cluster, the leader's. */
@@ -84,6 +85,7 @@ export class Daemon {
   readonly #options: DaemonOptions;
   #guard: ChildProcess | undefined;
   #pid = 0;
+  #cpuLimit: CpuLimit | undefined;
 
   constructor(command: string, args: readonly string[], options: DaemonOptions = {}) {
     this.#command = command;
@@ -107,6 +109,13 @@ export class Daemon {
     if (typeof output === 'number') closeSync(output);
     this.#guard = child;
     this.#pid = Number(line);
+    this.#cpuLimit?.add(this.#pid);
+  }
+
+  /** Applies to the running process, and after each restart. */
+  limitCpu(limit: CpuLimit): void {
+    this.#cpuLimit = limit;
+    limit.add(this.#pid);
   }
 
   async kill(): Promise<void> {

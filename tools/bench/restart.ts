@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../client/client.ts';
 import { DEFAULT_TTL_SECONDS, type Lock } from '../../client/recipes/lock.ts';
+import { CpuLimit } from './cpu-limit.ts';
 import { restartTogether, type SecureCluster, userName } from './secure-clusters.ts';
 
 const REQUEST_INTERVAL_MS = 1_000;
@@ -16,10 +17,29 @@ export interface Disruption {
   slowestRequestMs: number;
 }
 
+export type Disruptions = Record<'restart' | 'crash', Disruption>;
+
+/** Holds each node to this share of a core. Resolves with undefined if this machine does not allow that. */
+export async function measureLimitedRestart(
+  cluster: SecureCluster,
+  userCount: number,
+  cores: number,
+): Promise<Disruptions | undefined> {
+  try {
+    for (const node of cluster.nodes) node.process.limitCpu(new CpuLimit(cores));
+  } catch (error) {
+    const reason = `it needs Linux, and permission to create a cgroup (${(error as Error).message})`;
+    console.error(`bench: skipping the run with a CPU limit: ${reason}`);
+    return undefined;
+  }
+  return await measureRestart(cluster, userCount);
+}
+
+/** Leaves all nodes running. */
 export async function measureRestart(
   { nodes, caPath }: SecureCluster,
   userCount: number,
-): Promise<{ restart: Disruption; crash: Disruption }> {
+): Promise<Disruptions> {
   const addresses = nodes.map(({ address }) => `raftlines://${address}`);
   const tls = { ca: readFileSync(caPath, 'utf8') };
   const users = Array.from({ length: userCount }, (_, n) => userName(n));
@@ -32,8 +52,10 @@ export async function measureRestart(
     });
     const statuses = await Promise.all(clients.map(client => client.status()));
     const clientsAt = (id: string) => statuses.filter(({ node }) => node === id).length;
-    const [busiest] = [...nodes].sort((a, b) => clientsAt(b.id) - clientsAt(a.id));
-    return { restart, crash: await observe(clients, locks, async () => busiest?.process.kill()) };
+    const busiest = nodes.reduce((a, b) => (clientsAt(b.id) > clientsAt(a.id) ? b : a));
+    const crash = await observe(clients, locks, () => busiest.process.kill());
+    await restartTogether([busiest]);
+    return { restart, crash };
   } finally {
     await Promise.allSettled(clients.map(client => client.close()));
   }
