@@ -31,7 +31,7 @@ const ELECTION_TIMEOUT_MS = 60_000;
 const REPORT_INTERVAL_MS = 200;
 const SLOW_MOTION_REPORT_INTERVAL_MS = 20;
 
-export interface ClusterOptions extends ServerOptions {
+export interface ClusterOptions extends ServerOptions, Pick<LabCluster, 'compileEdits'> {
   /** The number of the stage; by default the last one. */
   readonly stage?: number;
   /** The number of nodes; by default `defaultClusterSize` of the stage. Their ids are n1, n2, … */
@@ -57,6 +57,7 @@ export interface ClusterOptions extends ServerOptions {
  */
 export class Cluster implements LabCluster {
   readonly stage: Stage;
+  readonly compileEdits: LabCluster['compileEdits'];
   readonly #nodes = new Map<string, NodeProcess>();
   readonly #founders: readonly NodeAddress[];
   /** The port of each node, removed ones included: a small server keeps dialling the address of a former member. */
@@ -73,6 +74,7 @@ export class Cluster implements LabCluster {
   private constructor({ nodes, switchboard }: Layout, options: ClusterOptions) {
     const { servers: ServersOfKind = ProductionServers, waiting = 0 } = options;
     this.stage = findStage(options.stage);
+    this.compileEdits = options.compileEdits;
     this.#founders = nodes.slice(0, nodes.length - waiting);
     this.#ports = nodes.map(({ address }) => parseAddress(address).port);
     this.#servers = new ServersOfKind(this.stage, switchboard, options);

@@ -51,6 +51,8 @@ export interface LabCluster {
   load: number;
   /** Whether a request that names no node goes to the leader, because the other nodes would not forward it. */
   readonly asksLeaderFirst?: boolean;
+  /** Compiles the edits to the nodes' source, if they have one. Rejects if it does not compile. */
+  readonly compileEdits?: (() => Promise<void>) | undefined;
   node(id: string): LabNode;
   /** The node that claims to lead the latest term, if there is one. */
   leaderId(): Promise<string | undefined>;
@@ -111,6 +113,11 @@ function forEachNamedNode(
   };
 }
 
+/** A command that starts nodes, which must run the source as it is now. */
+function afterCompiling(run: LabCommand['run']): LabCommand['run'] {
+  return (cluster, args) => cluster.compileEdits?.().then(() => run(cluster, args)) ?? run(cluster, args);
+}
+
 function isAlive({ pid, state }: LabNode): boolean {
   return pid !== undefined || state === 'running' || state === 'paused';
 }
@@ -149,15 +156,15 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   start: {
     usage: 'start [n2]',
     about: 'starts a node that is down, or all of them; at stage 8, a new node such as n6 waits to be added',
-    run: (cluster, args) => {
+    run: afterCompiling((cluster, args) => {
       const ids = args === '' ? cluster.ids.filter(id => !isAlive(cluster.node(id))) : parseIds(args);
       return ids.length === 0 ? 'no node is down' : forEachId(ids, 'is started', id => cluster.startNode(id));
-    },
+    }),
   },
   restart: {
     usage: 'restart n2',
     about: 'starts the node again; if it runs, stops it first',
-    run: forEachNamedNode('runs again', node => node.restart()),
+    run: afterCompiling(forEachNamedNode('runs again', node => node.restart())),
   },
   pause: {
     usage: 'pause n3',
@@ -251,12 +258,12 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     usage: 'add [n6]',
     about: 'adds a node: first as a learner, then as a voter once it has caught up',
     matches: (_cluster, args) => !args.startsWith('/'),
-    run: async (cluster, args) => {
+    run: afterCompiling(async (cluster, args) => {
       const [requestedId, ...extra] = parseIds(args);
       if (extra.length > 0) throw new Error('usage: add [n6]; one at a time');
       const { id, address, pid } = await cluster.add(requestedId);
       return `${id} at ${address} votes now${pidSuffix(pid)}`;
-    },
+    }),
   },
   remove: {
     usage: 'remove n3',

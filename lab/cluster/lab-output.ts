@@ -58,6 +58,10 @@ export class LabOutput {
     else this.print(`${id} ${line}`);
   }
 
+  onBuild(log: string): void {
+    if (this.#prompt.isInteractive && log !== '') this.print(log);
+  }
+
   onReport({ id }: NodeProcess, { view }: NodeReport): void {
     if (this.#prompt.isInteractive && view !== undefined) this.#narrator.onView(id, view as ObservedView);
   }

@@ -14,6 +14,7 @@ import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, type Stage } from '../../stages/stages.ts';
 import { formatBanner, formatTitle } from './banner.ts';
 import { LabCertificates } from './certificates.ts';
+import { isClone, rebuild } from './clone.ts';
 import { Cluster, type ClusterOptions } from './cluster.ts';
 import { COMMANDS, type LabNode } from './commands.ts';
 import { LabConsole } from './lab-console.ts';
@@ -71,6 +72,10 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     firstPort,
     ...(kind.isProduction ? { hasEtcd: true } : { minFreePorts: SMALL_SERVER_PORTS }),
     ...(data && { data }),
+    ...(isClone() && {
+      nodeFlags: () => ['--enable-source-maps'],
+      compileEdits: async () => output.onBuild(await rebuild(kind.isProduction ? 'program' : 'modules')),
+    }),
     onEnd: node => output.onEnd(node),
     onOutput: (node, line) => output.onStandardOutput(node, line),
     onLine: (node, line) => output.onStandardError(node, line),

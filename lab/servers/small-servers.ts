@@ -44,6 +44,7 @@ export class SmallServers implements Servers {
       ...others,
       stage: this.#stage.number,
       data,
+      nodeFlags: nodeFlags?.(id) ?? [],
       flags: this.#flagsOf(member, founders, data),
       onUpOrDown: () => this.#sendRoutes(),
     });

@@ -3,7 +3,7 @@
  * clone shares the installed packages, and its labs take free ports.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { long } from '../shared/long.ts';
@@ -133,6 +133,32 @@ long.describe('the first steps in a fresh clone', function () {
         const lab = await start(`npm run cluster ${stage}`);
         await pasteBanner(lab);
         await pasteTelnetOfBanner(lab);
+      });
+  });
+
+  describe('an edit while the lab runs', () => {
+    const CHAPTER = 'stages/4-log-replication/replication.ts';
+    const source = readFileSync(join(ROOT, CHAPTER), 'utf8');
+    const addedLine = `${CHAPTER}:${source.split('\n').length}:`;
+    const saveWith = (line: string) => writeFileSync(join(cwd, CHAPTER), source + line);
+    afterEach(() => saveWith(''));
+
+    for (const command of ['npm run cluster 4', 'npm start 4'])
+      it(`in ${command}, a node that starts runs the edit, and errors cite the source`, async () => {
+        const lab = await start(command, '--nodes', '1');
+        saveWith('const = 1;');
+        expect(await lab.type('restart n1'))
+          .to.include(addedLine)
+          .and.include('no node was started or stopped');
+        expect(await lab.type('status')).to.match(/n1 .* running/);
+
+        saveWith("throw new Error('my edit');");
+        expect(await lab.type('restart n1'))
+          .to.include('Error: my edit')
+          .and.include(addedLine);
+
+        saveWith('');
+        expect(await lab.type('start n1')).to.include('n1 is started');
       });
   });
 
