@@ -86,14 +86,15 @@ export function provenanceWritesOf(entry: Entry, provenance: Provenance): Write[
 
 /** Leaves out what is malformed. */
 export function parseProvenance({ value }: Entry): Provenance {
-  const json = parseJson(value ?? '');
-  if (!isObject(json)) return {};
-  const { name, commit } = json;
+  const { name, commit } = fieldsOf(parseJson(value ?? ''));
   return { name: typeof name === 'string' ? name : undefined, commit: isCommit(commit) ? commit : undefined };
 }
 
 function isCommit(json: unknown): json is Commit {
-  return (
-    isObject(json) && typeof json.id === 'string' && COMMIT_ID.test(json.id) && typeof json.time === 'string'
-  );
+  const { id, time } = fieldsOf(json);
+  return typeof id === 'string' && COMMIT_ID.test(id) && typeof time === 'string';
+}
+
+function fieldsOf(json: unknown): Readonly<Record<string, unknown>> {
+  return isObject(json) ? { ...json } : {};
 }
