@@ -139,7 +139,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   learn [EXERCISE] [FLAGS]  exercises: write the rules of Raft, and find bugs; see learn --help
   sim [FLAGS]               simulated clusters under random faults; see sim --help
   chaos [FLAGS]             real clusters under random faults; see chaos --help
-  docs [--check]            generates the references in docs/reference from the source
+  docs [--check]            generates the references and the code in the lessons from the source
   mutate [TARGET…] [FLAGS]  lists the one-line bugs that no test detects; see mutate --help
   site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
   client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install

@@ -1,5 +1,8 @@
-/** `npm run docs`: generates the reference pages in docs/reference from the source. `--check` only compares them. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+/**
+ * `npm run docs`: generates the reference pages in docs/reference, and the code excerpts of the lessons, from the source.
+ * `--check` only compares them.
+ */
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
@@ -7,6 +10,7 @@ import { serve } from '../../cli/nodes/serve.ts';
 import { loadAllCommands } from '../../cli/program/program.ts';
 import { cliPage, serverFlagsPage } from './cli.ts';
 import { clientApiPage } from './client-api.ts';
+import { withExcerpts } from './excerpts.ts';
 import { limitsPage } from './limits.ts';
 import { metricsPage } from './metrics.ts';
 
@@ -28,10 +32,22 @@ const pages = {
   'docs/reference/limits.md': limitsPage(readFileSync(join(ROOT, 'src', 'wire', 'limits.ts'), 'utf8')),
 };
 
-for (const [name, blocks] of Object.entries(pages)) {
+for (const [name, blocks] of Object.entries(pages)) update(name, `${[NOTICE, ...blocks].join('\n\n')}\n`);
+
+for (const stage of readdirSync(join(ROOT, 'stages')).filter(name => /^\d-/.test(name))) {
+  const name = `stages/${stage}/README.md`;
+  const read = (file: string) => readFileSync(join(ROOT, 'stages', stage, file), 'utf8');
+  try {
+    update(name, withExcerpts(read('README.md'), read));
+  } catch (error) {
+    process.stderr.write(`${name}: ${(error as Error).message}\n`);
+    process.exitCode = 1;
+  }
+}
+
+function update(name: string, content: string): void {
   const path = join(ROOT, name);
-  const content = `${[NOTICE, ...blocks].join('\n\n')}\n`;
-  if (existsSync(path) && readFileSync(path, 'utf8') === content) continue;
+  if (existsSync(path) && readFileSync(path, 'utf8') === content) return;
   if (isCheck) {
     process.stderr.write(`${name} is out of date: run npm run docs\n`);
     process.exitCode = 1;
