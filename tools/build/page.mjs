@@ -3,6 +3,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { dirname, join, posix, relative, sep } from 'node:path';
 
 const PAGE = 'lab/web/page';
+/** The address of `npm run site -- --serve`, by which the lessons link to the page. */
+const SITE_ADDRESS = 'http://127.0.0.1:7080/';
 /** The modules of Node.js that node-globals.ts replaces. Importing any other one fails the build. */
 const REPLACED_MODULES = ['node:fs', 'node:module', 'node:util'];
 
@@ -62,13 +64,14 @@ export async function buildPage(root, page = join(root, 'dist', 'page'), replace
     return { name, stage, title: titleOf(text) };
   });
   write('lab/web/scenarios/index.json', JSON.stringify(index));
-  await writeChapters(root, write);
+  const pictures = await writeChapters(root, write);
   // A directory changes when a text is added to it.
   const texts = [...chapters(root), ...scenarios(root)].flatMap(({ file }) => [file, dirname(file)]);
   return [
     ...Object.keys(inputs),
     `${PAGE}/index.html`,
     `${PAGE}/page.css`,
+    ...pictures,
     ...texts.map(file => relative(root, file)),
   ];
 }
@@ -156,16 +159,29 @@ function staticImportsOf(outputs, entry) {
   return [...found];
 }
 
-/** @param {string} root @param {(path: string, text: string) => void} write */
+/**
+ * Resolves with the paths of the pictures that it has copied.
+ * @param {string} root
+ * @param {(path: string, text: string | Buffer) => void} write
+ */
 async function writeChapters(root, write) {
   const { Marked } = await import('marked');
+  /** @type {string[]} */
+  const pictures = [];
   for (const { name, file } of chapters(root)) {
     const marked = new Marked({
+      walkTokens(token) {
+        if (token.type !== 'image') return;
+        token.href = `${name}/${token.href}`;
+        pictures.push(`stages/${token.href}`);
+        write(`lab/web/chapters/${token.href}`, readFileSync(join(root, 'stages', token.href)));
+      },
       renderer: {
         // Links to other chapters stay. Links to files of the repository are removed, since those files are not in the page.
         link({ href, tokens }) {
           const text = this.parser.parseInline(tokens);
-          if (/^https?:/.test(href)) return `<a href="${href}">${text}</a>`;
+          if (/^https?:/.test(href))
+            return `<a href="${href.replace(SITE_ADDRESS, '../../../')}">${text}</a>`;
           const chapter = /^\.\.\/(\d-[\w-]+)\/?(?:README\.md)?$/.exec(href)?.[1];
           return chapter === undefined
             ? `<span class="file">${text}</span>`
@@ -173,14 +189,15 @@ async function writeChapters(root, write) {
         },
       },
     });
-    const text = readFileSync(file, 'utf8');
+    // Whoever reads this copy has the page already.
+    const text = readFileSync(file, 'utf8').replace(/ ·\s▶\slinks need .*/, '');
     write(
       `lab/web/chapters/${name}.html`,
       `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'self'">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'self'; img-src 'self'">
 <title>${titleOf(text)}</title>
 <link rel="stylesheet" href="../page/page.css">
 <body class="chapter">
@@ -190,4 +207,5 @@ ${marked.parse(text)}
 `,
     );
   }
+  return pictures;
 }
