@@ -47,6 +47,8 @@ interface PortProtocols {
   readonly alpn: Alpn;
   readonly main: Acceptor;
   readonly http2?: Acceptor | undefined;
+  /** Gets the clients that lack the certificate which `--tls-client-auth` requires. By default they are rejected. */
+  readonly uncertified?: Acceptor;
 }
 
 /** The server-wide hooks of the gRPC, HTTP or etcd adapter: its periodic sweep and its shutdown. */
@@ -255,7 +257,7 @@ export abstract class Frontend {
     if (this.#connections.size + batch.size > this.#maxClients) batch.admitAll();
   }
 
-  #admit(socket: Socket, { alpn, main, http2 }: PortProtocols): void {
+  #admit(socket: Socket, { alpn, main, http2, uncertified }: PortProtocols): void {
     const isOverLimit =
       this.#connections.size >= this.#maxClients && !this.flowControl.evictOldestAnonymous();
     const connection = new ClientConnection(socket, this);
@@ -267,7 +269,7 @@ export abstract class Frontend {
     });
     if (isOverLimit) this.#overflowConnections.add(connection, connectionLimitFailure(this.#maxClients));
     const start = (readySocket: Socket, protocol: Protocol): void => {
-      const accept = protocol === 'http2' ? http2 : main;
+      const accept = { lines: main, http2, uncertified }[protocol];
       if (accept === undefined || readySocket.destroyed) readySocket.destroy();
       else {
         connection.open(readySocket);
@@ -282,6 +284,7 @@ export abstract class Frontend {
       handshakes: this.#handshakes,
       alpn,
       acceptsHttp2,
+      acceptsUncertified: uncertified !== undefined,
       timeoutMs: this.partialLineTimeoutMs,
     };
     if (tls === undefined && !acceptsHttp2) start(socket, 'lines');

@@ -12,7 +12,8 @@ const TLS_REQUIRED = failure(
   'this node requires TLS: prefix its address with raftlines://, or use openssl s_client -quiet or ncat --ssl',
 );
 
-export type Protocol = 'lines' | 'http2';
+/** `uncertified` is the main protocol of a port, from a client without the certificate that the node requires. */
+export type Protocol = 'lines' | 'http2' | 'uncertified';
 
 /** The protocols that a new connection may use. */
 export interface ProtocolOptions {
@@ -20,6 +21,8 @@ export interface ProtocolOptions {
   readonly handshakes: HandshakeQueue;
   /** Whether this port accepts HTTP/2, which is detected by its connection preface. */
   readonly acceptsHttp2: boolean;
+  /** Whether this port has anything to serve to an uncertified client. Otherwise that client is rejected here. */
+  readonly acceptsUncertified?: boolean;
   /** The ALPN protocols that this port offers in the TLS handshake. */
   readonly alpn: Alpn;
   /** How long a client may take from its first byte until its protocol is known. */
@@ -114,7 +117,8 @@ export class ProtocolSniffer implements ConnectionHandler {
     socket.on('error', ignore);
     const rejection = tls.checkClientCertificate(socket);
     const speaksHttp2 = socket.alpnProtocol === 'h2';
-    if (rejection !== undefined) {
+    if (rejection !== undefined && this.#options.acceptsUncertified) this.#onReady(socket, 'uncertified');
+    else if (rejection !== undefined) {
       if (speaksHttp2) socket.destroy();
       else socket.end(this.#formatRejection(rejection));
       socket.resume();

@@ -213,10 +213,7 @@ export class Tls {
   /** Returns the reason if the client must be rejected. */
   checkClientCertificate(socket: Socket): Failure | undefined {
     if (!this.clientAuth || certifiedNamesOf(socket) !== undefined) return undefined;
-    return failure(
-      'UNAUTHENTICATED',
-      `this node accepts only clients with a certificate of its cluster: ${describeCertificateProblem(socket)}`,
-    );
+    return clientCertificateFailure(socket);
   }
 
   /** The options for mutual TLS with a peer. Its certificate must name the node `id`, or any node if no id is given. */
@@ -285,4 +282,12 @@ export function describeTrustError({ code = '', message }: NodeJS.ErrnoException
 /** The addresses of both ends, which identify a connection on this machine. */
 function connectionKeyOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
+}
+
+/** The error for a client that has no valid certificate. */
+export function clientCertificateFailure(socket: Socket): Failure {
+  return failure(
+    'UNAUTHENTICATED',
+    `this node accepts only clients with a certificate of its cluster: ${describeCertificateProblem(socket)}`,
+  );
 }

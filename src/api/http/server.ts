@@ -3,6 +3,7 @@ import type { ClientConnection } from '../../net/client-connection.ts';
 import { TEXT_HEADERS } from '../../net/exchange.ts';
 import type { Frontend, ProtocolListener } from '../../net/frontend.ts';
 import type { Http1Exchange } from '../../net/http1-exchange.ts';
+import { clientCertificateFailure } from '../../net/tls.ts';
 import { type Address, isLoopback } from '../../wire/address.ts';
 import { acceptHttp1 } from '../http1-server.ts';
 import { Readiness } from '../readiness.ts';
@@ -19,6 +20,7 @@ const INDEX_PAGE = `/livez           200 while this process works
 `;
 
 const KEY_PATHS: readonly KeyPath[] = ['/keys', '/changes'];
+const PROBE_PATHS: readonly string[] = ['/livez', '/readyz'];
 
 /**
  * Serves health checks, metrics and read-only key access on a separate port. Its connections count towards the limits
@@ -42,14 +44,28 @@ export class HttpListener implements ProtocolListener {
   /** Resolves with the bound port. */
   listen(address: Address): Promise<number> {
     this.#listensOnLoopback = isLoopback(address.host);
-    const main = acceptHttp1(this.#server, 'HTTP', (exchange, connection) => {
-      this.#route(exchange, connection).catch(error => {
-        this.#server.log('%s failed: %O', exchange.get(':path'), error);
-        exchange.reset();
-      });
-    });
-    return this.#server.openPort(address, { alpn: 'http/1.1', main });
+    const main = acceptHttp1(this.#server, 'HTTP', this.#serve);
+    const uncertified = acceptHttp1(this.#server, 'HTTP', this.#serveOnlyProbes);
+    return this.#server.openPort(address, { alpn: 'http/1.1', main, uncertified });
   }
+
+  readonly #serve = (exchange: Http1Exchange, connection: ClientConnection): void => {
+    this.#route(exchange, connection).catch(error => {
+      this.#server.log('%s failed: %O', exchange.get(':path'), error);
+      exchange.reset();
+    });
+  };
+
+  /** A kubelet cannot present a client certificate. It gets one response, so that it cannot keep a connection. */
+  readonly #serveOnlyProbes = (exchange: Http1Exchange, connection: ClientConnection): void => {
+    exchange.response.setHeader('connection', 'close');
+    if (PROBE_PATHS.includes(targetOf(exchange).path)) {
+      this.#serve(exchange, connection);
+      return;
+    }
+    const { code, message } = clientCertificateFailure(connection.socket);
+    exchange.respond(400, TEXT_HEADERS, `${code}: ${message}\n`);
+  };
 
   async #route(exchange: Http1Exchange, connection: ClientConnection): Promise<void> {
     const method = exchange.get(':method');
@@ -59,17 +75,13 @@ export class HttpListener implements ProtocolListener {
       const message = 'the HTTP API is read-only: write keys with raftline, or over the line protocol\n';
       return exchange.respond(405, { ...TEXT_HEADERS, allow: 'GET, HEAD' }, message);
     }
-    // Strip the scheme and host that a proxy may send. The path is not normalised, since a key may contain `..`.
-    const url = (exchange.get(':path') ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
-    const queryStart = url.indexOf('?');
-    const path = queryStart === -1 ? url : url.slice(0, queryStart);
+    const { path, query } = targetOf(exchange);
     const basePath = KEY_PATHS.find(keyPath => path === keyPath || path.startsWith(`${keyPath}/`));
     if (basePath !== undefined) {
       if (this.#mayBeDnsRebinding(exchange, connection)) {
         const message = 'unknown host name, rejected to prevent DNS rebinding';
         return exchange.respond(421, TEXT_HEADERS, `${message}: use localhost or an IP address\n`);
       }
-      const query = queryStart === -1 ? '' : url.slice(queryStart + 1);
       const keyUrl = { basePath, path: path.slice(basePath.length), query };
       return this.#keyRoutes.respond(keyUrl, exchange, connection);
     }
@@ -109,4 +121,12 @@ export class HttpListener implements ProtocolListener {
   close(): void {
     this.#metrics.close();
   }
+}
+
+/** Strips the scheme and host that a proxy may send. The path is not normalised, since a key may contain `..`. */
+function targetOf(exchange: Http1Exchange): { readonly path: string; readonly query: string } {
+  const url = (exchange.get(':path') ?? '/').replace(/^https?:\/\/[^/?]*/i, '');
+  const queryStart = url.indexOf('?');
+  if (queryStart === -1) return { path: url, query: '' };
+  return { path: url.slice(0, queryStart), query: url.slice(queryStart + 1) };
 }
