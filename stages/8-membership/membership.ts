@@ -19,6 +19,7 @@ const REMOVAL_GRACE_ELECTION_TIMEOUTS = 4;
 interface CatchUpRound {
   /** The leader's last index when the round started. */
   targetIndex: number;
+  /** Ticks since the target was committed. Until then the voters are no faster, as when all disks are slow. */
   ticks: number;
   isCaughtUp: boolean;
 }
@@ -234,7 +235,7 @@ export class Membership {
     if (role !== 'leader') return;
     const { electionTicks } = this.#timing;
     for (const round of this.#pendingChange?.rounds.values() ?? []) {
-      round.ticks += 1;
+      if (commitIndex >= round.targetIndex) round.ticks += 1;
       if (round.ticks >= electionTicks) round.isCaughtUp = false;
     }
     if (commitIndex < configurationIndex) return;

@@ -79,7 +79,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   }
 
   /** Whether n4 counts as lagging after `ticks`. n4 keeps replying, while the silent n5 keeps the change pending. */
-  function waitsForN4After(ticks: number): boolean | undefined {
+  function waitsForN4After(ticks: number, { votersCommit = true } = {}): boolean | undefined {
     const fiveVoters = configurationWithVoters([...FOUR_VOTERS.voters, 'n5']);
     const node = start({ configuration: { ...fiveVoters, voters: THREE_VOTERS.voters } }).lead();
     node.propose();
@@ -87,6 +87,7 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.raft.membership.proposeChange(fiveVoters, false);
     node.propose();
     node.runReady();
+    if (votersCommit) node.acknowledge('n2');
     node.tick(ticks, ['n2', 'n4']);
     return node.raft.membership.laggingVoters?.includes('n4');
   }
@@ -124,6 +125,10 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   it('a learner that was caught up counts as lagging after an election timeout without progress', () => {
     expect(waitsForN4After(electionTicks - 1)).to.equal(false);
     expect(waitsForN4After(electionTicks)).to.equal(true);
+  });
+
+  it('a learner does not count as lagging for entries that the voters have not committed either', () => {
+    expect(waitsForN4After(electionTicks, { votersCommit: false })).to.equal(false);
   });
 
   it('a learner with the whole log is promoted only if it was heard from in the last two election timeouts', () => {
