@@ -51,7 +51,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   // ---- The cluster ----
   const clusterStatus = new ClusterStatus(context);
   const storeMemory = new StoreMemory(context);
-  const health = new Health(context);
+  const health = new Health(context, options.timing);
   const featureLevel = new ClusterFeatureLevel(context);
   const transfers = new LeadershipTransfers(context);
   const origin = new ClusterOrigin(context, random);

@@ -16,6 +16,7 @@ const NOTICE_SEVERITIES = {
   'short-history': 'warn',
   stalled: 'error',
   'member-stuck': 'warn',
+  'slow-fsync': 'warn',
   'unauthenticated-peers': 'warn',
   'credentials-not-reloaded': 'warn',
   'certificate-expiring': 'warn',

@@ -1,11 +1,16 @@
 import { expect } from 'chai';
 import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
 import { MS } from '../../sim/world/event-loop.ts';
+import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { slow } from '../shared/long.ts';
 
 /** Plays a scenario in a cluster that n1 leads, with the duration of each node's fsync. */
-function playWithDisks(fsyncsMs: readonly number[], play: (driver: ScenarioDriver) => void): void {
-  const violation = runScenario(new ScenarioDriver({ size: fsyncsMs.length }), driver => {
+function playWithDisks(
+  fsyncsMs: readonly number[],
+  play: (driver: ScenarioDriver) => void,
+  timing = DEFAULT_TIMING,
+): void {
+  const violation = runScenario(new ScenarioDriver({ size: fsyncsMs.length, timing }), driver => {
     const [leader] = driver.startWithLeader();
     driver.waitForLevel(leader);
     driver.waitForConvergence();
@@ -13,6 +18,12 @@ function playWithDisks(fsyncsMs: readonly number[], play: (driver: ScenarioDrive
     play(driver);
   });
   expect(violation?.message).to.equal(undefined);
+}
+
+/** Sends a write to n1 several times a second from now on, so that its log always has uncommitted entries. */
+function keepWriting(driver: ScenarioDriver): void {
+  driver.set(driver.node(1), '/a', 'busy');
+  driver.world.timeline.after(200 * MS, () => keepWriting(driver));
 }
 
 slow.describe('a cluster with slow disks', () => {
@@ -33,4 +44,43 @@ slow.describe('a cluster with slow disks', () => {
         );
       });
     });
+
+  it('names the slow disk in the status of its node until a leader is elected', () => {
+    playWithDisks([0, 0, 1_300], driver => {
+      const notices = () => driver.nodes.flatMap(({ process }) => process?.node.status.notices ?? []);
+      driver.world.kill(driver.node(1));
+      driver.elapse(2_000);
+      expect(notices().map(({ code }) => code)).to.deep.equal(['slow-fsync']);
+      expect(notices()[0]?.message).to.include('the disk of n3 is slow: fsync takes over 250 ms');
+      driver.waitUntil(
+        () => driver.world.leader !== undefined && notices().length === 0,
+        'the notice ends',
+        30_000,
+      );
+    });
+  });
+
+  it('promotes a learner that is as slow as the voters, while clients write', () => {
+    playWithDisks([600, 600, 600], driver => {
+      const leader = driver.node(1);
+      driver.joinLearner(leader).disk.throttleUs = 600 * MS;
+      keepWriting(driver);
+      driver.elapse(1_000);
+      const members = driver.nodes.map(({ id }) => id);
+      driver.requestOk(leader, { op: 'change-membership', members, timeout: 9_000 }, 'the promotion');
+    });
+  });
+
+  it('transfers its leadership while clients write, if the election timeout is four fsyncs', () => {
+    const timing = { ...DEFAULT_TIMING, electionTicks: (4 * 600) / DEFAULT_TIMING.tick };
+    playWithDisks(
+      [600, 600, 600],
+      driver => {
+        keepWriting(driver);
+        driver.elapse(1_000);
+        driver.requestOk(driver.node(1), { op: 'transfer-leader', timeout: 9_000 }, 'the transfer');
+      },
+      timing,
+    );
+  });
 });

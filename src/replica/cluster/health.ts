@@ -1,9 +1,11 @@
 import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../../peers/heartbeat-extensions.ts';
+import type { Timing } from '../../raft/core.ts';
 import type { Progress } from '../../raft/progress.ts';
 import { NODE_STALLED_AFTER_MS } from '../../wire/limits.ts';
 import { type Notice, notice } from '../../wire/notice.ts';
 import type { Stall } from '../../wire/status.ts';
 import type { ReplicaContext } from '../context.ts';
+import { electionTimeoutOf } from './leadership.ts';
 import { LatencyTimer, MemberTimer } from './stall-timers.ts';
 
 /** Caps the time that one sample adds, so that a pause of this process is not reported as a peer or disk stall. */
@@ -28,6 +30,8 @@ type Context = Pick<
 export class Health {
   readonly #context: Context;
   readonly #timeoutMs: number;
+  /** An election needs two fsyncs in sequence, so slower ones make it outlast the election timeout. */
+  readonly #slowFsyncMs: number;
   #sampledAt: number;
   readonly #diskTimer: LatencyTimer;
   #lastApplied = 0;
@@ -38,10 +42,11 @@ export class Health {
   #heartbeat: ExtendedHeartbeat | undefined;
   #reportedStuckMs = 0;
 
-  constructor(context: Context) {
+  constructor(context: Context, timing?: Timing) {
     this.#context = context;
     // Scale with the election timeout, which is longer for clusters with high latency.
     this.#timeoutMs = Math.max(NODE_STALLED_AFTER_MS, context.leaderTimeout);
+    this.#slowFsyncMs = electionTimeoutOf(timing) / 2;
     this.#sampledAt = context.clock.now();
     this.#diskTimer = new LatencyTimer(this.#timeoutMs);
   }
@@ -169,7 +174,17 @@ export class Health {
     return [
       ...stalls.map(message => notice('stalled', message)),
       ...peers.filter(peer => this.isStuck(peer)).map(peer => notice('member-stuck', describeStuck(peer))),
+      ...this.#slowFsyncNotices,
     ];
+  }
+
+  /** Explains why an election takes long. A stalled or full disk has a notice of its own. */
+  get #slowFsyncNotices(): readonly Notice[] {
+    const { state, storage } = this.#context;
+    const { latencyMs, isStalled } = this.#diskTimer;
+    if (state.leader !== null || latencyMs <= this.#slowFsyncMs || isStalled || storage.isFull) return [];
+    const message = `the disk of ${state.id} is slow: fsync takes over ${this.#slowFsyncMs} ms, which delays the election of a leader, so check that disk, or raise --election-timeout on every node`;
+    return [notice('slow-fsync', message)];
   }
 
   get #timeoutText(): string {

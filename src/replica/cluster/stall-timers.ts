@@ -10,7 +10,9 @@ const MAX_SNAPSHOT_RESTARTS = 2;
 export class LatencyTimer {
   readonly #timeoutMs: number;
   #awaitedItem = 0;
+  #lastDone = 0;
   #waitedMs = 0;
+  #latencyMs = 0;
   #isStalled = false;
 
   constructor(timeoutMs: number) {
@@ -20,6 +22,11 @@ export class LatencyTimer {
   /** True once an item exceeds the timeout, until the queue is empty or an item completes in time. */
   get isStalled(): boolean {
     return this.#isStalled;
+  }
+
+  /** How long the last timed item took, or the current one has waited if that is longer. */
+  get latencyMs(): number {
+    return Math.max(this.#latencyMs, this.#waitedMs);
   }
 
   /** The item that has exceeded the timeout and is not done yet, if there is one. */
@@ -34,6 +41,8 @@ export class LatencyTimer {
       return;
     }
     this.#isStalled = this.overdue !== undefined && lastDone < lastQueued;
+    if (lastDone > this.#lastDone) this.#latencyMs = this.#waitedMs;
+    this.#lastDone = lastDone;
     this.#awaitedItem = lastQueued;
     this.#waitedMs = 0;
   }

@@ -40,6 +40,21 @@ describe('the health of a replica', () => {
     expect(health.stalls).to.equal(undefined);
   });
 
+  it('a node without a leader reports a slow fsync, until a later one is fast', () => {
+    const codes = () => health.notices.map(({ code }) => code);
+    node.follow('n2');
+    pendingSyncs = 1;
+    run(1_000);
+    expect(codes(), 'with a leader').to.deep.equal([]);
+    node.state.leader = null;
+    expect(codes(), 'during the fsync').to.deep.equal(['slow-fsync']);
+    health.sample(2, 2);
+    health.sample(2, 2);
+    expect(codes(), 'after the fsync').to.deep.equal(['slow-fsync']);
+    health.sample(3, 3);
+    expect(codes(), 'after a fast fsync').to.deep.equal([]);
+  });
+
   it('a pause of the process is not a stall', () => {
     pendingSyncs = 1;
     expect(run(180_000, 60_000)).to.deep.equal([]);
