@@ -16,6 +16,8 @@ export const HEALTHY_NETWORK: NetworkConditions = { delayUs: 400, loss: 0, dupli
 /** One direction of the network between two machines. */
 export class NetworkPath {
   conditions: NetworkConditions = HEALTHY_NETWORK;
+  /** Added to the delay of every message, whatever the conditions, as between distant machines. */
+  baseDelayUs = 0;
   readonly #timeline: Timeline;
   readonly #rng: Rng;
   isCut = false;
@@ -103,7 +105,7 @@ export class NetworkPath {
   /** The delay of one message, in microseconds. */
   sampleDelay(): number {
     const { delayUs, isConstantDelay = false } = this.conditions;
-    return isConstantDelay ? delayUs : delayUs / 2 + this.#rng.exponential(delayUs);
+    return this.baseDelayUs + (isConstantDelay ? delayUs : delayUs / 2 + this.#rng.exponential(delayUs));
   }
 
   chance(probability: number): boolean {

@@ -8,12 +8,14 @@ import type { Rng } from '../core/rng.ts';
 import { NetworkPath } from '../network/network-path.ts';
 import { type LinkOptions, SimLink } from '../network/sim-link.ts';
 import { MS } from './event-loop.ts';
+import type { SlowHardware } from './hardware.ts';
 import { type NodeEvents, type NodeSettings, SimNode } from './sim-node.ts';
 
 export interface MachinesOptions
   extends Pick<LinkOptions, 'timeline' | 'onSend' | 'onArrival' | 'deliversStaleMessages' | 'hidesRefusals'> {
   readonly rng: Rng;
   readonly drift: number;
+  readonly hardware: SlowHardware | undefined;
   readonly settings: NodeSettings;
   readonly events: NodeEvents;
 }
@@ -36,7 +38,13 @@ export class Machines {
 
   path(from: string, to: string): NetworkPath {
     const name = `${from} ${to}`;
-    const path = this.#paths.get(name) ?? new NetworkPath(this.#options.timeline, this.#networkRng.fork());
+    return this.#paths.get(name) ?? this.#addPath(name);
+  }
+
+  #addPath(name: string): NetworkPath {
+    const { timeline, hardware } = this.#options;
+    const path = new NetworkPath(timeline, this.#networkRng.fork());
+    path.baseDelayUs = hardware?.linkDelayUs ?? 0;
     this.#paths.set(name, path);
     return path;
   }
@@ -62,7 +70,7 @@ export class Machines {
   }
 
   #add(self: NodeAddress, nodes: readonly NodeAddress[] | undefined): SimNode {
-    const { timeline, drift, settings, events } = this.#options;
+    const { timeline, drift, hardware, settings, events } = this.#options;
     const rng = this.#options.rng.fork();
     const node = new SimNode({
       ...settings,
@@ -75,6 +83,7 @@ export class Machines {
       queryStatus: from => this.#statusQueryFrom(from),
       events,
     });
+    node.disk.throttleUs = hardware?.fsyncsUs[this.nodes.length % hardware.fsyncsUs.length] ?? 0;
     this.nodes.push(node);
     return node;
   }

@@ -3,10 +3,12 @@ import { setThresholds } from '../../src/tuning/thresholds.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { unfinishedWorkOf } from '../checks/derived-state.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
+import { checkFailover } from '../checks/progress.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
 import { type Fault, type FaultMix, FaultSchedule } from './fault-schedule.ts';
+import { chooseSlowHardware, replicationRoundMs } from './hardware.ts';
 import { Operator, type OperatorAction } from './operator.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
 import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
@@ -15,6 +17,8 @@ import { World } from './world.ts';
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
 const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
+/** Slow hardware extends that limit by this many rounds of replication, to about a minute with fsyncs of 2 s. */
+const RECOVERY_ROUNDS = 25;
 /** A busy cluster ends its fault phase early. More seeds try more combinations than a longer run of one does. */
 const MAX_FAULT_PHASE_CALLBACKS = 40_000;
 /**
@@ -85,8 +89,11 @@ function play(
   { preemption }: Tuning,
   { duration = DEFAULT_FAULT_DURATION_MS, trace, onWorld }: SimulateOptions,
 ): SeedResult {
+  const hardware = chooseSlowHardware(seed);
+  if (hardware !== undefined) trace?.(`slow hardware: ${JSON.stringify(hardware)}`);
   const world = new World({
     seed,
+    hardware,
     size: rng.pick([3, 3, 3, 5, 5, 4, 2]),
     drift: rng.pick([0, 0.01, 0.1, 0.3]),
     deliversStaleMessages: rng.chance(0.5),
@@ -133,7 +140,9 @@ function play(
   upgrades?.finishUpgrade();
   // The recovery needs writes.
   if (isQuiet) world.addClient('c', { keys: ['/a'], maxPending: 1, meanPauseUs: 100 * MS, largeShare: 0 });
-  if (world.violation === undefined) recover(world, faultSchedule);
+  const timeoutMs = RECOVERY_TIMEOUT_MS + (hardware ? RECOVERY_ROUNDS * replicationRoundMs(hardware) : 0);
+  if (world.violation === undefined) recover(world, faultSchedule, timeoutMs);
+  if (world.violation === undefined && hardware !== undefined) checkFailover(world, timeoutMs);
   return {
     seed,
     violation: world.violation,
@@ -194,33 +203,33 @@ function addWriters(world: World, rng: Rng): void {
 }
 
 /** After all faults are repaired, the cluster must accept writes within a time limit, and all nodes must converge. */
-function recover(world: World, faultSchedule: FaultSchedule): void {
+function recover(world: World, faultSchedule: FaultSchedule, timeoutMs: number): void {
   faultSchedule.stopAndHeal();
   world.restrictClientsToMembers();
   const { lastIndex } = world.ledger;
   const areWatchersCaughtUp = () => world.watchers.every(({ isCaughtUp }) => isCaughtUp);
   const isRecovered = () =>
     world.ledger.lastIndex > lastIndex + 3 && world.isConverged && areWatchersCaughtUp();
-  world.runUntil(() => world.ledger.lastIndex > lastIndex + 3, RECOVERY_TIMEOUT_MS);
+  world.runUntil(() => world.ledger.lastIndex > lastIndex + 3, timeoutMs);
   world.stopClients();
-  if (!world.runUntil(isRecovered, RECOVERY_TIMEOUT_MS) && world.violation === undefined) {
+  if (!world.runUntil(isRecovered, timeoutMs) && world.violation === undefined) {
     world.fail(new Violation('a cluster recovers when its faults are repaired', world.description));
   }
   if (world.violation !== undefined) return;
   world.run(500);
   world.finishClients();
   world.runFinalChecks();
-  checkNothingIsLeft(world);
+  checkNothingIsLeft(world, timeoutMs);
 }
 
 /** Without clients, all work ends. Each member must then still serve a read, a write and a snapshot. */
-function checkNothingIsLeft(world: World): void {
+function checkNothingIsLeft(world: World, timeoutMs: number): void {
   const unanswered = new Set<string>();
   for (const node of world.members)
     for (const request of LAST_REQUESTS) {
       const name = `${node.id} has not served ${request.op}`;
       unanswered.add(name);
-      world.request(node, request, outcome => {
+      world.request(node, { ...request, timeout: timeoutMs / 2 }, outcome => {
         if (outcome.ok || outcome.error.code !== 'TIMEOUT') unanswered.delete(name);
       });
     }
@@ -231,5 +240,5 @@ function checkNothingIsLeft(world: World): void {
     ),
   ];
   for (let waitedMs = 0; leftovers().length > 0 && world.run(100); waitedMs += 100)
-    if (waitedMs > RECOVERY_TIMEOUT_MS) world.fail(new Violation('all work ends', leftovers().join(', ')));
+    if (waitedMs > timeoutMs) world.fail(new Violation('all work ends', leftovers().join(', ')));
 }

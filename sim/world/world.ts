@@ -31,6 +31,7 @@ import type { NetworkPath } from '../network/network-path.ts';
 import { ActivityMonitor } from './activities.ts';
 import { CURRENT_BUILD, nextBuild } from './builds.ts';
 import { MS } from './event-loop.ts';
+import type { SlowHardware } from './hardware.ts';
 import { Machines } from './machines.ts';
 import type { NodeEvents, NodeSettings, SimNode } from './sim-node.ts';
 
@@ -39,6 +40,7 @@ export interface WorldOptions extends NodeSettings {
   readonly size: number;
   /** The maximum clock drift, as a fraction. */
   readonly drift?: number;
+  readonly hardware?: SlowHardware | undefined;
   readonly deliversStaleMessages?: boolean;
   readonly hidesRefusals?: boolean;
   readonly trace?: ((line: string) => void) | undefined;
@@ -102,6 +104,7 @@ export class World {
     seed,
     size,
     drift = 0,
+    hardware,
     deliversStaleMessages = false,
     hidesRefusals = false,
     trace,
@@ -118,6 +121,7 @@ export class World {
       timeline: this.timeline,
       rng: this.rng.fork(),
       drift,
+      hardware,
       deliversStaleMessages,
       hidesRefusals,
       settings,
