@@ -9,10 +9,23 @@
 #   kubectl exec --stdin --tty raftline-0 -- raftline user set admin --all
 #   kubectl exec raftline-0 -- raftline access on
 #
-# To add nodes, first make new pods join the cluster instead of founding one. This restarts the pods one by one:
+# To upgrade, or to change the pods in any other way, hold the rollout first. Left to itself, Kubernetes may delete a pod
+# while another is down, and so lose the majority. Then release one pod at a time, and only while all are available. If a
+# step fails, repair the cluster, and repeat the loop from the pod at which it stopped (docs/guides/upgrades.md):
+#
+#   replicas=$(kubectl get statefulset/raftline --output 'jsonpath={.spec.replicas}')
+#   update_from() { kubectl patch statefulset/raftline --patch '{"spec":{"updateStrategy":{"rollingUpdate":{"partition":'$1'}}}}'; }
+#   update_from $replicas
+#   kubectl set image statefulset/raftline raftline=IMAGE
+#   for pod in $(seq $((replicas - 1)) -1 0); do
+#     kubectl wait statefulset/raftline --for "jsonpath={.status.availableReplicas}=$replicas" --timeout 15m &&
+#       update_from $pod && kubectl rollout status statefulset/raftline --timeout 15m || break
+#   done
+#
+# To add nodes, first make new pods join the cluster instead of founding one. Follow the steps of an upgrade, with the first
+# of these commands in place of `set image`. Then run the second:
 #
 #   kubectl set env statefulset/raftline RAFTLINE_NODES- RAFTLINE_JOIN=raftline:7001 'RAFTLINE_ADVERTISE=$(RAFTLINE_ID).raftline-nodes:7001'
-#   kubectl rollout status statefulset/raftline
 #   kubectl scale statefulset/raftline --replicas 5
 #
 # To remove the last node, take it out of the cluster first, or it still counts towards the majority. Its volume stays
@@ -80,9 +93,11 @@ metadata:
 spec:
   serviceName: raftline-nodes
   replicas: 3
-  # They need each other to become ready, so they start together. Upgrades still go one by one.
+  # They need each other to become ready, so they start together. With this policy, a rollout may not notice that a pod
+  # with a lower number is down, and the disruption budget does not apply to rollouts. So upgrade with the steps above.
   podManagementPolicy: Parallel
-  # A restarted node is ready once it has caught up. If it stalls within this time, the rollout stops too.
+  # A restarted node is ready once it has caught up, and available once it has stayed ready for this long. The steps above
+  # wait for that. Some versions of Kubernetes do not (https://github.com/kubernetes/kubernetes/issues/119234).
   minReadySeconds: 30
   selector:
     matchLabels: { app: raftline }
@@ -130,12 +145,13 @@ spec:
           ports:
             - { name: raftline, containerPort: 7001 }
             - { name: http, containerPort: 7080 }
-          # With TLS, add `scheme: HTTPS` to each probe.
+          # With TLS, add `scheme: HTTPS` to each probe. They need no certificate, even with --tls-client-auth.
+          # A pod joins the Service only after its startup and readiness probes have passed, so both run every second.
           # A large log takes a while to read: ten minutes.
           startupProbe:
             httpGet: { path: /livez, port: http }
-            periodSeconds: 5
-            failureThreshold: 120
+            periodSeconds: 1
+            failureThreshold: 600
           livenessProbe:
             httpGet: { path: /livez, port: http }
             timeoutSeconds: 5
@@ -144,7 +160,9 @@ spec:
             httpGet: { path: /readyz, port: http }
             # The node takes up to two seconds to try a linearizable read.
             timeoutSeconds: 3
-            periodSeconds: 5
+            periodSeconds: 1
+            # No node is ready during an election, which should not empty the Service.
+            failureThreshold: 15
           # Node.js sizes its heap by the limit, and a node accepts data until that heap is full. With a lower request, the
           # pod could be placed where that memory does not exist, and be evicted.
           resources:

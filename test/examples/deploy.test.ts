@@ -64,6 +64,13 @@ describe('the files for deploying a node', () => {
     }
   });
 
+  it('a pod joins the Service within seconds of being ready, and has ten minutes to start', () => {
+    const { spec } = parseAllDocuments(read('deploy/kubernetes.yaml')).at(-1)?.toJS() ?? {};
+    const [{ startupProbe, readinessProbe }] = spec.template.spec.containers;
+    expect(startupProbe.periodSeconds + readinessProbe.periodSeconds).to.be.at.most(2);
+    expect(startupProbe.periodSeconds * startupProbe.failureThreshold).to.be.at.least(600);
+  });
+
   long.it('systemd accepts the unit file', function () {
     if (spawnSync('systemd-analyze', ['--version']).status !== 0) skip(this, 'needs systemd-analyze');
     const home = mkdtempSync(join(tmpdir(), 'raftline-unit-'));

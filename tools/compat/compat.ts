@@ -16,6 +16,7 @@ import { coredns } from './coredns.ts';
 import { differential } from './differential.ts';
 import { failover, go } from './go-client.ts';
 import { kubernetes } from './kubernetes.ts';
+import { kubernetesRollout } from './kubernetes-rollout.ts';
 import { kubernetesStorage } from './kubernetes-storage.ts';
 import { migration } from './migration.ts';
 import { etcd3 } from './node-client.ts';
@@ -36,6 +37,7 @@ const TEST_CASES: readonly (CompatCase | Judge)[] = [
   vault,
   failover,
   kubernetesStorage,
+  kubernetesRollout,
   differential,
   migration,
   robustness,

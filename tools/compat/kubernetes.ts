@@ -46,7 +46,9 @@ const DEPLOYMENT = {
 };
 
 /** Our example manifest for running raftline on Kubernetes. */
-const RAFTLINE_MANIFEST = fileURLToPath(new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url));
+export const RAFTLINE_MANIFEST = fileURLToPath(
+  new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url),
+);
 
 /** Kubernetes stores events with a lease, so this event expires. */
 const EVENT = {
@@ -199,5 +201,5 @@ export async function startControlPlane(
     await stop();
     throw error;
   }
-  return { kubectl, stop };
+  return { kubectl, kubeconfig: config, stop };
 }
