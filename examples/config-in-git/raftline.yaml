@@ -1,6 +1,7 @@
 # The example of docs/guides/config-in-git.md. Replace each RECIPIENT here, and each TOKEN in the other files.
+name: shop
 schema: schema.json
-encrypt: ['*password', '*Password', '*PASSWORD', '*Token', '*_TOKEN']
+encrypt: ['*password', '*Password', '*PASSWORD', '*_TOKEN', mailToken]
 layers:
   /shop/common/:
     file: common.yaml

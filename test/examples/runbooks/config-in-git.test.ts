@@ -1,9 +1,10 @@
 import { execFile, spawnSync } from 'node:child_process';
-import { appendFileSync, cpSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { appendFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
 import { PACKAGE } from '../../../src/wire/version.ts';
+import { TestCertificates } from '../../shared/certificates.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM, type RunResult } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
@@ -18,7 +19,13 @@ const SECRET = 'plain-secret';
 
 long.describe('the guide to configuration in git', function () {
   this.timeout(600_000);
-  const cluster = TestCluster.forEachTest({ nodes: 3 });
+  const cluster = TestCluster.forEachTest();
+  let certificates: TestCertificates;
+
+  before(async () => {
+    certificates = await TestCertificates.make();
+  });
+  after(() => certificates.remove());
 
   const pathOf = (name: string) => join(cluster.path('repository'), name);
   const append = (name: string, line: string) => appendFileSync(pathOf(name), `${line}\n`);
@@ -31,16 +38,16 @@ long.describe('the guide to configuration in git', function () {
 
   function attempt(line: string, user = 'me', input = '') {
     const env = {
-      PATH: process.env.PATH,
+      PATH: cluster.temporaryDirectory + delimiter + process.env.PATH,
       HOME: cluster.temporaryDirectory,
       PROGRAM,
       RAFTLINE_ADDRESS: cluster.addresses.join(),
+      RAFTLINE_TLS_CA: certificates.path('ca.crt'),
       RAFTLINE_USER: user,
       RAFTLINE_PASSWORD: PASSWORD,
     };
-    const script = `raftline() { node "$PROGRAM" "$@"; }; ${line}`;
     return new Promise<RunResult>(resolve => {
-      const child = execFile('sh', ['-c', script], { cwd: pathOf(''), env }, (_, out, err) =>
+      const child = execFile('sh', ['-c', line], { cwd: pathOf(''), env }, (_, out, err) =>
         resolve({ status: child.exitCode, out, err }),
       );
       child.stdin?.on('error', () => {}).end(input);
@@ -52,28 +59,45 @@ long.describe('the guide to configuration in git', function () {
     const { status, out, err } = await attempt(line, user, input);
     expect(status, `${line}: ${err}`).to.equal(0);
     expect(err, line).not.to.include('warning');
-    if (!line.startsWith('raftline render')) expect(out + err, line).not.to.include(SECRET);
+    if (!/^raftline (render|secrets decrypt)/.test(line)) expect(out + err, line).not.to.include(SECRET);
     return out.trim();
   }
 
-  /** The command and the user of a job in the example's workflow. */
+  /** The command and the user of a job in the example's workflow. It trusts only the CA that the workflow names. */
   function job(name: string): [string, string] {
-    const { run, env } = parse(readFileSync(pathOf('.github/workflows/config.yml'), 'utf8')).jobs[
-      name
-    ].steps.at(-1);
-    return [run, env.RAFTLINE_USER];
+    const workflow = parse(readFileSync(pathOf('.github/workflows/config.yml'), 'utf8'));
+    const { run, env } = workflow.jobs[name].steps.at(-1);
+    // Like actions/checkout, this makes a shallow clone.
+    const checkout = 'rm -rf ~/runner && git clone --quiet --depth 1 "file://$PWD" ~/runner && cd ~/runner';
+    return [`${checkout} && RAFTLINE_TLS_CA=${workflow.env.RAFTLINE_TLS_CA} ${run}`, env.RAFTLINE_USER];
   }
 
+  /** The hook is tested once, and skipped here to save a process for each commit. */
+  const openPullRequest = () => sh('git checkout -B change && git add . && git commit --no-verify -m change');
+  const mergePullRequest = () => sh('git checkout main && git merge --no-ff --no-edit change');
+
   async function merge() {
-    await sh('git add . && git commit -m change');
+    await openPullRequest();
+    await mergePullRequest();
     await sh(...job('deploy'));
   }
 
-  it('its commands and its workflow run on three nodes with access control, without a warning', async function () {
+  async function expectResult(run: Promise<RunResult>, expectedStatus: number, text: string) {
+    const { status, err } = await run;
+    expect(err).to.include(text);
+    expect(status, err).to.equal(expectedStatus);
+  }
+
+  it('its commands, hook and workflow run on three nodes with TLS and access control', async function () {
     if (spawnSync('git', ['--version']).error !== undefined) skip(this, 'needs git');
+    cluster.connect = address => certificates.connect(address);
+    await cluster.bootstrapPinned(3, id => ({ security: certificates.security(id) }));
+    writeFileSync(cluster.path('raftline'), '#!/bin/sh\nexec node "$PROGRAM" "$@"\n', { mode: 0o755 });
     cpSync(join(PACKAGE.directory, 'examples/config-in-git'), pathOf(''), { recursive: true });
-    await sh('git init --quiet && git config user.name test && git config user.email test@example.com');
-    await cluster.launch('user', 'set', 'me', '--all').finish(PASSWORD);
+    await sh('git init -b main && git config user.name test && git config user.email test@example.com');
+    await cluster
+      .launch('user', 'set', 'me', '--all', '--tls-ca', certificates.path('ca.crt'))
+      .finish(PASSWORD);
     await sh('raftline access on');
     let [recipient, render] = ['', ''];
     const production = async () => parse(await sh(render, 'shop'));
@@ -83,22 +107,32 @@ long.describe('the guide to configuration in git', function () {
         recipient = await sh(steps.next());
         replace('raftline.yaml', '[RECIPIENT]', `[${recipient}]`);
       }
-      for (const name of ENVIRONMENTS)
-        replace(`${name}.yaml`, 'TOKEN', await sh(steps.next(), '', `${SECRET}-${name}\n`));
+      for (const name of ENVIRONMENTS) await sh(steps.next(), '', `${SECRET}-${name}\n`);
       await sh(steps.next());
       render = steps.next();
     });
     await follow('Review and merge', async steps => {
       for (let count = 0; count < 6; count += 1) await sh(steps.next(), 'me', PASSWORD);
-      await sh(`RAFTLINE_PASSWORD= ${steps.next()}`);
+      await sh(steps.next());
+      await sh(steps.next());
+      append('canary.yaml', `mailToken: ${SECRET}`);
+      await sh('git add .');
+      replace('canary.yaml', /mailToken.*\n/, '');
+      await expectResult(attempt('git commit -m first'), 1, 'canary.yaml:2: /shop/canary/mailToken matches');
+      await sh('RAFTLINE_PASSWORD= git commit --all -m first && git clone . ~/old-checkout');
       expect((await attempt('raftline apply /shop/canary/', 'shop')).err).to.include(
         'add /.raftline-apply/shop/canary/',
       );
     });
     await follow('Add or change a secret', async steps => {
-      append('production.yaml', steps.quote('mailToken', { TOKEN: await sh(steps.next(), '', SECRET) }));
+      append('production.yaml', steps.quote('mailToken'));
+      await sh(steps.next(), '', SECRET);
+      expect(await sh(steps.next(), '')).to.equal(SECRET);
+      await openPullRequest();
       expect(await sh(...job('review'))).to.include('+ mailToken: (sensitive)');
-      await merge();
+      await mergePullRequest();
+      await sh(...job('deploy'));
+      await expectResult(attempt('cd ~/old-checkout && raftline apply'), 1, 'which this checkout lacks');
       const db = { port: 5432, host: 'pg.production.internal', password: `${SECRET}-production` };
       expect(await production()).to.deep.equal({ pageSize: 20, db, mailToken: SECRET });
     });
@@ -106,7 +140,7 @@ long.describe('the guide to configuration in git', function () {
       const line = steps.quote('pageSize');
       append('canary.yaml', line);
       await merge();
-      expect(parse(await sh(steps.next(), 'shop'))).to.include({ pageSize: 50 });
+      expect(parse(await sh(`${render} /shop/canary/`, 'shop'))).to.include({ pageSize: 50 });
       replace('canary.yaml', line, '');
       append('production.yaml', line);
       await merge();
@@ -133,11 +167,37 @@ long.describe('the guide to configuration in git', function () {
       await sh(steps.next());
       replace('raftline.yaml', old, recipient);
       await sh(steps.next(), '');
+      await openPullRequest();
       expect((await attempt(...job('review'))).out).to.include('(policy) recipients');
+      await mergePullRequest();
       expect(await attempt(...job('deploy'))).to.include({ status: 4 });
-      expect((await attempt(steps.next())).err).to.include('a recipient is dropped');
+      await expectResult(attempt(steps.next()), 0, 'a recipient is dropped');
       expect(await production()).to.include({ pageSize: 50, mailToken: SECRET });
       expect(await attempt(render.replace('production.key', 'old.key'))).to.include({ status: 2 });
+    });
+    await follow('Remove a layer', async steps => {
+      replace('raftline.yaml', / {2}\/shop\/staging\/:\n( {4}.*\n)+/, '');
+      await openPullRequest();
+      await expectResult(attempt(...job('review')), 0, 'warning: /shop/staging/ has left');
+      await mergePullRequest();
+      await expectResult(attempt(...job('deploy')), 0, 'warning: /shop/staging/ has left');
+      expect(await sh(steps.next())).to.include('- db/host: pg.staging.internal');
+      expect(await attempt('raftline get /shop/staging/db/host')).to.include({ status: 1 });
+    });
+    await follow('Several services', async steps => {
+      const { encrypt } = parse(readFileSync(pathOf('raftline.yaml'), 'utf8'));
+      const manifest = `name: billing\nencrypt: ${JSON.stringify(encrypt)}\nlayers:\n`;
+      const apply = 'cd ~/billing && raftline apply';
+      mkdirSync(cluster.path('billing'));
+      // The guide's patterns must not take this switch for a secret.
+      cluster.write('billing/app.yaml', 'serviceAccount:\n  automountServiceAccountToken: false\n');
+      cluster.write('billing/raftline.yaml', `${manifest}  /shop/common/: { file: app.yaml }`);
+      await expectResult(attempt(apply), 1, '/shop/common/ was last applied by the manifest named "shop"');
+      cluster.write(
+        'billing/raftline.yaml',
+        `${manifest}  /billing/: { file: app.yaml, ${steps.quote('partial')} }`,
+      );
+      await sh(apply);
     });
     await follow('Move an existing prefix over', async steps => {
       const legacy = { size: 5, db: { host: 'old', password: SECRET } };
@@ -149,13 +209,14 @@ long.describe('the guide to configuration in git', function () {
         'raftline.yaml',
         `  /shop/legacy/: { file: legacy.yaml, schema: null, recipients: [${recipient}] }`,
       );
-      replace('legacy.yaml', steps.quote('(sensitive'), await sh(steps.next()));
+      await sh(steps.next());
       await sh(steps.next());
       await sh(steps.next());
       expect(
         parse(await sh('raftline render /shop/legacy/ --format yaml --identity ~/new.key')),
       ).to.deep.equal(legacy);
     });
+    await merge();
     expect(await sh(...job('deploy'))).to.equal('the store is up to date, and nothing was written');
   });
 });

@@ -1,5 +1,6 @@
 # Shows the diff of each pull request, and applies each merge. The runner must be able to reach the cluster.
 #
+# Commit the cluster's ca.crt, which is public, beside raftline.yaml. The jobs log in only over TLS.
 # Variables: RAFTLINE_ADDRESS, and RAFTLINE_TARBALL with the URL of a release's raftline-VERSION.tgz.
 # Secrets: REVIEWER_PASSWORD in the repository, and DEPLOYER_PASSWORD in the environment "config". Restrict that
 # environment to the branch main, so that a pull request cannot use its password.
@@ -15,6 +16,7 @@ permissions:
 
 env:
   RAFTLINE_ADDRESS: ${{ vars.RAFTLINE_ADDRESS }}
+  RAFTLINE_TLS_CA: ca.crt
   TARBALL: ${{ vars.RAFTLINE_TARBALL }}
 
 jobs:
@@ -26,7 +28,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 24
-      - run: npm install --global "$TARBALL"
+      - run: npm install --global --allow-remote=all "$TARBALL"
       - run: raftline apply --dry-run
         env:
           RAFTLINE_USER: reviewer
@@ -45,7 +47,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 24
-      - run: npm install --global "$TARBALL"
+      - run: npm install --global --allow-remote=all "$TARBALL"
       - run: raftline apply -m "$(git log -1 --format='%h %s')"
         env:
           RAFTLINE_USER: deployer
