@@ -1,5 +1,6 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
 import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/config/apply/tokens.ts';
+import { isSwitch } from '../../src/config/secrets.ts';
 import { type ConfigNode, isBlank, Literal } from '../../src/document/tree.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
@@ -79,13 +80,16 @@ function whyNotStorable(key: string, value: string): string | undefined {
   }
 }
 
-export function describeFault({ prefix, recipients }: Layer, { key, code }: SecretFault): string {
+export function describeFault({ prefix, recipients, encrypt }: Layer, { key, code }: SecretFault): string {
+  const pattern = encrypt.find(text => isSecretKey({ prefix, encrypt: [text] }, key));
+  if (code === 'switch')
+    return `${key} matches "encrypt", but is a switch, which a token would turn into a string; narrow the pattern ${pattern}`;
   if (recipients.length === 0)
     return `${key} is a secret, but ${prefix} has no recipients; give it some, or move the secret to a layer that has them`;
   const token = `the token from raftline secrets encrypt ${quoteForShell(key)}`;
   switch (code) {
     case 'plain':
-      return `${key} matches "encrypt", but is not a token; replace it with ${token}`;
+      return `${key} matches "encrypt", but is not a token; narrow the pattern ${pattern} if it is no secret, or else replace it with ${token}`;
     case 'blank':
       return `${key} is a blank secret; use ${token}, or if there is none, remove it or write null in YAML or JSON`;
     case 'damaged':
@@ -126,6 +130,10 @@ function checkInheritedSecrets(file: LayerFile, bases: readonly SourceFile[], pr
       const key = file.prefix + path;
       const isPlain = typeof node === 'string' ? !isToken(node) : node instanceof Literal;
       if (!isPlain || !isSecretKey(file, key) || later.some(source => overrides(source, path))) continue;
+      if (isSwitch(base.texts.get(path) ?? '')) {
+        problems.add(locate(base, path), describeFault(file, { key, code: 'switch' }));
+        continue;
+      }
       const kind = node === '' || isBlank(node) ? 'blank' : 'plain';
       problems.add(
         locateKey(file, key),

@@ -34,8 +34,9 @@ const CREDENTIAL_NAME =
   /(?:secret|token|credentials?|(?:api|access|secret|private|signing|encryption|license)key)$/;
 /** Names such as `existingSecret` and `imagePullSecret` refer to a secret that is stored elsewhere. */
 const REFERENCE_NAME = /existing|(?:pull|tls|certs?|certificates?|ca|custom|external)secret$/;
-/** A switch, or a reference such as `${PASSWORD}` or `{{ .Values.password }}`. */
-const NO_CREDENTIAL = /^(?:true|false|yes|no|on|off|\$\{.*\}|\{\{.*\}\})$/i;
+const SWITCH = /^(?:true|false|yes|no|on|off)$/i;
+/** A reference such as `${PASSWORD}` or `{{ .Values.password }}`. */
+const REFERENCE = /^(?:\$\{.*\}|\{\{.*\}\})$/;
 const CREDENTIAL_TEXT =
   /-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----|AGE-SECRET-KEY-|:\/\/[^\s/:@]{0,200}:[^\s/@${]{1,200}@/;
 
@@ -184,9 +185,13 @@ export function* secretsOf(
   else for (const leaf of eachLeafOf(key, value)) if (isSecret(relevant, leaf)) yield leaf;
 }
 
+export function isSwitch(text: string): boolean {
+  return SWITCH.test(text);
+}
+
 /** Whether the name or the text of a leaf suggests a password, a token or a private key. */
 export function looksSecret({ key, text }: ValuePart): boolean {
-  if (isBlankText(text) || isCiphertext(text) || NO_CREDENTIAL.test(text)) return false;
+  if (isBlankText(text) || isCiphertext(text) || isSwitch(text) || REFERENCE.test(text)) return false;
   if (CREDENTIAL_TEXT.test(text)) return true;
   const name = key
     .slice(key.lastIndexOf('/') + 1)

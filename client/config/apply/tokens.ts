@@ -1,5 +1,5 @@
 /* Creates, checks and decrypts the tokens in the files of `apply`. */
-import { ciphertextsOf, leavesOf } from '../../../src/config/secrets.ts';
+import { ciphertextsOf, isSwitch, leavesOf } from '../../../src/config/secrets.ts';
 import {
   type EncryptionPolicy,
   encryptsKey,
@@ -17,7 +17,7 @@ const TOKEN_FRAGMENT = /^encrypted:[\da-f]+$|encrypted:[\da-f]{8}:|YWdlLWVuY3J5c
 
 export interface SecretFault {
   readonly key: string;
-  readonly code: 'plain' | 'blank' | 'damaged' | 'other-recipients' | 'other-scope';
+  readonly code: 'plain' | 'switch' | 'blank' | 'damaged' | 'other-recipients' | 'other-scope';
 }
 
 export async function createToken(
@@ -49,7 +49,8 @@ export function resolveTokens(
   // Nodes accept these two texts anywhere, but a real null has no key, so they would become the password.
   if ((value === 'null' || value === '{}') && isSecretKey(policy, key)) faults.set(key, 'plain');
   for (const part of plainParts([policy], key, resolved))
-    if (!faults.has(part.key)) faults.set(part.key, part.text === '' ? 'blank' : 'plain');
+    if (!faults.has(part.key))
+      faults.set(part.key, part.text === '' ? 'blank' : isSwitch(part.text) ? 'switch' : 'plain');
   return { value: resolved, faults: [...faults].map(([key, code]) => ({ key, code })) };
 }
 

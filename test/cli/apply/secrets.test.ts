@@ -102,6 +102,17 @@ describe(
       }
     });
 
+    for (const file of ['common.yaml', 'canary.yaml'])
+      it(`the advice for a switch in ${file} is to narrow the pattern that matches it`, async () => {
+        repo.write({ [file]: 'serviceAccount:\n  automountServiceAccountToken: false\n' });
+        repo.replace('raftline.yaml', "'*password'", "'*password', '*Token'");
+        const { status, err } = await repo.run(['apply', '--check']);
+        expect(err)
+          .to.include('narrow the pattern *Token')
+          .and.not.match(/secrets encrypt|recipients/);
+        expect(status).to.equal(2);
+      });
+
     it('the hint for a plain secret has its key as one argument', async () => {
       repo.write({ 'canary.yaml': 'Main Database:\n  password: plain\n$(echo a)password: plain\n' });
       expect((await repo.run(['apply', '--check'])).err)
