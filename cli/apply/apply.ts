@@ -37,7 +37,7 @@ import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems, warn } from './problems.ts';
 import { describeRecipientChanges } from './recipients.ts';
-import { checkSchemas } from './schema-checks.ts';
+import { checkSchemas, describeUntypedJson } from './schema-checks.ts';
 import {
   hasFile,
   type SelectedLayer,
@@ -196,7 +196,8 @@ function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
 }
 
 function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
-  for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
+  for (const warning of [...file.source.warnings, ...describeUntypedJson(file, keys)])
+    warn(`${file.source.path}: ${warning}`);
   for (const warning of describeLikelySecrets(file, keys)) warn(warning);
 }
 

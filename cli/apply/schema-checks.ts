@@ -14,9 +14,11 @@ import { keyViewOf } from '../../src/state/validate.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { schemaOf } from '../changes/schemas.ts';
+import { describeJsonProperties } from '../files/json-properties.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
+import { formatOf } from './source-file.ts';
 
 type Values = ReadonlyMap<string, string>;
 /** The names that lead to a member. A number is an index. */
@@ -99,6 +101,19 @@ export function ruleBrokenBy(text: string, { policy }: Layer, place: Place): Bro
 export function hasDeclaredType({ policy }: Layer, place: Place): boolean {
   if (policy.schema === undefined) return false;
   return shapeAtPlace(schemaOf({ ...policy, isStandard: true }).shape, place).types !== undefined;
+}
+
+/** Warns of those of these keys that are JSON in a properties file, and have no type. */
+export function describeUntypedJson(
+  { file, prefix, policy, values }: LayerFile,
+  keys: readonly string[],
+): string[] {
+  if (formatOf(file) !== 'properties') return [];
+  const shape = policy.schema === undefined ? undefined : schemaOf({ ...policy, isStandard: true }).shape;
+  return describeJsonProperties(
+    keys.map(key => [key.slice(prefix.length), values.get(key) ?? '']),
+    shape,
+  );
 }
 
 function shapeAtPlace(root: SchemaShape, place: Place): SchemaShape {

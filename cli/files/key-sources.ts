@@ -14,6 +14,7 @@ import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { consulItems, type ExportedItem, etcdItems, lineItems, objectItems } from './exported-items.ts';
 import { formatTruncatedList, SettingsError } from './formats/tree.ts';
 import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
+import { describeJsonProperties } from './json-properties.ts';
 import { readKeyFiles } from './key-directory.ts';
 import { RepeatableInput } from './repeatable-input.ts';
 import {
@@ -215,6 +216,8 @@ async function readSettings(
         documents,
         warn: message => warnings.add(message),
       });
+      if (format === 'properties')
+        for (const warning of describeJsonProperties(settings, destination.shape)) warnings.add(warning);
       const lowerCase = format === 'env' ? [...settings.keys()].filter(path => /[a-z]/.test(path)) : [];
       if (lowerCase.length > 0)
         warnings.add(
