@@ -190,6 +190,20 @@ describe(
       },
     );
 
+    it('guesses before a password is cached do not count against its later logins', () => {
+      const cache = new PasswordCache(new VerifiedPasswords(() => access));
+      const user = { login: 1, hash: 'hash' };
+      const right = fingerprintOf('right', user.hash);
+      const guess = () => {
+        for (let n = 0; n < 20; n += 1) cache.lookUp(user, fingerprintOf(`${n}`, user.hash), 'host', 0);
+      };
+      guess();
+      cache.add(user, right, 'host');
+      expect(cache.lookUp(user, right, 'host', 0)).to.equal(true);
+      guess();
+      expect(cache.lookUp(user, right, 'host', 0), 'after guesses that count').to.equal(false);
+    });
+
     it('guesses from many addresses share a rate limit, which exempts addresses the user has logged in from', () => {
       const cache = new PasswordCache(new VerifiedPasswords(() => access));
       const user = { login: 1, hash: 'hash' };

@@ -3,8 +3,10 @@ import { expect } from 'chai';
 import { currentPlatform } from '../../../client/platform.ts';
 import { Account } from '../../../src/memory/ledger.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
+import { VerifiedPasswords } from '../../../src/net/verified-passwords.ts';
 import { Outbox } from '../../../src/peers/outbox.ts';
 import { dialLines } from '../../../src/peers/outgoing-lines.ts';
+import { PasswordSharing } from '../../../src/peers/password-sharing.ts';
 import type { PeerLink } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -103,6 +105,30 @@ describe(
       await eventually('it is down', () => downCount === 1);
       expect(wasUpBefore).to.equal(true);
       expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(false);
+    });
+
+    it('a peer gets passwords only after it has asked for them, since 0.8.0 would drop the link', async () => {
+      const sharing = new PasswordSharing(new VerifiedPasswords(() => undefined), undefined);
+      const share = () => sharing.send(link as PeerLink, '127.0.0.1:7001', [['hash', 'fingerprint']]);
+      /** Shares a password before and after the peer's welcome, and then lets the peer restart. */
+      async function countReceived(welcome: string): Promise<number> {
+        link?.redial();
+        await waitForHandshake();
+        share();
+        sockets.at(-1)?.write(`${welcome}\n`);
+        await eventually('it is up', () => link?.isUp);
+        share();
+        await advance(50);
+        const received = lines.splice(0).filter(line => line.includes('fingerprint'));
+        sockets.at(-1)?.destroy();
+        await advance(5);
+        return received.length;
+      }
+      expect({
+        old: await countReceived('{"ok":true,"receipts":true}'),
+        upgraded: await countReceived('{"ok":true,"receipts":true,"passwords":true}'),
+        rolledBack: await countReceived('{"ok":true,"receipts":true}'),
+      }).to.deep.equal({ old: 0, upgraded: 1, rolledBack: 0 });
     });
 
     it('a link reconnects after its connection is lost', async () => {

@@ -1,11 +1,17 @@
+import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { Account } from '../../../src/memory/ledger.ts';
 import { Security } from '../../../src/net/security.ts';
+import { TLS_HANDSHAKE } from '../../../src/net/tls.ts';
 import { fingerprintOf, VerifiedPasswords } from '../../../src/net/verified-passwords.ts';
+import { dialLines } from '../../../src/peers/outgoing-lines.ts';
 import { PasswordSharing } from '../../../src/peers/password-sharing.ts';
 import { systemPlatform } from '../../../src/ports/platform.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
@@ -73,6 +79,21 @@ describe('the passwords message', () => {
       remote: isAccepted(message, undefined, REMOTE),
       atNodeWithSecret: isAccepted(message, SECRET, '127.0.0.1'),
     }).to.deep.equal({ local: true, remote: false, atNodeWithSecret: false });
+  });
+
+  it('is due once for a password, however many clients log in with it', () => {
+    const { passwords } = createNode();
+    const announced: unknown[] = [];
+    passwords.onVerified = entry => announced.push(entry);
+    for (let login = 0; login < 3; login += 1) passwords.add('hash', fingerprint);
+    expect(announced).to.deep.equal([['hash', fingerprint]]);
+  });
+
+  it('reaches another machine over TLS, without a secret', () => {
+    const [header] = sent(undefined, REMOTE, { isEncrypted: true });
+    const { passwords, sharing } = createNode();
+    sharing.receive(header, { remoteAddress: REMOTE, encrypted: true } as Any);
+    expect(passwords.matches('hash', fingerprint)).to.equal(true);
   });
 
   it('is ignored if it is malformed', () => {
@@ -218,6 +239,32 @@ describe('verified passwords over TLS', () => {
     certificates = await TestCertificates.make();
   });
   after(() => certificates.remove());
+
+  slow.it('a link that has fallen back to plaintext does not count as encrypted', async () => {
+    const peer = createServer(socket =>
+      socket
+        .on('error', () => {})
+        .once('data', data =>
+          data[0] === TLS_HANDSHAKE ? socket.end('{"ok":false}\n') : socket.write('{"ok":true}\n'),
+        ),
+    );
+    await once(peer.listen(0, '127.0.0.1'), 'listening');
+    const security = certificates.security('n1', { isOptional: true });
+    const link = dialLines({ platform: systemPlatform, security })(
+      { id: 'n2', address: `127.0.0.1:${(peer.address() as AddressInfo).port}` },
+      { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
+      { onUp() {}, onDown() {}, onReply() {} },
+      new Account(1_048_576),
+    );
+    try {
+      expect(link.isEncrypted, 'in its first attempt').to.equal(true);
+      await eventually('it is up', () => link.isUp);
+      expect(link.isEncrypted).to.equal(false);
+    } finally {
+      link.close();
+      await once(peer.close(), 'close');
+    }
+  });
 
   for (const transport of ['lines', 'grpc'] as const)
     long.it(`a restarted node gets them over ${transport}, and hashes nothing`, async () => {
