@@ -2,6 +2,8 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
+import { createToken } from '../../../client/config/apply/tokens.ts';
+import { Identity } from '../../../client/encryption/identity.ts';
 import { applyAround } from './apply.ts';
 import {
   type Document,
@@ -164,6 +166,16 @@ const set: Writer = async (team, layer) => {
   return { isQuiet, named: [layer + path] };
 };
 
+/** Readers get the secret of a token that is pasted into `set`. */
+const setToken: Writer = async (team, layer) => {
+  const [key, secret] = [`${layer}db/password`, randomSecret(team.rng)];
+  const { recipients = [] } = (await team.client.policies()).find(({ prefix }) => prefix === layer) ?? {};
+  const { isQuiet } = await team.change('set', key, await createToken(secret, recipients, false));
+  const stored = (await team.client.get(key)).value ?? '';
+  expect(await new Identity(team.identity).decrypt(key, stored)).to.equal(secret);
+  return { isQuiet, named: [key] };
+};
+
 const update: Writer = async (team, layer) => {
   const values = new Map([
     ['mail/password', randomSecret(team.rng)],
@@ -241,6 +253,7 @@ export const WRITERS = {
   rearrangeList,
   edit,
   set,
+  setToken,
   update,
   move,
   promote,
