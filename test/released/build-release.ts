@@ -1,0 +1,31 @@
+import { execFile } from 'node:child_process';
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { promisify } from 'node:util';
+import type { connect } from '../../client/client.ts';
+import { PACKAGE } from '../../src/wire/version.ts';
+import { installPackages } from '../shared/npm.ts';
+import { skip } from '../shared/skip.ts';
+
+const run = promisify(execFile);
+
+/** The program and the client library of one version. */
+export interface Build {
+  readonly program: string;
+  readonly connect: typeof connect;
+}
+
+/** Builds a commit of this repository in a new directory, with the packages of its own lock file. */
+export async function buildRelease(test: Mocha.Context, commit: string, directory: string): Promise<Build> {
+  const archive = join(directory, 'source.tar');
+  mkdirSync(directory);
+  await run('git', ['archive', '--output', archive, commit], { cwd: PACKAGE.directory }).catch(() =>
+    skip(test, 'needs a git clone with its whole history'),
+  );
+  await run('tar', ['-xf', archive], { cwd: directory });
+  installPackages(test, directory, ['--ignore-scripts', '--include=dev']);
+  await run('npm', ['run', 'prepack'], { cwd: directory });
+  const library = await import(pathToFileURL(join(directory, 'dist/client/client.js')).href);
+  return { program: join(directory, 'dist/raftline.cjs'), connect: library.connect };
+}
