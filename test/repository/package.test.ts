@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import {
   cpSync,
@@ -12,10 +12,13 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join, normalize } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { generateKeyPair } from '../../client/encryption/age.ts';
@@ -29,6 +32,7 @@ import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
+const INSTALLATION_GUIDE = readFileSync(join(root, 'docs/guides/installation.md'), 'utf8');
 /** The other packages that the examples and the documentation use. They are installed together to save time. */
 const EXAMPLE_DEPENDENCIES = [
   'vitest@5.1.2',
@@ -46,9 +50,9 @@ function run(command: string, args: readonly string[], cwd: string) {
 
 /** The arguments with which the manual installs from git, for a local repository. */
 function documentedInstall(repository: string, branch = ''): string[] {
-  const page = readFileSync(join(root, 'docs/guides/installation.md'), 'utf8');
   const [, flags = ''] =
-    new RegExp(`npm install ([^\`]*) git\\+https://HOST/raftline.git${branch}\``).exec(page) ?? [];
+    new RegExp(`npm install ([^\`]*) git\\+https://HOST/raftline.git${branch}\``).exec(INSTALLATION_GUIDE) ??
+    [];
   return [...flags.split(' '), `git+file://${repository}${branch}`];
 }
 
@@ -192,6 +196,28 @@ long.describe('the package', function () {
     const { status, stdout, stderr } = run('npx', ['--no-install', 'raftline', '--version'], project);
     expect(status, stderr).to.equal(0);
     expect(stdout).to.equal(`${version}\n`);
+  });
+
+  it('the manual’s command installs the tarball from its URL', async () => {
+    const [, flags = ''] = /`npm install ([^`]*) URL`/.exec(INSTALLATION_GUIDE) ?? [];
+    const server = createServer((_, response) => response.end(readFileSync(archive)));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    try {
+      const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/raftline.tgz`;
+      const prefix = join(project, 'global');
+      await promisify(execFile)('npm', [
+        'install',
+        ...flags.split(' '),
+        url,
+        '--prefix',
+        prefix,
+        '--noproxy=127.0.0.1',
+        ...NPM_INSTALL_FLAGS,
+      ]);
+      expect(run(join(prefix, 'bin/raftline'), ['--version'], project)).to.include({ status: 0 });
+    } finally {
+      server.close();
+    }
   });
 
   it('the package includes the man page that npm installs', () => {
