@@ -47,6 +47,18 @@ async function expectRecordedOutput(file: string, address: string): Promise<void
   if (existsSync(`${file}.out`)) expect(out).to.equal(readFileSync(`${file}.out`, 'utf8'));
 }
 
+const knownPrograms = new Set<string>();
+
+/** The programs in a directory, without those that an earlier release has with the same text and output. */
+function takeNewPrograms(directory: string): string[] {
+  return readdirSync(directory).filter(file => {
+    if (!/\.(js|sh)$/.test(file)) return false;
+    const paths = [file, `${file}.out`].map(name => join(directory, name)).filter(existsSync);
+    const content = paths.map(path => readFileSync(path, 'utf8')).join('\0');
+    return !knownPrograms.has(content) && knownPrograms.add(content);
+  });
+}
+
 for (const release of directoriesIn(releases))
   long.describe(`data and programs of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
@@ -118,7 +130,7 @@ for (const release of directoriesIn(releases))
         rmSync(directory, { recursive: true });
       });
 
-      for (const file of readdirSync(releasePath('programs')).filter(file => /\.(js|sh)$/.test(file)))
+      for (const file of takeNewPrograms(releasePath('programs')))
         it(`${file} prints the same as with raftline ${release}`, () =>
           expectRecordedOutput(releasePath('programs', file), node.address));
     });
