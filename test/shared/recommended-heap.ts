@@ -2,6 +2,7 @@
  * Only the recommended heap of 1 GiB has room for extreme bursts (see docs/design/memory.md). Filling one takes long, so
  * these flags of Node.js give its room to a node that is filled as quickly as one with 128 MiB.
  */
+import { LIMIT_RATIO } from '../../src/memory/room.ts';
 
 const preload = (script: string) => `--import=data:text/javascript,${encodeURIComponent(script)}`;
 
@@ -13,9 +14,11 @@ export const FLAGS_WITH_BALLAST = [
 
 /**
  * For metadata or clients that fill a heap up to `LIMIT_RATIO`, above which 1 GiB leaves 51 MiB. The node takes its heap
- * for 128 MiB, because it asks a new thread for the limit, and only that thread sees the second value.
+ * for `heapMib`, because it asks a new thread for the limit, and only that thread sees the second value.
  */
-export const FLAGS_WITH_MARGIN = [
-  '--max-old-space-size=173',
-  preload("process.getBuiltinModule('node:v8').setFlagsFromString('--max-old-space-size=128');"),
+export const flagsWithMargin = (heapMib: number) => [
+  `--max-old-space-size=${Math.ceil(LIMIT_RATIO * heapMib) + 51}`,
+  preload(`process.getBuiltinModule('node:v8').setFlagsFromString('--max-old-space-size=${heapMib}');`),
 ];
+
+export const FLAGS_WITH_MARGIN = flagsWithMargin(128);

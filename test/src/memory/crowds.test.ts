@@ -7,7 +7,7 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full } from '../../shared/long.ts';
 import { readBackup } from '../../shared/read-backup.ts';
 import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 import { framed, openCall } from '../../shared/small-heap-node.ts';
@@ -22,7 +22,7 @@ const LARGE_WRITE = {
   ...txn(['a', 'b'].map(name => ({ op: 'set', key: `/large/${name}`, value: '€'.padEnd(2_000_000, 'x') }))),
 };
 
-long.describe('a crowd of streams on a small heap', function () {
+full.describe('a crowd of streams on a small heap', function () {
   this.timeout(3 * TIMEOUT_MS);
   let cluster: Cluster;
   const sessions: ClientHttp2Session[] = [];

@@ -1,5 +1,6 @@
 /**
- * Tries to fill a small real heap with every operation and every etcd method (see docs/design/memory.md).
+ * Tries to fill a small real heap with every operation and every etcd method (see docs/design/memory.md). Some loads
+ * are extreme bursts, so the node has the margin of the recommended heap.
  *
  * Every load, which is an operation at one size, is repeated on a node that other loads have filled. Filling a node of
  * its own takes a load many seconds, and so does running at the very limit. `SEED` chooses which loads do that: `ALONE`,
@@ -7,9 +8,10 @@
  */
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
+import { flagsWithMargin } from '../../shared/recommended-heap.ts';
 import { allLoads, describeLoad, type Load, repeatWhileGrowing, sendOnce } from './workloads/load.ts';
-import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
+import { HEAP_MIB, ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
 import { isRefusal, type Result } from './workloads/senders.ts';
 
 const { SEED = 1, ALONE = 1, PAIRS = 1, AT_LIMIT = 6 } = process.env;
@@ -51,7 +53,7 @@ long.describe('every operation on a small heap', function () {
 
   beforeEach(async () => {
     node = new ProbedNode();
-    await node.start();
+    await node.start({ heapFlags: flagsWithMargin(HEAP_MIB) });
   });
   afterEach(() => node.stop());
 
@@ -78,7 +80,7 @@ long.describe('every operation on a small heap', function () {
     count === 'all' ? items : rng.shuffled(items).slice(0, Number(count));
   const atLimit = [choose(retaining, AT_LIMIT), choose(harmless, AT_LIMIT)];
 
-  it('a node that is full of data and metadata survives further operations', async () => {
+  full.it('a node that is full of data and metadata survives further operations', async () => {
     await node.fillWithData();
     await node.fillWithMetadata();
     for (const each of atLimit) await repeatEach(node, each);
@@ -92,9 +94,12 @@ long.describe('every operation on a small heap', function () {
 
   for (const chosen of [...choose(singles, ALONE), ...choose(pairs, PAIRS)]) {
     const installsFirst = rng.chance(0.5);
-    it(`a node survives as many as it accepts of: ${chosen.map(describeLoad).join(', with ')}`, async () => {
-      await repeatWhileGrowing(node, chosen, 'together');
-      await expectSurvival(node, installsFirst);
-    });
+    full.it(
+      `a node survives as many as it accepts of: ${chosen.map(describeLoad).join(', with ')}`,
+      async () => {
+        await repeatWhileGrowing(node, chosen, 'together');
+        await expectSurvival(node, installsFirst);
+      },
+    );
   }
 });

@@ -11,7 +11,7 @@ import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../src/document/outline.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { FLAGS_WITH_BALLAST } from '../../shared/recommended-heap.ts';
 import { framed, openCall, replySize, stringFields } from '../../shared/small-heap-node.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
@@ -51,7 +51,7 @@ long.describe('a large prefix on a small heap', function () {
 
   beforeEach(async () => {
     node = new ProbedNode();
-    await node.start(0);
+    await node.start({ largeValues: 0 });
   });
   afterEach(() => node.stop());
 
@@ -86,24 +86,27 @@ long.describe('a large prefix on a small heap', function () {
     });
   }
 
-  it('a full node survives concurrent validations of values that grow twentyfold when they are parsed', async () => {
-    const value = `[${Array(300_000).fill('{}')}]`;
-    const lists = { properties: { list: { items: { type: 'object' } } } };
-    const schema = JSON.stringify({ anyOf: [lists, { required: ['absent'] }] });
-    const prefixes = [0, 1, 2, 3].map(n => `${PREFIX}${n}/`);
-    for (const prefix of prefixes)
-      await node.acceptAll([
-        { op: 'set', key: `${prefix}list`, value },
-        { op: 'set', key: `${prefix}other`, value: '' },
-        { op: 'set-policy', prefix, schema },
-      ]);
-    await node.fillWithData('/unrelated/');
-    await Promise.all(prefixes.map(prefix => node.accept({ op: 'remove', key: `${prefix}other` })));
-    const replies = await Promise.all(prefixes.map(prefix => node.accept({ op: 'validate', prefix })));
-    for (const reply of replies) expect(reply).to.deep.include({ violations: [] });
-  });
+  full.it(
+    'a full node survives concurrent validations of values that grow twentyfold when they are parsed',
+    async () => {
+      const value = `[${Array(300_000).fill('{}')}]`;
+      const lists = { properties: { list: { items: { type: 'object' } } } };
+      const schema = JSON.stringify({ anyOf: [lists, { required: ['absent'] }] });
+      const prefixes = [0, 1, 2, 3].map(n => `${PREFIX}${n}/`);
+      for (const prefix of prefixes)
+        await node.acceptAll([
+          { op: 'set', key: `${prefix}list`, value },
+          { op: 'set', key: `${prefix}other`, value: '' },
+          { op: 'set-policy', prefix, schema },
+        ]);
+      await node.fillWithData('/unrelated/');
+      await Promise.all(prefixes.map(prefix => node.accept({ op: 'remove', key: `${prefix}other` })));
+      const replies = await Promise.all(prefixes.map(prefix => node.accept({ op: 'validate', prefix })));
+      for (const reply of replies) expect(reply).to.deep.include({ violations: [] });
+    },
+  );
 
-  it('a full node validates a value of objects whose names are large integers', async () => {
+  full.it('a full node validates a value of objects whose names are large integers', async () => {
     const item = `{"1000":[${Array(5).fill('[]')}],"2500":0,"${'n'.repeat(250)}":0}`;
     const schema = JSON.stringify({ properties: { list: { items: { type: 'object' } } } });
     await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
@@ -113,7 +116,7 @@ long.describe('a large prefix on a small heap', function () {
     expect(reply).to.deep.include({ violations: [] });
   });
 
-  it('a full node validates a value against patterns whose programs exceed its heap', async () => {
+  full.it('a full node validates a value against patterns whose programs exceed its heap', async () => {
     const membersWith = (memberOf: (n: number) => unknown) =>
       Object.fromEntries(Array.from({ length: 400 }, (_, n) => [`m${n}`, memberOf(n)]));
     const schema = JSON.stringify({ properties: membersWith(n => ({ pattern: `^.{1,${1_000 - n}}$` })) });
@@ -124,17 +127,20 @@ long.describe('a large prefix on a small heap', function () {
     expect(reply).to.deep.include({ violations: [] });
   });
 
-  it('a node validates against patterns that RE2 would expand to half a million instructions', async () => {
-    const [letters = '', groups] = ['ab', '()'].map(part => `(?:${part.repeat(240)}){1,1000}`);
-    for (const pattern of [letters, `(?:${letters}){0,}`, groups, letters.replace('){', ')\\Q\\E{')]) {
-      const schema = JSON.stringify({ properties: { name: { pattern: `^${pattern}$` } } });
-      await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
-      const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
-      expect(error).to.include({ rule: 'pattern' });
-    }
-  });
+  full.it(
+    'a node validates against patterns that RE2 would expand to half a million instructions',
+    async () => {
+      const [letters = '', groups] = ['ab', '()'].map(part => `(?:${part.repeat(240)}){1,1000}`);
+      for (const pattern of [letters, `(?:${letters}){0,}`, groups, letters.replace('){', ')\\Q\\E{')]) {
+        const schema = JSON.stringify({ properties: { name: { pattern: `^${pattern}$` } } });
+        await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
+        const { error } = await node.send({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
+        expect(error).to.include({ rule: 'pattern' });
+      }
+    },
+  );
 
-  it('a full node refuses to load a schema that takes 200 times the memory of its text', async () => {
+  full.it('a full node refuses to load a schema that takes 200 times the memory of its text', async () => {
     const schema = JSON.stringify({ allOf: Array(85_000).fill({}) });
     await node.accept({ op: 'set', key: REQUIRED_KEY, value: 'shop' });
     await node.accept({ op: 'set-policy', prefix: PREFIX, schema });
@@ -146,7 +152,7 @@ long.describe('a large prefix on a small heap', function () {
     expect(await node.accept({ op: 'remove', prefix: PREFIX })).to.include({ removed: 1 });
   });
 
-  it('a node searches many deeply nested values for plain text at once', async () => {
+  full.it('a node searches many deeply nested values for plain text at once', async () => {
     await node.accept({ op: 'set-policy', prefix: PREFIX, ...POLICIES['encrypted members'] });
     const value = `${'{"":'.repeat(140_000)}[${Array(60).fill(0)}]${'}'.repeat(140_000)}`;
     await Promise.all(
@@ -154,47 +160,53 @@ long.describe('a large prefix on a small heap', function () {
     );
   });
 
-  it('a full node answers lines with hundreds of thousands of objects, whether or not they are valid', async () => {
-    const removal = { op: 'remove', key: 'k', if: Array(128).fill({ mod: 0 }) };
-    const valid = {
-      op: 'txn',
-      large: true,
-      then: Array(24).fill({ op: 'txn', then: Array(128).fill(removal) }),
-    };
-    await node.accept(valid);
-    await node.fillWithData('/unrelated/');
-    const invalid = { op: 'txn', large: true, then: Array(1_300).fill(Array(1_000).fill({})) };
-    for (const { error } of await Promise.all(
-      [invalid, valid, valid, valid, valid].map(line => node.send(line)),
-    ))
-      expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
-    const names = Object.fromEntries(Array.from({ length: 360_000 }, (_, n) => [`_${n.toString(36)}`, 0]));
-    expect((await node.send({ op: 'txn', large: true, ...names })).error).to.include({ code: 'BUSY' });
-    // The first line of a connection may be the handshake of a peer.
-    expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
-  });
+  full.it(
+    'a full node answers lines with hundreds of thousands of objects, whether or not they are valid',
+    async () => {
+      const removal = { op: 'remove', key: 'k', if: Array(128).fill({ mod: 0 }) };
+      const valid = {
+        op: 'txn',
+        large: true,
+        then: Array(24).fill({ op: 'txn', then: Array(128).fill(removal) }),
+      };
+      await node.accept(valid);
+      await node.fillWithData('/unrelated/');
+      const invalid = { op: 'txn', large: true, then: Array(1_300).fill(Array(1_000).fill({})) };
+      for (const { error } of await Promise.all(
+        [invalid, valid, valid, valid, valid].map(line => node.send(line)),
+      ))
+        expect(error?.code).to.be.oneOf([undefined, 'BUSY']);
+      const names = Object.fromEntries(Array.from({ length: 360_000 }, (_, n) => [`_${n.toString(36)}`, 0]));
+      expect((await node.send({ op: 'txn', large: true, ...names })).error).to.include({ code: 'BUSY' });
+      // The first line of a connection may be the handshake of a peer.
+      expect((await node.send({ ...invalid, op: 'peer' })).error).to.include({ code: 'BUSY' });
+    },
+  );
 
-  it('a full node keeps hundreds of thousands of tiny events for etcd watchers that do not read', async () => {
-    const [connections, watchesEach] = [12, 500];
-    await node.accept({ op: 'set', key: 'k', value: '' });
-    await node.fillWithData('/unrelated/');
-    await node.accept({ op: 'remove', prefix: '/unrelated/filler/1' });
-    const create = framed(stringFields(stringFields('k').toString()));
-    for (let count = 0; count < connections; count += 1)
-      openCall(node.connectEtcd(0), '/etcdserverpb.Watch/Watch').write(
-        Buffer.concat(Array(watchesEach).fill(create)),
-      );
-    const status = () => node.accept({ op: 'status' });
-    await eventually(
-      'the watches have started',
-      async () => (await status()).watches > connections * watchesEach,
-    );
-    // Each connection takes up to 1 MiB of unread output.
-    while ((await status()).memory.replies < connections * 1_000_000)
+  full.it(
+    'a full node keeps hundreds of thousands of tiny events for etcd watchers that do not read',
+    async () => {
+      const [connections, watchesEach] = [12, 500];
       await node.accept({ op: 'set', key: 'k', value: '' });
-  });
+      await node.fillWithData('/unrelated/');
+      await node.accept({ op: 'remove', prefix: '/unrelated/filler/1' });
+      const create = framed(stringFields(stringFields('k').toString()));
+      for (let count = 0; count < connections; count += 1)
+        openCall(node.connectEtcd(0), '/etcdserverpb.Watch/Watch').write(
+          Buffer.concat(Array(watchesEach).fill(create)),
+        );
+      const status = () => node.accept({ op: 'status' });
+      await eventually(
+        'the watches have started',
+        async () => (await status()).watches > connections * watchesEach,
+      );
+      // Each connection takes up to 1 MiB of unread output.
+      while ((await status()).memory.replies < connections * 1_000_000)
+        await node.accept({ op: 'set', key: 'k', value: '' });
+    },
+  );
 
-  it('a full node answers repeated bursts of renewals on a hundred streams', async () => {
+  full.it('a full node answers repeated bursts of renewals on a hundred streams', async () => {
     await node.fillWithData('/unrelated/');
     const renewals = Array(1_024).fill({ ID: FIXTURE.lease });
     const send = () => sendCalls(node, 'etcdserverpb.Lease/LeaseKeepAlive', renewals, TIMEOUT_MS);
@@ -212,7 +224,7 @@ long.describe('a large prefix on a small heap', function () {
     ['help texts behind a read', (id: number) => (id === 0 ? { op: 'get', key: 'k' } : 'help')],
     ['errors behind a renewal', (id: number) => (id === 0 ? { op: 'renew', lease: FIXTURE.lease } : '{')],
   ] as const)
-    it(`a full node survives 200 connections that each pipeline a thousand ${name}`, async () => {
+    full.it(`a full node survives 200 connections that each pipeline a thousand ${name}`, async () => {
       await node.fillWithData('/unrelated/');
       const requests = [...Array.from({ length: 1_000 }, (_, id) => requestAt(id)), { op: 'quit' }];
       const text = requests
@@ -224,7 +236,7 @@ long.describe('a large prefix on a small heap', function () {
       await node.accept({ op: 'status' });
     });
 
-  it('a full node creates or rejects each of a burst of new watches on a hundred streams', async () => {
+  full.it('a full node creates or rejects each of a burst of new watches on a hundred streams', async () => {
     await node.fillWithData('/unrelated/');
     const requests = Array(1_024).fill({ createRequest: { key: Buffer.from('k') } });
     const send = () => sendCalls(node, 'etcdserverpb.Watch/Watch', requests, TIMEOUT_MS);
@@ -235,7 +247,7 @@ long.describe('a large prefix on a small heap', function () {
     await node.accept({ op: 'status' });
   });
 
-  it('a full node survives if all the connections that fit make their first call at once', async () => {
+  full.it('a full node survives if all the connections that fit make their first call at once', async () => {
     await node.fillWithData('/unrelated/');
     await node.fillWithMetadata();
     const sessions: ClientHttp2Session[] = [];
@@ -255,33 +267,36 @@ long.describe('a large prefix on a small heap', function () {
     await node.accept({ op: 'status' });
   });
 
-  it('a full node survives the removal of all keys while streams hold the memory that is reserved for it', async () => {
-    await node.fillWithTinyKeys();
-    const sessions = Array.from({ length: 200 }, () => node.connectEtcd());
-    let isRejected = false;
-    const onResponse = (headers: IncomingHttpHeaders) => {
-      isRejected ||= headers['grpc-status'] !== undefined;
-    };
-    for (let round = 0; round < 50 && !isRejected; round += 1) {
-      for (const session of sessions)
-        openCall(session, '/v3electionpb.Election/Observe')
-          .on('response', onResponse)
-          .end(framed(stringFields('election')));
-      await node.accept({ op: 'status' });
-    }
-    // A leader rejects the write if a measurement has already shown what the streams take.
-    const { error } = await node.send({ op: 'remove', prefix: '/k/' });
-    expect(error?.code).to.be.oneOf([undefined, 'NO_SPACE']);
-    node.closeConnections();
-    await eventually(
-      'the streams have closed',
-      async () => (await node.accept({ op: 'status' })).memory.calls < 100_000,
-    );
-    for (let count = 0; count < 2; count += 1) await node.liveBytes();
-    await node.accept({ op: 'remove', prefix: '/k/' });
-  });
+  full.it(
+    'a full node survives the removal of all keys while streams hold the memory that is reserved for it',
+    async () => {
+      await node.fillWithTinyKeys();
+      const sessions = Array.from({ length: 200 }, () => node.connectEtcd());
+      let isRejected = false;
+      const onResponse = (headers: IncomingHttpHeaders) => {
+        isRejected ||= headers['grpc-status'] !== undefined;
+      };
+      for (let round = 0; round < 50 && !isRejected; round += 1) {
+        for (const session of sessions)
+          openCall(session, '/v3electionpb.Election/Observe')
+            .on('response', onResponse)
+            .end(framed(stringFields('election')));
+        await node.accept({ op: 'status' });
+      }
+      // A leader rejects the write if a measurement has already shown what the streams take.
+      const { error } = await node.send({ op: 'remove', prefix: '/k/' });
+      expect(error?.code).to.be.oneOf([undefined, 'NO_SPACE']);
+      node.closeConnections();
+      await eventually(
+        'the streams have closed',
+        async () => (await node.accept({ op: 'status' })).memory.calls < 100_000,
+      );
+      for (let count = 0; count < 2; count += 1) await node.liveBytes();
+      await node.accept({ op: 'remove', prefix: '/k/' });
+    },
+  );
 
-  it('a full node answers a burst of pipelined reads on hundreds of connections', async () => {
+  full.it('a full node answers a burst of pipelined reads on hundreds of connections', async () => {
     await node.fillWithData('/unrelated/');
     const clients = await Promise.all(Array.from({ length: 250 }, () => node.connectLines()));
     await node.accept({ op: 'status' });
@@ -308,13 +323,13 @@ long.describe('a large prefix on a small heap', function () {
     });
 });
 
-long.describe('extreme values on the recommended heap', function () {
+full.describe('extreme values on the recommended heap', function () {
   this.timeout(3 * TIMEOUT_MS);
   let node: ProbedNode;
 
   beforeEach(async () => {
     node = new ProbedNode();
-    await node.start(0, FLAGS_WITH_BALLAST);
+    await node.start({ largeValues: 0, heapFlags: FLAGS_WITH_BALLAST });
     // The ballast counts once two collections have found it.
     for (let count = 0; count < 2; count += 1) await node.liveBytes();
   });

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { startCluster, waitUntilReady } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full } from '../../shared/long.ts';
 import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
 import { TIMEOUT_MS } from './workloads/probed-node.ts';
@@ -24,7 +24,7 @@ const comparing = (values: readonly Buffer[], key = Buffer.from('k')) => ({
 });
 
 for (const transport of ['lines', 'grpc'])
-  long.describe(
+  full.describe(
     `large text at the memory ceiling of a small heap, with ${transport} between the nodes`,
     function () {
       this.timeout(3 * TIMEOUT_MS);

@@ -11,7 +11,7 @@ import { FIXTURE, txn } from './workload.ts';
 
 /** Only turns a hang into a failure. Garbage collection makes a node with a nearly full heap slow. */
 export const TIMEOUT_MS = 200_000;
-const HEAP_MIB = Number(process.env.HEAP_MIB ?? 128);
+export const HEAP_MIB = Number(process.env.HEAP_MIB ?? 128);
 const TINY_KEY_BATCHES = 40;
 /** Large values are the cheapest way to leave less of the heap for a workload to fill. */
 const FILLER_VALUE = 'f'.repeat(LIMITS.value);
@@ -35,7 +35,10 @@ export class ProbedNode {
   #watcher!: LineClient;
 
   /** `largeValues` is how many values of 1 MB the ballast has. */
-  async start(largeValues = FILLER_COUNT, heapFlags = [`--max-old-space-size=${HEAP_MIB}`]): Promise<void> {
+  async start({
+    largeValues = FILLER_COUNT,
+    heapFlags = [`--max-old-space-size=${HEAP_MIB}`],
+  }): Promise<void> {
     this.#cluster = await startCluster({
       nodes: 2,
       waiting: 1,
