@@ -43,6 +43,8 @@ jobs:
   test:
     needs: packages
     uses: ./.github/workflows/test.yml
+    with:
+      full: true
 
   image:
     needs: test

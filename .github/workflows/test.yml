@@ -1,11 +1,17 @@
-# Runs .ci/run on each supported version of Node.
+# Runs .ci/run on each supported version of Node, and the quick tests on macOS. The weekly run and a release use --full.
 name: test
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 3 * * 1'
   workflow_call:
+    inputs:
+      full:
+        type: boolean
+        default: false
 
 permissions:
   contents: read
@@ -13,15 +19,30 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:
         node: [20, 22, 24, 26]
     steps:
       - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # the upgrade tests build earlier releases
       - uses: actions/setup-node@v6
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - run: .ci/run
+      # .ci/run installs packages only as root.
+      - run: sudo apt-get update && sudo apt-get install --yes netcat-openbsd ncat netcat-traditional busybox
+      - run: .ci/run ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          cache: npm
+      - run: npm test

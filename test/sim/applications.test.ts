@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { simulateApplications } from '../../sim/applications/simulate.ts';
 import { DIST_DIR, makeVariant } from '../../sim/mutants/variants.ts';
-import { long, slow } from '../shared/long.ts';
+import { full, long, slow } from '../shared/long.ts';
 
 const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).href;
 
@@ -33,7 +33,7 @@ describe('simulated applications', () => {
     expect(trace).to.include('is repaired');
   });
 
-  long.it('a view that mixes revisions is caught', async function () {
+  full.it('a view that mixes revisions is caught', async function () {
     this.timeout(600_000);
     const root = join(DIST_DIR, 'planted', `${process.pid}-mixing-view`);
     try {

@@ -2,9 +2,9 @@ import { expect } from 'chai';
 import { MUTANTS } from '../../sim/mutants/mutants.ts';
 import { testMutants } from '../../sim/mutants/mutation-testing.ts';
 import { applyPatch, patchedFile } from '../../sim/mutants/variants.ts';
-import { long } from '../shared/long.ts';
+import { full } from '../shared/long.ts';
 
-long.describe('mutants', () => {
+full.describe('mutants', () => {
   const testByMutant = new Map<string, string>();
 
   before(async function () {

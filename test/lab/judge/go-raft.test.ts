@@ -5,7 +5,7 @@ import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
 import { PROPERTIES } from '../../../lab/judge/violation.ts';
 import { counts } from '../../../tools/mutation/judge.ts';
 import { GO, GO_RAFT, hasGo } from '../../../tools/mutation/judge-rafts.ts';
-import { long } from '../../shared/long.ts';
+import { full } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
@@ -33,7 +33,7 @@ describe('the judge and an independent Raft in Go', function () {
     expect(counts('correct', crash)).to.equal(true);
   });
 
-  long.it('the correct program passes judge 8', async function () {
+  full.it('the correct program passes judge 8', async function () {
     if (!hasGo()) skip(this, 'needs go');
     await judge.expectPass(8, GO.build(judge.path())());
   });

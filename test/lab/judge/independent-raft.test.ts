@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
 import { MISTAKES, PYTHON_RAFT, sourceWith } from '../../../tools/mutation/judge-mistakes.ts';
 import { findPython } from '../../../tools/mutation/judge-rafts.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
@@ -25,7 +25,7 @@ describe('the judge and an independent Raft in Python', function () {
     expect(status, stderr).to.equal(0);
   });
 
-  long.it('the correct program passes judge 8', async function () {
+  full.it('the correct program passes judge 8', async function () {
     await judge.expectPass(8, [findPython() ?? skip(this, 'needs python3'), PYTHON_RAFT]);
   });
 });

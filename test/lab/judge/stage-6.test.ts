@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { raftlineStage, useJudge, wiringChecks } from './run-judge.ts';
 
 long.describe("the judge and raftline's stage 6", function () {
@@ -8,7 +8,7 @@ long.describe("the judge and raftline's stage 6", function () {
   it('stage 6 passes judge 6, with sessions', () =>
     judge.expectPass(6, raftlineStage(6), [...wiringChecks(6), 'exactly-once']));
 
-  it('stage 6 fails judge 7, since its log grows without bound', async () => {
+  full.it('stage 6 fails judge 7, since its log grows without bound', async () => {
     const { message } = await judge.expectFailure('bounded-disk', raftlineStage(6));
     expect(message).to.match(/has [\d.]+ MB in its data directory/);
   });

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { raftlineStage, useJudge, wiringChecks } from './run-judge.ts';
 
 long.describe("the judge and raftline's stage 7", function () {
@@ -7,7 +7,7 @@ long.describe("the judge and raftline's stage 7", function () {
 
   it('stage 7 passes judge 7', () => judge.expectPass(7, raftlineStage(7), wiringChecks(7)));
 
-  it('stage 7 fails judge 8, since its membership is fixed', async () => {
+  full.it('stage 7 fails judge 8, since its membership is fixed', async () => {
     const { message } = await judge.expectFailure('add-nodes', raftlineStage(7));
     expect(message).to.include('add-learner').and.include('WRONG_STAGE');
   });

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { raftlineStage, useJudge, wiringChecks } from './run-judge.ts';
 
 long.describe("the judge and raftline's stages 0 to 5", function () {
@@ -10,24 +10,24 @@ long.describe("the judge and raftline's stages 0 to 5", function () {
 
   it('stage 5 passes judge 5', () => judge.expectPass(5, raftlineStage(5), wiringChecks(5)));
 
-  it('stage 0 fails judge 2, since it cannot form a cluster', async () => {
+  full.it('stage 0 fails judge 2, since it cannot form a cluster', async () => {
     const { property, output } = await judge.expectFailure('replication', raftlineStage(0));
     expect(property).to.equal('Startup');
     expect(JSON.stringify(output)).to.include('runs one node');
   });
 
-  it('stage 2 fails judge 4, since a minority applies a write', async () => {
+  full.it('stage 2 fails judge 4, since a minority applies a write', async () => {
     const { property, message } = await judge.expectFailure('majority', raftlineStage(2));
     expect(property, message).to.equal('Commit by majority');
   });
 
-  it('stage 4 fails judge 5, since an isolated follower serves an outdated value', async () => {
+  full.it('stage 4 fails judge 5, since an isolated follower serves an outdated value', async () => {
     const { property, operations } = await judge.expectFailure('stale-reads', raftlineStage(4));
     expect(property).to.equal('Linearizability');
     expect(operations.map(({ op }) => op)).to.deep.equal(['set', 'set', 'get']);
   });
 
-  it('stage 5 fails judge 6, since nobody replaces the leader', async () => {
+  full.it('stage 5 fails judge 6, since nobody replaces the leader', async () => {
     const { message } = await judge.expectFailure('failover', raftlineStage(5));
     expect(message).to.match(/^none of n[23], n[23] became leader/);
   });

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/programs.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { useJudge, wiringChecks } from '../judge/run-judge.ts';
 
 const programOf = (stage: number) => [process.execPath, serverOf(stage)];
@@ -12,8 +12,11 @@ long.describe('the judge and the small servers', function () {
     it(`the server of stage ${stage} passes judge ${stage}`, () =>
       judge.expectPass(stage, programOf(stage), [5, 6, 7].includes(stage) ? wiringChecks(stage) : undefined));
 
-  it('the server of stage 4 fails judge 5, since an isolated follower serves an outdated value', async () => {
-    const { property } = await judge.expectFailure('stale-reads', programOf(4));
-    expect(property).to.equal('Linearizability');
-  });
+  full.it(
+    'the server of stage 4 fails judge 5, since an isolated follower serves an outdated value',
+    async () => {
+      const { property } = await judge.expectFailure('stale-reads', programOf(4));
+      expect(property).to.equal('Linearizability');
+    },
+  );
 });

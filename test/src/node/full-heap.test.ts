@@ -11,7 +11,7 @@ import { TOO_MANY_REQUESTS } from '../../../src/net/client-limits.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { addVoters, connectedLeader, eventually, startCluster } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { readBackup } from '../../shared/read-backup.ts';
 import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 
@@ -163,32 +163,35 @@ long.describe('a node whose memory fills up', function () {
   });
 
   for (const heap of [128, 512])
-    it(`a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals`, async () => {
-      await start(heap, 2, ['--tail-entries', '1', '--catch-up-bytes', '1']);
-      const { id, address } = cluster.node('n2');
-      await accept({ op: 'add-learner', node: { id, address } });
-      await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 3 });
-      const { lease } = await accept({ op: 'grant', ttl: 3_600 });
-      const { session } = await accept({ op: 'session' });
-      const writeOf = mixedWrites(new Rng(SEED), heap / 128, lease, session);
-      while ((await accept({ op: 'status' })).bytes < 0.4 * heap * MEBIBYTE)
-        expect(await write(50, writeOf)).to.equal(undefined);
-      await expectCatchUp('n2');
-      await cluster.node('n2').kill();
-      expect(await fill(heap, writeOf)).to.be.above(0.55);
-      const { index } = await accept({ op: 'snapshot' });
-      await cluster.node('n2').start();
-      expect(await backUp()).to.be.above(0.15 * heap * MEBIBYTE);
-      await expectCatchUp('n2');
-      expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
-      await accept({ op: 'revoke', lease });
-      await accept({ op: 'remove', prefix: '/' });
-      await restart();
-      await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 1 });
-      await accept({ op: 'purge', prefix: '/' });
-      expect(await write(50, () => set('/again', AWKWARD_VALUE))).to.equal(undefined);
-      await expectCatchUp('n2');
-    });
+    (heap === 128 ? long : full).it(
+      `a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals`,
+      async () => {
+        await start(heap, 2, ['--tail-entries', '1', '--catch-up-bytes', '1']);
+        const { id, address } = cluster.node('n2');
+        await accept({ op: 'add-learner', node: { id, address } });
+        await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 3 });
+        const { lease } = await accept({ op: 'grant', ttl: 3_600 });
+        const { session } = await accept({ op: 'session' });
+        const writeOf = mixedWrites(new Rng(SEED), heap / 128, lease, session);
+        while ((await accept({ op: 'status' })).bytes < 0.4 * heap * MEBIBYTE)
+          expect(await write(50, writeOf)).to.equal(undefined);
+        await expectCatchUp('n2');
+        await cluster.node('n2').kill();
+        expect(await fill(heap, writeOf)).to.be.above(0.55);
+        const { index } = await accept({ op: 'snapshot' });
+        await cluster.node('n2').start();
+        expect(await backUp()).to.be.above(0.15 * heap * MEBIBYTE);
+        await expectCatchUp('n2');
+        expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
+        await accept({ op: 'revoke', lease });
+        await accept({ op: 'remove', prefix: '/' });
+        await restart();
+        await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 1 });
+        await accept({ op: 'purge', prefix: '/' });
+        expect(await write(50, () => set('/again', AWKWARD_VALUE))).to.equal(undefined);
+        await expectCatchUp('n2');
+      },
+    );
 
   it('the tiny keys of a full heap can be removed at once, although a policy keeps their versions', async () => {
     await start(64, 1);
@@ -220,7 +223,7 @@ long.describe('a node whose memory fills up', function () {
     expect((await send(set('/more', ''))).error?.message).to.include('keys and their values');
   });
 
-  it('stalled backups end before the leases that were renewed behind them fill the heap', async () => {
+  full.it('stalled backups end before the leases that were renewed behind them fill the heap', async () => {
     await start(128, 1);
     const batches = await grantLeases(60);
     await fill(128, index => set(`/k/${index}`, 'x'.repeat(1_000_000)));
@@ -235,7 +238,7 @@ long.describe('a node whose memory fills up', function () {
     expect(await backUp()).to.be.above(50_000_000);
   });
 
-  it('stalled backups end before old values that take twice their size fill the heap', async () => {
+  full.it('stalled backups end before old values that take twice their size fill the heap', async () => {
     await start(128, 1);
     const backups: Socket[] = [];
     while (backups.length < 5) {
@@ -259,7 +262,7 @@ long.describe('a node whose memory fills up', function () {
     await accept({ op: 'remove', key: '/k' });
   });
 
-  it('a heap full of leases survives their renewal during a snapshot', async () => {
+  full.it('a heap full of leases survives their renewal during a snapshot', async () => {
     await start(128, 1);
     const batches = await grantLeases(Number.POSITIVE_INFINITY);
     const snapshot = accept({ op: 'snapshot' });
@@ -269,7 +272,7 @@ long.describe('a node whose memory fills up', function () {
     await snapshot;
   });
 
-  it('a follower loads a snapshot in which 60 MB of roles have changed', async () => {
+  full.it('a follower loads a snapshot in which 60 MB of roles have changed', async () => {
     // A snapshot in progress keeps the replaced roles, so the others would be full with the heap of n3.
     await start(id => (id === 'n3' ? 128 : 512), 3, ['--election-timeout', '2000']);
     const roleOf = (letter: string) => (index: number) => {
@@ -290,34 +293,37 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n3');
   });
 
-  it('a node at its ceiling parses wide values and large requests within the margin of the recommended heap', async () => {
-    const objectOf = (length: number, member: unknown) =>
-      JSON.stringify(
-        Object.fromEntries(Array.from({ length }, (_, index) => [`k${index.toString(36)}`, member])),
-      );
-    const [outlineKey, outline] = ['/e/.raftline-outline', objectOf(110_000, 'null')];
-    const compare = (key: string, ...values: string[]) =>
-      send({
-        large: true,
-        ...txn([{ op: 'remove', key: '/none' }]),
-        if: values.map(value => ({ key, value })),
-      });
-    await start(128, 1, [], FLAGS_WITH_MARGIN);
-    const { recipient } = await generateKeyPair();
-    await accept({ op: 'set-policy', prefix: '/e/', encrypt: ['password'], recipients: [recipient] });
-    await accept({ large: true, ...set(outlineKey, outline) });
-    await fillToCeiling();
-    const wideText = '€'.padEnd(2_090_000, 'x');
-    await accept({ op: 'validate', prefix: '/e/' });
-    expect((await compare(outlineKey, outline)).error).to.equal(undefined);
-    expect((await compare('/e/x', objectOf(150_000, {}))).error).to.equal(undefined);
-    // This line takes 8 MB, about twice what the account `requests` has left at the ceiling.
-    const { error } = await compare('/k', wideText, wideText);
-    expect(error?.message).to.be.oneOf([undefined, TOO_MANY_REQUESTS.message]);
-    await accept({ op: 'remove', prefix: '/k/' });
-  });
+  full.it(
+    'a node at its ceiling parses wide values and large requests within the margin of the recommended heap',
+    async () => {
+      const objectOf = (length: number, member: unknown) =>
+        JSON.stringify(
+          Object.fromEntries(Array.from({ length }, (_, index) => [`k${index.toString(36)}`, member])),
+        );
+      const [outlineKey, outline] = ['/e/.raftline-outline', objectOf(110_000, 'null')];
+      const compare = (key: string, ...values: string[]) =>
+        send({
+          large: true,
+          ...txn([{ op: 'remove', key: '/none' }]),
+          if: values.map(value => ({ key, value })),
+        });
+      await start(128, 1, [], FLAGS_WITH_MARGIN);
+      const { recipient } = await generateKeyPair();
+      await accept({ op: 'set-policy', prefix: '/e/', encrypt: ['password'], recipients: [recipient] });
+      await accept({ large: true, ...set(outlineKey, outline) });
+      await fillToCeiling();
+      const wideText = '€'.padEnd(2_090_000, 'x');
+      await accept({ op: 'validate', prefix: '/e/' });
+      expect((await compare(outlineKey, outline)).error).to.equal(undefined);
+      expect((await compare('/e/x', objectOf(150_000, {}))).error).to.equal(undefined);
+      // This line takes 8 MB, about twice what the account `requests` has left at the ceiling.
+      const { error } = await compare('/k', wideText, wideText);
+      expect(error?.message).to.be.oneOf([undefined, TOO_MANY_REQUESTS.message]);
+      await accept({ op: 'remove', prefix: '/k/' });
+    },
+  );
 
-  it('nodes at their ceiling send and receive a long backlog of tiny entries', async () => {
+  full.it('nodes at their ceiling send and receive a long backlog of tiny entries', async () => {
     // The leader resends entries that a follower has dropped after an election timeout.
     await start(128, 2, ['--election-timeout', '2000']);
     const { id, address } = cluster.node('n2');
@@ -339,17 +345,20 @@ long.describe('a node whose memory fills up', function () {
     await expectCatchUp('n2');
   });
 
-  it('a follower with a smaller heap applies a backlog, and removes more keys than it has a reserve for', async () => {
-    await start(id => (id === 'n3' ? 96 : 512), 3, ['--election-timeout', '2000']);
-    expect(await write(3_000, index => batch(`/${index}`, ''))).to.equal(undefined);
-    await addVoters(cluster.nodes, LineClient.request);
-    await expectCatchUp('n3');
-    expect((await send(FAILING_REMOVAL)).ok).to.equal(false);
-    await accept({ op: 'remove', prefix: '/' });
-    await expectCatchUp('n3');
-  });
+  full.it(
+    'a follower with a smaller heap applies a backlog, and removes more keys than it has a reserve for',
+    async () => {
+      await start(id => (id === 'n3' ? 96 : 512), 3, ['--election-timeout', '2000']);
+      expect(await write(3_000, index => batch(`/${index}`, ''))).to.equal(undefined);
+      await addVoters(cluster.nodes, LineClient.request);
+      await expectCatchUp('n3');
+      expect((await send(FAILING_REMOVAL)).ok).to.equal(false);
+      await accept({ op: 'remove', prefix: '/' });
+      await expectCatchUp('n3');
+    },
+  );
 
-  it('a follower that removes keys in place keeps its idle clients', async () => {
+  full.it('a follower that removes keys in place keeps its idle clients', async () => {
     await start(id => (id === 'n3' ? 128 : 512), 3, ['--election-timeout', '2000']);
     expect(await write(3_500, index => batch(`/${index}`, ''))).to.equal(undefined);
     await addVoters(cluster.nodes, LineClient.request);

@@ -13,7 +13,7 @@ import { checkFaultIsReported, checkStallsEnd, HEALTH_CHECKS } from '../../../to
 import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 import { World } from '../../../tools/chaos/world.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
 
@@ -125,7 +125,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     }
   });
 
-  it('the health checks fail for a mutant without stall detection', async () => {
+  full.it('the health checks fail for a mutant without stall detection', async () => {
     const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [NO_STALL_DETECTION]);
     const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);

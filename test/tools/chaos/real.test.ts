@@ -22,7 +22,7 @@ import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 import { Workload } from '../../../tools/chaos/workload.ts';
 import { World } from '../../../tools/chaos/world.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
@@ -89,31 +89,34 @@ long.describe('chaos on real processes', function () {
     expectNoViolation(await runCrashPoints(options(1), 1));
   });
 
-  it('the checks detect acknowledged writes that are lost in a power loss because the disk ignores fsync', async () => {
-    const verdicts = new Verdicts();
-    const world = await World.start({ stage, nodes: 1, directory, verdicts });
-    const workload = await Workload.start(world, 1);
-    await world.disks.setFaults('n1', { lying: true });
-    const lyingSince = workload.history.now();
-    await eventually(
-      'many writes are acknowledged without an fsync',
-      () =>
-        workload.history.insertions.filter(
-          ({ outcome, invoked }) => outcome === 'done' && invoked > lyingSince,
-        ).length >= 200,
-    );
-    await world.cutPower('n1', 1);
-    await world.restartNodes(['n1']);
-    await workload.checkRecovery('a loss of power');
-    await workload.stop();
-    await workload.verify();
-    await world.stop(true);
-    rmSync(directory, { recursive: true });
-    const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
-    expect(failed).to.include('every acknowledged write is present');
-  });
+  full.it(
+    'the checks detect acknowledged writes that are lost in a power loss because the disk ignores fsync',
+    async () => {
+      const verdicts = new Verdicts();
+      const world = await World.start({ stage, nodes: 1, directory, verdicts });
+      const workload = await Workload.start(world, 1);
+      await world.disks.setFaults('n1', { lying: true });
+      const lyingSince = workload.history.now();
+      await eventually(
+        'many writes are acknowledged without an fsync',
+        () =>
+          workload.history.insertions.filter(
+            ({ outcome, invoked }) => outcome === 'done' && invoked > lyingSince,
+          ).length >= 200,
+      );
+      await world.cutPower('n1', 1);
+      await world.restartNodes(['n1']);
+      await workload.checkRecovery('a loss of power');
+      await workload.stop();
+      await workload.verify();
+      await world.stop(true);
+      rmSync(directory, { recursive: true });
+      const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
+      expect(failed).to.include('every acknowledged write is present');
+    },
+  );
 
-  it('the system call audit detects replies that are sent before their fsync', async function () {
+  full.it('the system call audit detects replies that are sent before their fsync', async function () {
     if (!canTrace()) {
       skip(this, 'strace cannot trace processes here');
     }
