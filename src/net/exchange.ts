@@ -11,6 +11,8 @@ export type ResponseHeaders = Readonly<Record<string, string | number>>;
 export const TEXT_HEADERS = { 'content-type': 'text/plain; charset=utf-8' };
 
 export interface ExchangeHandler {
+  /** While this is true, an HTTP/2 client may send no more than its flow-control window. */
+  readonly isPaused?: boolean;
   handleData(bytes: Buffer): void;
   /** The request is complete. */
   handleEnd(): void;
@@ -18,6 +20,8 @@ export interface ExchangeHandler {
   handleCancel(): void;
   /** Called when the exchange's `isFull` becomes false. */
   handleDrain(): void;
+  /** The node is stopping, and closes this HTTP/2 connection once its streams have ended. */
+  handleShutDown?: (() => void) | undefined;
   /** Called periodically to enforce timeouts. */
   sweep(now: number): void;
 }
@@ -38,6 +42,9 @@ export abstract class Exchange extends CallFlow {
   abstract endBody(): void;
   /** Aborts the response: resets the HTTP/2 stream, or closes the HTTP/1.1 connection. */
   abstract reset(error: ErrorName): void;
+
+  /** Called when the handler is no longer paused. */
+  resumeInput(): void {}
 
   onRemoteEnd(): void {
     this.hasEnded = true;

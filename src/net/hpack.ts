@@ -1,4 +1,5 @@
 import { type Headers, isPseudoHeader, isValidField } from './http2-fields.ts';
+import { DEFAULT_HTTP2_OPTIONS, type HeaderField, type Http2Options } from './http2-options.ts';
 
 /** RFC 7541, appendix A. Indexes start at 1. */
 const STATIC_TABLE: readonly (readonly [name: string, value: string])[] = [
@@ -148,6 +149,11 @@ export class HeaderDecoder {
   readonly #blockCache = new Map<string, Headers>();
   #block: Buffer = Buffer.alloc(0);
   #offset = 0;
+  readonly #keepsLastValue: boolean;
+
+  constructor({ repeatedField } = DEFAULT_HTTP2_OPTIONS) {
+    this.#keepsLastValue = repeatedField === 'last';
+  }
 
   /**
    * Returns undefined if the fields are malformed (RFC 9113 §8.1.1), which affects only their stream. Throws a
@@ -186,7 +192,7 @@ export class HeaderDecoder {
       if (!isValid) isMalformed = true;
       else if (!isPseudoHeader(name)) hasRegularField = true;
       else if (hasRegularField || headers.has(name)) isMalformed = true;
-      headers.set(name, value);
+      if (this.#keepsLastValue || !headers.has(name)) headers.set(name, value);
     }
     if (hasTableChanged || this.#blockCache.size >= MAX_CACHED_BLOCKS) this.#blockCache.clear();
     else if (cacheKey !== '' && !isMalformed && headers.size <= MAX_CACHED_FIELDS)
@@ -298,41 +304,49 @@ function encodeString(text: string): Buffer {
 }
 
 const EMPTY_BUFFER = Buffer.alloc(0);
-/** The message must fit one frame, and a percent-encoded character can take nine bytes. */
-const MAX_ERROR_MESSAGE_CHARS = 1_024;
 /** Indexed header fields (RFC 7541 §6.1). Index 62 is the newest entry of the dynamic table. */
 const STATUS_200 = 0x88;
-const INDEXED_REPLY_HEADERS = {
-  newest: Buffer.from([STATUS_200, 0x80 | 62]),
-  second: Buffer.from([STATUS_200, 0x80 | 63]),
-};
-const INDEXED_OK_TRAILERS = Buffer.from([0x80 | 62]);
+const NEWEST_ENTRY = 0x80 | 62;
+
+/** Refers to fields that entered the dynamic table in their order, followed by `newerCount` others. */
+function referencesTo(fields: readonly HeaderField[], newerCount = 0): number[] {
+  return fields.map((_, index) => NEWEST_ENTRY + newerCount + fields.length - 1 - index);
+}
 
 /**
  * Encodes the few headers of gRPC responses. Those of a successful response enter the client's dynamic table, and
  * take one byte each from then on (RFC 7541 §2.3.2).
  */
 export class ReplyHeaderEncoder {
-  /** The number of entries in the client's dynamic table. The first is `content-type`, the second `grpc-status: 0`. */
-  #indexedCount = 0;
+  readonly #options: Http2Options;
+  /** The blocks to send once their fields are in the client's dynamic table. The headers enter it first. */
+  #indexedHeaders: Buffer | undefined;
+  #indexedTrailers: Buffer | undefined;
   #mayIndex = true;
   /** A pending table size update, which must come first in the next header block. */
   #pendingSizeUpdate = EMPTY_BUFFER;
+
+  constructor(options: Http2Options) {
+    this.#options = options;
+  }
 
   /** Applies SETTINGS_HEADER_TABLE_SIZE. Anything below the default disables indexing. */
   setTableSize(size: number): void {
     if (size >= DEFAULT_TABLE_BYTES || !this.#mayIndex) return;
     this.#mayIndex = false;
-    this.#indexedCount = 0;
+    this.#indexedHeaders = undefined;
+    this.#indexedTrailers = undefined;
     this.#pendingSizeUpdate = Buffer.from([0x20]); // a dynamic table size update to 0
   }
 
   encodeHeaders(): Buffer {
-    if (this.#indexedCount > 0)
-      return this.#indexedCount === 1 ? INDEXED_REPLY_HEADERS.newest : INDEXED_REPLY_HEADERS.second;
-    if (this.#mayIndex) this.#indexedCount = 1;
-    const type = encodeHeader('content-type', 'application/grpc', this.#mayIndex);
-    return this.#buildBlock(Buffer.from([STATUS_200]), type);
+    if (this.#indexedHeaders !== undefined) return this.#indexedHeaders;
+    const { replyHeaders } = this.#options;
+    if (this.#mayIndex) this.#indexedHeaders = Buffer.of(STATUS_200, ...referencesTo(replyHeaders));
+    return this.#buildBlock(
+      Buffer.of(STATUS_200),
+      ...replyHeaders.map(field => encodeHeader(...field, this.#mayIndex)),
+    );
   }
 
   /** The headers of a response that is not gRPC. They are never indexed. */
@@ -342,22 +356,34 @@ export class ReplyHeaderEncoder {
   }
 
   /** `isTrailersOnly`: the response had no headers or messages. */
-  encodeTrailers(isTrailersOnly: boolean, status: number, message: string): Buffer {
-    if (isTrailersOnly)
-      return Buffer.concat([this.encodeHeaders(), this.encodeTrailers(false, status, message)]);
-    if (status !== 0) {
-      const text = message
-        .slice(0, MAX_ERROR_MESSAGE_CHARS)
-        .toWellFormed()
-        .replace(/[^ -$&-~]/gu, encodeURIComponent);
-      return this.#buildBlock(
-        encodeHeader('grpc-status', String(status)),
-        encodeHeader('grpc-message', text),
-      );
+  encodeTrailers(
+    isTrailersOnly: boolean,
+    status: number,
+    message: string,
+    metadata?: Readonly<Record<string, string>>,
+  ): Buffer {
+    if (status === 0 && !isTrailersOnly) return this.#indexedTrailers ?? this.#encodeOkTrailers();
+    const { replyHeaders, okTrailers, maxErrorChars } = this.#options;
+    // A field value must not start or end with a space (RFC 9113 §8.2.1).
+    const text = message
+      .slice(0, maxErrorChars)
+      .toWellFormed()
+      .replace(/[^ -$&-~]|^ | $/gu, encodeURIComponent);
+    const fields =
+      status === 0
+        ? okTrailers
+        : Object.entries({ 'grpc-status': String(status), 'grpc-message': text, ...metadata });
+    const head = isTrailersOnly ? [Buffer.of(STATUS_200), encodeHeader(...replyHeaders[0])] : [];
+    return this.#buildBlock(...head, ...fields.map(([name, value]) => encodeHeader(name, value)));
+  }
+
+  #encodeOkTrailers(): Buffer {
+    const { replyHeaders, okTrailers } = this.#options;
+    if (this.#mayIndex) {
+      this.#indexedHeaders = Buffer.of(STATUS_200, ...referencesTo(replyHeaders, okTrailers.length));
+      this.#indexedTrailers = Buffer.of(...referencesTo(okTrailers));
     }
-    if (this.#indexedCount === 2) return INDEXED_OK_TRAILERS;
-    if (this.#mayIndex) this.#indexedCount = 2;
-    return this.#buildBlock(encodeHeader('grpc-status', '0', this.#mayIndex));
+    return this.#buildBlock(...okTrailers.map(field => encodeHeader(...field, this.#mayIndex)));
   }
 
   #buildBlock(...fields: readonly Buffer[]): Buffer {

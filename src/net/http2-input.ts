@@ -8,6 +8,7 @@ import {
   MAX_FRAME_BYTES,
   PREFACE,
 } from './http2-frames.ts';
+import type { Http2Options } from './http2-options.ts';
 
 const MAX_HEADER_BLOCK_BYTES = 65_536;
 const MAX_HEADER_BLOCK_FRAMES = 16;
@@ -30,13 +31,14 @@ export interface FrameHandler {
 /** Parses what an HTTP/2 client sends into frames, and joins and decodes its header blocks. */
 export class Http2Input {
   readonly #handler: FrameHandler;
-  readonly #decoder = new HeaderDecoder();
+  readonly #decoder: HeaderDecoder;
   #partialFrame: Buffer | undefined;
   #hasPreface = false;
   /** A header block that awaits a CONTINUATION frame. */
   #headerBlock: { readonly id: number; readonly flags: number; readonly parts: Buffer[] } | undefined;
 
-  constructor(handler: FrameHandler) {
+  constructor(handler: FrameHandler, options: Http2Options) {
+    this.#decoder = new HeaderDecoder(options);
     this.#handler = handler;
   }
 

@@ -16,6 +16,7 @@ import {
   MAX_FRAME_BYTES,
   MAX_WINDOW_BYTES,
 } from './http2-frames.ts';
+import { DEFAULT_HTTP2_OPTIONS, type Http2Options } from './http2-options.ts';
 import { ShortWrites } from './short-writes.ts';
 
 export const WRITE_BUFFER_BYTES = 16_384;
@@ -37,7 +38,8 @@ interface Sender {
 export class Http2Output {
   readonly clock: Clock;
   readonly flow: ConnectionFlow;
-  readonly encoder = new ReplyHeaderEncoder();
+  readonly options: Http2Options;
+  readonly encoder: ReplyHeaderEncoder;
   readonly bdpPings: BdpPings;
   /** The highest stream id that this side has reset. Late frames up to this id are ignored (RFC 9113 §5.1). */
   maxResetId = 0;
@@ -59,7 +61,15 @@ export class Http2Output {
   readonly #awaitingDrain = new Set<Sender>();
 
   /** `onWritten` is called whenever the socket may have less to write. */
-  constructor(socket: Socket, clock: Clock, flow: ConnectionFlow, onWritten: () => void) {
+  constructor(
+    socket: Socket,
+    clock: Clock,
+    flow: ConnectionFlow,
+    onWritten: () => void,
+    options = DEFAULT_HTTP2_OPTIONS,
+  ) {
+    this.options = options;
+    this.encoder = new ReplyHeaderEncoder(options);
     this.#socket = socket;
     this.#shortWrites = new ShortWrites(socket, this.flush);
     this.clock = clock;
@@ -162,6 +172,15 @@ export class Http2Output {
   sendReset(id: number, error: ErrorName): void {
     this.sendUint32Frame(FRAME.RST_STREAM, id, ERROR[error]);
     this.maxResetId = Math.max(this.maxResetId, id);
+  }
+
+  /** A block that exceeds a frame continues in further ones (RFC 9113 §6.10). */
+  sendHeaders(id: number, block: Buffer, flags: number, type: number = FRAME.HEADERS): void {
+    if (block.length <= MAX_FRAME_BYTES) this.sendFrame(type, FLAG.END_HEADERS | flags, id, block);
+    else {
+      this.sendFrame(type, flags, id, block.subarray(0, MAX_FRAME_BYTES));
+      this.sendHeaders(id, block.subarray(MAX_FRAME_BYTES), 0, FRAME.CONTINUATION);
+    }
   }
 
   sendUint32Frame(type: number, id: number, payload: number): void {

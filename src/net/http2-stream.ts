@@ -4,7 +4,6 @@ import { type ErrorName, FLAG, FRAME, MAX_FRAME_BYTES, NO_PAYLOAD } from './http
 import type { Http2Output } from './http2-output.ts';
 import { MessageQueue } from './message-queue.ts';
 
-export const STREAM_RECEIVE_WINDOW_BYTES = 4_194_304;
 /** The estimated memory of a stream and its call. An idle watch stream uses about 1,500 bytes. */
 export const STREAM_BYTES = 2_048;
 /** How long a client may keep sending a request after its HTTP response is complete. */
@@ -23,6 +22,8 @@ export class Stream extends Exchange {
   #bytesSinceWindowUpdate = 0;
   /** Data blocked by flow control, which can be a hundred thousand small messages. Undefined if there is none. */
   #blockedChunks: MessageQueue | undefined;
+  /** The callbacks of `whenSent`, each with the blocked bytes that precede it. */
+  #awaitingSend: { bytes: number; readonly done: () => void }[] | undefined;
   /** Ends the response once the blocked data is sent. */
   #pendingEnd: (() => void) | undefined;
   /** The request bytes that `content-length` has announced and that have not arrived. */
@@ -63,12 +64,17 @@ export class Stream extends Exchange {
 
   receive(bytes: Buffer, frameBytes: number, isLast: boolean): void {
     this.#bytesSinceWindowUpdate += frameBytes;
-    if (!isLast && this.#bytesSinceWindowUpdate >= STREAM_RECEIVE_WINDOW_BYTES / 2) {
-      this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, this.id, this.#bytesSinceWindowUpdate);
-      this.#bytesSinceWindowUpdate = 0;
-    }
+    // Set first, so that a call that ends at once does not reset a stream whose request is complete.
+    this.hasEnded = isLast;
     if (bytes.length > 0) this.handler?.handleData(bytes);
     if (isLast) this.onRemoteEnd();
+    else if (this.handler?.isPaused !== true) this.resumeInput();
+  }
+
+  override resumeInput(): void {
+    if (this.#bytesSinceWindowUpdate < this.#output.options.streamWindowBytes / 2 || this.isClosed) return;
+    this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, this.id, this.#bytesSinceWindowUpdate);
+    this.#bytesSinceWindowUpdate = 0;
   }
 
   /** Counts bytes of the request body. Returns false if they contradict its `content-length`. */
@@ -110,7 +116,7 @@ export class Stream extends Exchange {
 
   #sendHeaders(block: Buffer, flags = 0): void {
     this.#hasSentHeaders = true;
-    this.#output.sendFrame(FRAME.HEADERS, FLAG.END_HEADERS | flags, this.id, block);
+    this.#output.sendHeaders(this.id, block, flags);
   }
 
   write(bytes: Buffer): void {
@@ -122,6 +128,17 @@ export class Stream extends Exchange {
     this.#blockedChunks.push(bytes.subarray(sent));
     this.#output.addBlocked(this);
     this.addUnread(bytes.length - sent);
+  }
+
+  /** Calls `done` in a later tick, once everything written so far has left this process. It may not if this closes. */
+  whenSent(done: () => void): void {
+    const { clock, flow } = this.#output;
+    const afterFlush = (): void => void clock.soon(() => flow.afterWrites(done));
+    if (!this.isBlocked) afterFlush();
+    else {
+      this.#awaitingSend ??= [];
+      this.#awaitingSend.push({ bytes: this.unreadBytes, done: afterFlush });
+    }
   }
 
   /** Called on a blocked stream when its send windows are open. */
@@ -138,19 +155,24 @@ export class Stream extends Exchange {
       }
     }
     this.addUnread(-frameBytes);
+    this.#awaitingSend = this.#awaitingSend?.filter(waiter => {
+      waiter.bytes -= frameBytes;
+      if (waiter.bytes <= 0) waiter.done();
+      return waiter.bytes > 0;
+    });
     if (!chunks.isEmpty) return;
     this.#blockedChunks = undefined;
     this.#pendingEnd?.();
   }
 
   /** Ends the stream with a gRPC status, after any blocked data. If the client is still sending, it is then reset. */
-  end(status: number, message = ''): void {
+  end(status: number, message = '', metadata?: Readonly<Record<string, string>>): void {
     if (this.isClosed) return;
     if (this.isBlocked) {
-      this.#pendingEnd = this.end.bind(this, status, message);
+      this.#pendingEnd = this.end.bind(this, status, message, metadata);
       return;
     }
-    const trailers = this.#output.encoder.encodeTrailers(!this.#hasSentHeaders, status, message);
+    const trailers = this.#output.encoder.encodeTrailers(!this.#hasSentHeaders, status, message, metadata);
     this.#sendHeaders(trailers, FLAG.END_STREAM);
     if (!this.hasEnded) this.#output.sendReset(this.id, 'NONE');
     this.close();

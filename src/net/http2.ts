@@ -18,15 +18,10 @@ import {
   SETTING,
 } from './http2-frames.ts';
 import { type FrameHandler, Http2Input } from './http2-input.ts';
+import { DEFAULT_HTTP2_OPTIONS, type Http2Options } from './http2-options.ts';
 import { Http2Output, WRITE_BUFFER_BYTES } from './http2-output.ts';
-import { STREAM_BYTES, STREAM_RECEIVE_WINDOW_BYTES, Stream } from './http2-stream.ts';
+import { STREAM_BYTES, Stream } from './http2-stream.ts';
 
-const RECEIVE_WINDOW_BYTES = 16_777_216;
-/**
- * Deliberately high: a client queues calls beyond this limit, so calls waiting for a lock could block the Unlock call
- * that they depend on.
- */
-const MAX_STREAMS = 16_384;
 /** The MAX_CONCURRENT_STREAMS that is announced is a multiple of this, so that it rarely changes. */
 const STREAM_LIMIT_STEP = LIGHT_CONNECTION_BYTES / STREAM_BYTES;
 const STREAM_SWEEP_INTERVAL_MS = 5_000;
@@ -45,7 +40,8 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   readonly #clock: Clock;
   readonly #onStream: (stream: Stream, headers: Headers) => void;
   readonly #hasRoomToStart: () => boolean;
-  readonly #input = new Http2Input(this);
+  readonly #options: Http2Options;
+  readonly #input: Http2Input;
   readonly #output: Http2Output;
   readonly #streams = new TransientMap<Stream>();
   #lastStreamId = 0;
@@ -71,6 +67,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     { socket, clock, flow }: Pick<ClientConnection, 'socket' | 'clock' | 'flow'>,
     onStream: (stream: Stream, headers: Headers) => void,
     hasRoomToStart: () => boolean = () => true,
+    options = DEFAULT_HTTP2_OPTIONS,
   ) {
     this.#socket = socket;
     this.#clock = clock;
@@ -78,9 +75,12 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#lastReceivedAt = clock.now();
     this.#onStream = onStream;
     this.#hasRoomToStart = hasRoomToStart;
-    this.#output = new Http2Output(socket, clock, flow, () => this.#resumeReading());
+    this.#options = options;
+    this.#input = new Http2Input(this, options);
+    this.#output = new Http2Output(socket, clock, flow, () => this.#resumeReading(), options);
     this.#announceSettings();
-    this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, RECEIVE_WINDOW_BYTES - DEFAULT_WINDOW_BYTES);
+    const increment = options.connectionWindowBytes - DEFAULT_WINDOW_BYTES;
+    if (increment > 0) this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, increment);
     socket.on('data', chunk => this.#onSocketData(chunk));
     socket.once('end', () => this.#output.end());
     socket.once('close', () => this.#cancelStreams());
@@ -97,7 +97,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   #announceSettings(): void {
     const affordable = this.#streams.size + this.flow.spareCallBytes / STREAM_BYTES;
     const streams = Math.min(
-      MAX_STREAMS,
+      this.#options.maxStreams,
       Math.max(1, Math.floor(affordable / STREAM_LIMIT_STEP)) * STREAM_LIMIT_STEP,
     );
     if (streams === this.#announcedStreams) return;
@@ -106,7 +106,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     settings.writeUInt16BE(SETTING.MAX_CONCURRENT_STREAMS, 0);
     settings.writeUInt32BE(streams, 2);
     settings.writeUInt16BE(SETTING.INITIAL_WINDOW_SIZE, 6);
-    settings.writeUInt32BE(STREAM_RECEIVE_WINDOW_BYTES, 8);
+    settings.writeUInt32BE(this.#options.streamWindowBytes, 8);
     this.#output.sendFrame(FRAME.SETTINGS, 0, 0, settings);
   }
 
@@ -134,6 +134,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   shutDown(): void {
     this.#isGoingAway = true;
     this.#sendGoAway(ERROR.NONE);
+    for (const stream of this.#streams.values()) stream.handler?.handleShutDown?.();
   }
 
   /**
@@ -219,7 +220,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   onData(id: number, bytes: Buffer, frameBytes: number, isLast: boolean): void {
     const stream = this.#findStream(id);
     this.#bytesSinceWindowUpdate += frameBytes;
-    if (this.#bytesSinceWindowUpdate >= RECEIVE_WINDOW_BYTES / 2) {
+    if (this.#bytesSinceWindowUpdate >= this.#options.connectionWindowBytes / 2) {
       this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, this.#bytesSinceWindowUpdate);
       this.#bytesSinceWindowUpdate = 0;
     }
@@ -239,7 +240,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     if (id > this.#lastStreamId + 2) this.#skippedIds = [this.#lastStreamId, id];
     this.#lastStreamId = id;
     this.#streamsSinceYield += 1;
-    if (this.#isGoingAway || this.#streams.size >= MAX_STREAMS) {
+    if (this.#isGoingAway || this.#streams.size >= this.#options.maxStreams) {
       this.#output.sendReset(id, 'REFUSED_STREAM');
       return;
     }
