@@ -4,9 +4,9 @@ import type { Identity } from '../../ports/requests.ts';
 import type { Failure } from '../../wire/errors.ts';
 import { ETCD_NO_LEADER_TIMEOUT_MS } from '../../wire/limits.ts';
 import type { EtcdNode } from './call.ts';
+import type { EtcdCall } from './call-rules.ts';
 import type { Endpoint } from './endpoints.ts';
 import { errorFromFailure, errorFromThrown, etcdErrorOf, invalidToken } from './errors.ts';
-import type { ServerCall } from './server-call.ts';
 
 const STREAM_CHECK_INTERVAL_MS = 500;
 /** Authenticate ignores the token of its call, since clientv3 still sends its invalid token when it logs in again. */
@@ -34,7 +34,7 @@ const INVALID_LOGIN = -1;
  */
 export class CallDispatcher {
   readonly #node: EtcdNode;
-  readonly #streams = new TransientMap<{ call: ServerCall; token: string | undefined }>();
+  readonly #streams = new TransientMap<{ call: EtcdCall; token: string | undefined }>();
   #leaderCheckedAt = 0;
   #leaderSeenAt: number;
 
@@ -44,7 +44,7 @@ export class CallDispatcher {
   }
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
-  dispatch(call: ServerCall, endpoint: Endpoint, header: string | undefined): void {
+  dispatch(call: EtcdCall, endpoint: Endpoint, header: string | undefined): void {
     if (!call.admit(workKindOf(endpoint))) {
       call.end(etcdErrorOf('BUSY'));
       return;
@@ -62,7 +62,7 @@ export class CallDispatcher {
     }
   }
 
-  #start(call: ServerCall, endpoint: Endpoint, identity: Identity, token: string | undefined): void {
+  #start(call: EtcdCall, endpoint: Endpoint, identity: Identity, token: string | undefined): void {
     call.identity = identity;
     call.connection.recordCall(identity);
     if (call.needsLeader && this.#isLeaderless) {
@@ -109,7 +109,7 @@ function workKindOf({ path, isStreaming }: Endpoint): WorkKind {
 }
 
 /** Throws etcd's error if the token was rejected. */
-function identityOf(result: Identity | Failure, call: ServerCall, { path }: Endpoint): Identity {
+function identityOf(result: Identity | Failure, call: EtcdCall, { path }: Endpoint): Identity {
   if (!('code' in result)) return result;
   if (result.code !== 'UNAUTHENTICATED') throw errorFromFailure(result);
   if (path !== WATCH_PATH || call.encoding !== 'protobuf') throw invalidToken();

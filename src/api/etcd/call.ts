@@ -1,6 +1,6 @@
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Client, Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/work.ts';
 import type { Request } from '../../wire/ops.ts';
@@ -162,18 +162,4 @@ function copyOf(call: Call): Call {
 /** A copy of the call with all permissions, for reading what etcd shows to more users than raftline does. */
 export function withNodeIdentity(call: Call): Call {
   return { ...withoutCancellation(call), identity: { node: '' } };
-}
-
-/** Yields to the event loop between steps. Resolves with undefined if cancelled. */
-export async function runInSteps<Result>(
-  clock: Clock,
-  work: Work<Result>,
-  isCancelled = () => false,
-): Promise<Result | undefined> {
-  while (!isCancelled()) {
-    const step = work.next();
-    if (step.done === true) return step.value;
-    await yieldToEventLoop(clock);
-  }
-  return undefined;
 }

@@ -1,24 +1,15 @@
 import type { Identity } from '../../ports/requests.ts';
 import type { ErrorCode, Failure } from '../../wire/errors.ts';
-import { GRPC_STATUS } from '../../wire/grpc-status.ts';
-
-type CodeName = keyof typeof GRPC_STATUS;
+import { CallError, callErrorOf, type StatusName } from '../calls/call-error.ts';
 
 /** A gRPC status code and message. Clients match on both, so the message is etcd's own wherever etcd has one. */
-export class EtcdError extends Error {
-  readonly code: number;
+export class EtcdError extends CallError {
   /** The underlying failure, if the node rejected a request. */
   readonly failure: Failure | undefined;
 
-  constructor(code: CodeName, message: string, failure?: Failure) {
-    // Thousands of calls can fail in one tick, and a stack trace would take most of the memory of each failure.
-    // An assignment would throw under `--frozen-intrinsics`.
-    const { stackTraceLimit } = Error;
-    Reflect.set(Error, 'stackTraceLimit', 0);
-    super(message);
-    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+  constructor(code: StatusName, message: string, failure?: Failure) {
+    super(code, message);
     this.name = 'EtcdError';
-    this.code = GRPC_STATUS[code];
     this.failure = failure;
   }
 }
@@ -70,7 +61,7 @@ export function crossOriginError(): EtcdError {
  * The gRPC status and etcd message for each error code. Clients match these messages to decide whether to retry or
  * log in again. Where etcd has no equivalent, raftline's message is sent.
  */
-const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: CodeName, text?: string]>> = {
+const ETCD_ERRORS: Readonly<Record<ErrorCode, readonly [code: StatusName, text?: string]>> = {
   BAD_JSON: ['INVALID_ARGUMENT'],
   BAD_ENCODING: ['INVALID_ARGUMENT'],
   BAD_REQUEST: ['INVALID_ARGUMENT'],
@@ -131,5 +122,5 @@ export function errorFromFailure(failure: Failure): EtcdError {
 /** Anything other than an `EtcdError` is a bug in this node. */
 export function errorFromThrown(thrown: unknown): EtcdError {
   if (thrown instanceof EtcdError) return thrown;
-  return new EtcdError('INTERNAL', `internal error: ${thrown instanceof Error ? thrown.message : thrown}`);
+  return new EtcdError('INTERNAL', callErrorOf(thrown).message);
 }

@@ -4,10 +4,13 @@ import { type Exchange, type RequestHead, TEXT_HEADERS } from '../../net/exchang
 import type { Work } from '../../state/work.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
+import type { CallError } from '../calls/call-error.ts';
+import { type CallRules, ServerCall } from '../calls/server-call.ts';
 import { problemIn, type Readiness } from '../readiness.ts';
 import { parseRequestJson } from '../request-memory.ts';
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
+import { ETCD_RULES } from './call-rules.ts';
 import type { MessageType } from './codec.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromFailure, etcdErrorOf } from './errors.ts';
@@ -16,7 +19,6 @@ import { messageFromJson, messageToJson, stringifyInSteps } from './json-message
 import { isLargeReply, stepsOf } from './large-replies.ts';
 import { ETCD_VERSION } from './maintenance.ts';
 import type { WatchResponse } from './schema.ts';
-import { ServerCall } from './server-call.ts';
 
 /** The HTTP status for each status code of gRPC; 500 for the others. */
 const HTTP_STATUS: Readonly<Record<number, number>> = {
@@ -37,10 +39,11 @@ const HTTP_STATUS: Readonly<Record<number, number>> = {
 /** The response to `/version`. */
 const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION, storage: ETCD_VERSION };
 
-const httpStatusOf = ({ code }: EtcdError) => HTTP_STATUS[code] ?? 500;
+const httpStatusOf = ({ code }: CallError) => HTTP_STATUS[code] ?? 500;
 
 /** Higher than the limit for gRPC, to allow for the overhead of base64. */
 const MAX_REQUEST_BYTES = 3_145_728;
+const RULES: CallRules = { ...ETCD_RULES, costs: COSTS.etcdJson };
 const JSON_HEADERS = { 'content-type': 'application/json' };
 const COMMA = Buffer.from(',');
 const [QUOTE, BACKSLASH, OPEN_BRACE, CLOSE_BRACE] = Buffer.from('"\\{}');
@@ -103,7 +106,7 @@ export class JsonServer {
   }
 }
 
-function sendError(exchange: Exchange, error: EtcdError): void {
+function sendError(exchange: Exchange, error: CallError): void {
   const { code, message } = error;
   exchange.respond(httpStatusOf(error), JSON_HEADERS, JSON.stringify({ error: message, code, message }));
 }
@@ -120,7 +123,8 @@ function textAroundItems(type: MessageType, message: object, list: string): [hea
  * A call to the JSON gateway. The request body is a series of JSON objects. A unary reply is one object, and a stream
  * has one per line.
  */
-class JsonCall extends ServerCall {
+class JsonCall extends ServerCall<Endpoint> {
+  readonly needsLeader = false;
   readonly encoding = 'json';
   readonly #exchange: Exchange;
   /** How far the response has been written. */
@@ -131,7 +135,7 @@ class JsonCall extends ServerCall {
   #isInString = false;
 
   constructor(exchange: Exchange, connection: ClientConnection) {
-    super(exchange, connection, COSTS.etcdJson, Number.POSITIVE_INFINITY);
+    super(exchange, connection, RULES, Number.POSITIVE_INFINITY);
     this.#exchange = exchange;
   }
 
@@ -245,7 +249,7 @@ class JsonCall extends ServerCall {
     this.#exchange.write(Buffer.from(text));
   }
 
-  protected finish(error: EtcdError | undefined): void {
+  protected finish(error: CallError | undefined): void {
     // An error cannot follow half a line, so the client sees a broken connection instead.
     if (this.#output === 'inside a message') this.#exchange.reset('INTERNAL');
     else if (error !== undefined && !this.endpoint?.isStreaming) sendError(this.#exchange, error);

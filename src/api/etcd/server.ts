@@ -11,7 +11,7 @@ import { CallDispatcher } from './call-dispatcher.ts';
 import { createElectionService } from './election.ts';
 import { buildEndpoints, type Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError } from './errors.ts';
-import { GrpcCall } from './grpc.ts';
+import { EtcdGrpcCall } from './grpc.ts';
 import { createHealthService } from './health.ts';
 import { JsonServer } from './json.ts';
 import { createKvService } from './keys.ts';
@@ -95,7 +95,7 @@ export function openEtcdPort(
         json.serve(stream, headers, connection);
         return;
       }
-      const call = new GrpcCall(stream, headers, connection);
+      const call = new EtcdGrpcCall(stream, headers, connection);
       stream.handler = call;
       if (headers.has('origin')) call.end(crossOriginError());
       else if (endpoint === undefined) call.end(new EtcdError('UNIMPLEMENTED', `unknown method ${path}`));

@@ -1,6 +1,6 @@
 import type { Backlog } from '../../memory/backlog.ts';
 import { type Clock, yieldToEventLoop } from '../../ports/clock.ts';
-import { type EtcdError, errorFromThrown } from './errors.ts';
+import { type CallError, callErrorOf } from './call-error.ts';
 
 /** Writes one chunk or message. Returns true if it must be called again. */
 type Step = () => unknown;
@@ -18,12 +18,12 @@ export class PacedOutput {
   readonly #steps: Step[] = [];
   #resume: (() => void) | undefined;
 
-  constructor(output: Pick<Backlog, 'isFull'>, clock: Clock, onDone: (error?: EtcdError) => void) {
+  constructor(output: Pick<Backlog, 'isFull'>, clock: Clock, onDone: (error?: CallError) => void) {
     this.#output = output;
     this.#clock = clock;
     this.#run().then(
       () => onDone(),
-      error => onDone(errorFromThrown(error)),
+      error => onDone(callErrorOf(error)),
     );
   }
 

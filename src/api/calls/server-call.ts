@@ -1,8 +1,9 @@
-import type { Admission, ProtocolCosts } from '../../memory/admission.ts';
+import type { Admission, EncodedMessage, ProtocolCosts, Wait } from '../../memory/admission.ts';
 import type { WorkKind } from '../../memory/heap-guard.ts';
 import { hasRoom } from '../../memory/room.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { Exchange, ExchangeHandler } from '../../net/exchange.ts';
+import { yieldToEventLoop } from '../../ports/clock.ts';
 import type { Identity } from '../../ports/requests.ts';
 import type { Work } from '../../state/work.ts';
 import {
@@ -11,23 +12,37 @@ import {
   STALLED_CLIENT_TIMEOUT_MS,
 } from '../../wire/limits.ts';
 import type { Request } from '../../wire/ops.ts';
-import {
-  runInSteps,
-  type StreamCall,
-  type StreamingMethod,
-  type UnaryCall,
-  type UnaryMethod,
-} from './call.ts';
-import type { Endpoint } from './endpoints.ts';
-import { EtcdError, errorFromThrown, etcdErrorOf } from './errors.ts';
+import { CallError, callErrorOf } from './call-error.ts';
 import { EMPTY_BUFFER, IncomingBytes } from './incoming-bytes.ts';
 import { PacedOutput } from './paced-output.ts';
 
-/**
- * Charged to an anonymous client for each stream message, until its call ends. This far exceeds the message's size, so
- * that the memory limit of anonymous clients also bounds the CPU time spent on rejecting their messages.
- */
-const ANONYMOUS_MESSAGE_COST_BYTES = 65_536;
+/** A method of a service. */
+export interface CallEndpoint {
+  readonly path: string;
+  /** Whether `run` gets only the call, and listens for its messages. Otherwise it gets the one request first. */
+  readonly isStreaming: boolean;
+  /** Whether such a listener is done with a message when it returns. The next one then never waits for memory. */
+  readonly isSynchronous?: boolean;
+  readonly lists: EncodedMessage['lists'];
+  /** This much of a request is received even if other requests have taken the memory. */
+  readonly guaranteedBytes?: number;
+  /** A method with one request resolves with its reply, or returns nothing and ends the call itself. */
+  readonly run: (...args: never[]) => unknown;
+  sizeOf?(request: object): number;
+}
+
+/** What the calls of one API differ in from those of another. */
+export interface CallRules {
+  readonly costs: ProtocolCosts;
+  /**
+   * Charged to an anonymous client for each stream message, until its call ends. This far exceeds the message's size, so
+   * that the memory limit of anonymous clients also bounds the CPU time spent on their messages.
+   */
+  readonly anonymousMessageBytes: number;
+  /** The errors for a request that does not fit into memory, and for one that takes too long to arrive. */
+  readonly busy: CallError;
+  readonly timedOut: CallError;
+}
 
 /** The memory of a stream message that is being handled: its decoded form, and the promises that wait for it. */
 const PENDING_MESSAGE_BYTES = 2_048;
@@ -39,25 +54,25 @@ const NO_ROOM_MESSAGE =
  * A call as its method sees it: messages, cancellation and backpressure in both directions. A subclass supplies the
  * framing and the encoding of gRPC or of the JSON gateway.
  */
-export abstract class ServerCall implements StreamCall<object, object>, UnaryCall, ExchangeHandler {
+export abstract class ServerCall<Endpoint extends CallEndpoint> implements ExchangeHandler {
   isUrgent = false;
   identity: Identity;
   readonly deadline: number;
   readonly connection: ClientConnection;
-  /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
-  readonly needsLeader: boolean;
   onFinished: (() => void) | undefined;
   /** Set once the caller is authenticated. */
   protected endpoint: Endpoint | undefined;
   protected readonly incoming = new IncomingBytes();
-  protected readonly admission: Admission;
+  readonly admission: Admission;
   readonly #exchange: Exchange;
+  readonly #rules: CallRules;
   #state: 'receiving' | 'received' | 'finished' = 'receiving';
   /** When a sweep first found the call waiting for its current message. */
   #awaitingSince: number | undefined;
   #unaryRequest: object | undefined;
-  /** Admission may keep the next message encoded until its turn. */
-  #turn: 'not requested' | 'awaited' | 'granted' = 'not requested';
+  #isWaiting = false;
+  /** Whether the next message has already waited for admission. */
+  #hasTurn = false;
   /** The number of stream messages that the method has not finished handling. */
   #pendingMessages = 0;
   #isReadScheduled = false;
@@ -69,19 +84,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   #isCancelled = false;
   readonly #cancelListeners = new Set<() => void>();
 
-  constructor(
-    exchange: Exchange,
-    connection: ClientConnection,
-    costs: ProtocolCosts,
-    deadline: number,
-    needsLeader = false,
-  ) {
+  constructor(exchange: Exchange, connection: ClientConnection, rules: CallRules, deadline: number) {
     this.#exchange = exchange;
-    this.admission = exchange.admit(costs);
+    this.admission = exchange.admit(rules.costs);
     this.connection = connection;
     this.identity = connection.identity;
     this.deadline = deadline;
-    this.needsLeader = needsLeader;
+    this.#rules = rules;
   }
 
   /** Where the message that begins at `start` ends; undefined if it is incomplete. */
@@ -92,11 +101,8 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   /** Sends the only reply of a call, and ends it. */
   protected abstract reply(endpoint: Endpoint, message: object): void;
   protected abstract write(endpoint: Endpoint, message: object, shared?: object): void;
-  abstract readonly encoding: string;
-  abstract encodeItems(list: string, items: readonly object[]): Buffer;
-  abstract sendWithItems(message: object, list: string, chunks: Iterable<Buffer>, bytes: number): Work<void>;
   /** Sends the final status. */
-  protected abstract finish(error: EtcdError | undefined): void;
+  protected abstract finish(error: CallError | undefined): void;
 
   protected get isCompressed(): boolean {
     return false;
@@ -107,7 +113,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
   }
 
   get requestBytes(): number {
-    return (this.#unaryRequest && this.endpoint?.sizeOf(this.#unaryRequest)) ?? 0;
+    return (this.#unaryRequest && this.endpoint?.sizeOf?.(this.#unaryRequest)) ?? 0;
   }
 
   /** Returns false if the node has no memory for this call. An urgent call and its requests are always admitted. */
@@ -121,21 +127,27 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     if (this.isFinished) return;
     this.endpoint = endpoint;
     try {
-      if (endpoint.isStreaming) (endpoint.run as StreamingMethod<object, object>)(this);
+      if (endpoint.isStreaming) (endpoint.run as (call: this) => void)(this);
     } catch (error) {
-      this.end(errorFromThrown(error));
+      this.end(callErrorOf(error));
     }
-    this.#readBuffered();
+    this.#resume();
   }
 
-  async #runUnary(endpoint: Endpoint, request: object): Promise<void> {
+  #runUnary(endpoint: Endpoint, request: object): void {
     this.#unaryRequest = request;
+    const run = endpoint.run as (request: object, call: this) => Promise<object> | undefined;
+    const result = run(request, this);
+    if (result !== undefined) void this.#replyWith(endpoint, result);
+  }
+
+  async #replyWith(endpoint: Endpoint, result: Promise<object>): Promise<void> {
     try {
-      const reply = await (endpoint.run as UnaryMethod<object, object>)(request, this);
+      const reply = await result;
       // Another reply in this tick may have caused the client to be disconnected.
       if (!this.isFinished && !this.connection.socket.destroyed) this.reply(endpoint, reply);
     } catch (error) {
-      this.end(errorFromThrown(error));
+      this.end(callErrorOf(error));
     }
   }
 
@@ -143,8 +155,27 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   handleData(bytes: Buffer): void {
     if (this.isFinished) return;
-    if (this.admission.receive(bytes.length)) this.#readMessages(bytes);
-    else this.abort(etcdErrorOf('BUSY'));
+    if (this.admission.receive(bytes.length, this.endpoint?.guaranteedBytes)) this.#readMessages(bytes);
+    else this.abort(this.#rules.busy);
+  }
+
+  /** A call is also paused until its caller is authenticated, since its request may exceed the anonymous limit. */
+  get isPaused(): boolean {
+    return !this.isFinished && (this.#isWaiting || this.endpoint === undefined);
+  }
+
+  /** Delivers no further message until `wait` is over. */
+  protected pause(wait: Wait): void {
+    this.#isWaiting = true;
+    wait(() => {
+      this.#isWaiting = false;
+      this.#resume();
+    });
+  }
+
+  #resume(): void {
+    this.#readBuffered();
+    if (!this.isPaused) this.#exchange.resumeInput();
   }
 
   handleEnd(): void {
@@ -157,8 +188,7 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   /** Backpressure: further messages stay encoded while many are being handled, or their replies are queued. */
   get #acceptsMessages(): boolean {
-    if (this.#state !== 'receiving' || this.#turn === 'awaited' || this.connection.socket.destroyed)
-      return false;
+    if (this.#state !== 'receiving' || this.#isWaiting || this.connection.socket.destroyed) return false;
     const pending = this.#pendingMessages + (this.#paced?.size ?? 0);
     return pending === 0 || (pending < MAX_PENDING_REQUESTS && this.connection.flow.mayPipeline());
   }
@@ -182,38 +212,39 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
         this.#deliver(endpoint, message, this.admission.bytes - bytesOfOtherMessages);
       }
       this.incoming.keepRemainder(bytes, start);
-      if (endpoint === undefined || !exchange.hasEnded || !accepts || this.#turn === 'awaited') return;
+      if (endpoint === undefined || !exchange.hasEnded || !accepts || this.#isWaiting) return;
       const last = this.decodeRest(endpoint, this.incoming.append(EMPTY_BUFFER));
       this.#state = 'received';
       if (last !== undefined) this.#deliver(endpoint, last, 0);
       this.#onEnd?.();
     } catch (error) {
-      this.abort(errorFromThrown(error));
+      this.abort(callErrorOf(error));
     }
   }
 
   /** Returns whether the next message may be decoded now. Otherwise it is read again in its turn. */
   #takeTurn({ lists }: Endpoint): boolean {
     const { isCompressed } = this;
-    const wait =
-      this.#turn === 'granted' ? undefined : this.admission.beforeDecoding({ lists, isCompressed });
-    this.#turn = wait === undefined ? 'not requested' : 'awaited';
-    if (wait === undefined) return true;
-    wait(() => {
-      this.#turn = 'granted';
-      this.#readBuffered();
-    });
-    return false;
+    const wait = this.#hasTurn ? undefined : this.admission.beforeDecoding({ lists, isCompressed });
+    this.#hasTurn = wait !== undefined;
+    if (wait !== undefined) this.pause(wait);
+    return wait === undefined;
   }
 
   /** A message keeps its bytes reserved until it is handled. For a unary call, that is when the call ends. */
   #deliver(endpoint: Endpoint, message: object, bytes: number): void {
     const exchange = this.#exchange;
     this.#awaitingSince = undefined;
-    if (endpoint.isStreaming && this.connection.isAnonymous) exchange.addState(ANONYMOUS_MESSAGE_COST_BYTES);
+    if (endpoint.isStreaming && this.connection.isAnonymous)
+      exchange.addState(this.#rules.anonymousMessageBytes);
     if (this.connection.socket.destroyed) return;
     if (!endpoint.isStreaming) {
-      if (this.#unaryRequest === undefined) void this.#runUnary(endpoint, message);
+      if (this.#unaryRequest === undefined) this.#runUnary(endpoint, message);
+      return;
+    }
+    if (endpoint.isSynchronous) {
+      this.admission.release(bytes);
+      this.#onMessage?.(message);
       return;
     }
     this.#pendingMessages += 1;
@@ -251,12 +282,11 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     // written, and the memory ledger does not count it.
     if (this.#paced !== undefined && this.#exchange.msWithoutProgress > STALLED_CLIENT_TIMEOUT_MS) {
       const message = `the client has not read a large message for ${STALLED_CLIENT_TIMEOUT_MS} ms`;
-      this.abort(new EtcdError('UNAVAILABLE', message));
+      this.abort(new CallError('UNAVAILABLE', message));
     }
     this.#awaitingSince =
       this.isAwaitingInput && this.#acceptsMessages ? (this.#awaitingSince ?? now) : undefined;
-    if (now - (this.#awaitingSince ?? now) > PARTIAL_REQUEST_TIMEOUT_MS)
-      this.abort(new EtcdError('DEADLINE_EXCEEDED', 'timed out while receiving the request'));
+    if (now - (this.#awaitingSince ?? now) > PARTIAL_REQUEST_TIMEOUT_MS) this.abort(this.#rules.timedOut);
   }
 
   onMessage(listener: (message: object) => Promise<void> | void): void {
@@ -279,23 +309,13 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
     steps: Work<readonly Part[]>,
     send: (parts: readonly Part[]) => void,
   ): Promise<void> {
-    const parts = await runInSteps(
-      this.connection.clock,
-      this.#whileHeapHasRoom(steps),
-      () => this.isFinished,
-    );
-    if (parts !== undefined && !this.isFinished) send(parts);
-  }
-
-  /** No memory account covers the entries of a reply, and the heap may fill up between two steps. */
-  *#whileHeapHasRoom<Result>(steps: Work<Result>): Work<Result | undefined> {
-    while (hasRoom()) {
+    // No memory account covers the entries of a reply, and the heap may fill up between two steps.
+    while (!this.isFinished && hasRoom()) {
       const step = steps.next();
-      if (step.done) return step.value;
-      yield;
+      if (step.done) return send(step.value);
+      await yieldToEventLoop(this.connection.clock);
     }
-    this.end(new EtcdError('UNAVAILABLE', NO_ROOM_MESSAGE));
-    return undefined;
+    this.end(new CallError('UNAVAILABLE', NO_ROOM_MESSAGE));
   }
 
   send(message: object, shared?: object): void {
@@ -340,19 +360,19 @@ export abstract class ServerCall implements StreamCall<object, object>, UnaryCal
 
   // ---- Ending ----
 
-  end(error?: EtcdError): void {
+  end(error?: CallError): void {
     if (this.#paced !== undefined) this.#paced.add(() => this.#end(error));
     else this.#end(error);
   }
 
-  #end(error: EtcdError | undefined): void {
+  #end(error: CallError | undefined): void {
     if (this.isFinished) return;
     this.#markFinished();
     this.finish(error);
   }
 
   /** Ends a call at once, even in the middle of a message. Its method sees a cancellation and releases what it holds. */
-  abort(error: EtcdError): void {
+  abort(error: CallError): void {
     if (this.isFinished) return;
     if (this.#unaryRequest !== undefined || this.endpoint?.isStreaming) this.#exchange.abandon();
     this.#end(error);
