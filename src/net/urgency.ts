@@ -11,7 +11,7 @@ export const ALWAYS_SERVED_OPS: ReadonlySet<string> = new Set<OpName>([
   'quit',
 ]);
 
-export function workKindOf({ op }: Request): WorkKind {
+export function workKindOf({ op }: Pick<Request, 'op'>): WorkKind {
   if (op === 'renew' || ALWAYS_SERVED_OPS.has(op)) return 'urgent';
   return op === 'watch' ? 'lasting' : 'brief';
 }

@@ -24,13 +24,13 @@ import type { Dial } from '../../peers/peers.ts';
 import type { Frame } from '../../ports/transport.ts';
 import { formatAddress, parseAddress } from '../../wire/address.ts';
 import { failureFromTrailers, type Message } from '../../wire/grpc.ts';
+import { MAX_MESSAGE_BYTES } from './native-call.ts';
 import {
   CONVERSE_METHOD,
   decodeFrame,
   decodeHandshake,
   encodeBatch,
   encodeFrame,
-  MAX_MESSAGE_BYTES,
   type PeerMessages,
 } from './peer-stream.ts';
 

@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import type { ServerDuplexStream } from '@grpc/grpc-js';
 import type { Ledger } from '../../memory/ledger.ts';
 import type { ClientConnection } from '../../net/client-connection.ts';
 import type { PeerAcceptor, PeerConnection, PeerSession } from '../../net/security.ts';
@@ -21,16 +20,9 @@ import {
   toMessage,
   validateEncoding,
 } from '../../wire/grpc.ts';
-import { LARGE_LIMITS } from '../../wire/limits.ts';
 import type { Outcome } from '../../wire/reply.ts';
-import { serviceErrorOf } from './calls.ts';
+import { errorOf, MAX_MESSAGE_BYTES, type NativeCall } from './native-call.ts';
 
-/**
- * The largest gRPC message that a node receives. It exceeds the request limit, so that an oversized request gets
- * raftline's own error rather than gRPC's. gRPC has one limit for peers and anonymous clients alike, so it must stay
- * small, and a peer sends larger batches in parts.
- */
-export const MAX_MESSAGE_BYTES = LARGE_LIMITS.entry + 1_048_576;
 const PART_BYTES = 4_194_304;
 
 /** A batch of Raft messages in one gRPC message. */
@@ -168,12 +160,9 @@ export function decodeHandshake(message: Message = {}): Fields {
 
 const log = logger('grpc');
 
-/** Messages arrive encoded, since decoding a large one may have to wait for memory. */
-export type PeerStream = ServerDuplexStream<Buffer, PeerMessages>;
-
 /** An inbound call from a peer: the handshake, then Raft messages. It carries replies until this node has a link too. */
 export class IncomingCall implements PeerConnection {
-  readonly #stream: PeerStream;
+  readonly #call: NativeCall;
   readonly #acceptor: PeerAcceptor;
   readonly #connection: ClientConnection;
   readonly #outbox: Outbox<Message>;
@@ -181,18 +170,17 @@ export class IncomingCall implements PeerConnection {
   readonly #parts: Buffer[] = [];
   #isClosed = false;
 
-  constructor(stream: PeerStream, acceptor: PeerAcceptor, connection: ClientConnection, ledger: Ledger) {
-    const { clock } = connection;
-    this.#stream = stream;
+  constructor(call: NativeCall, acceptor: PeerAcceptor, ledger: Ledger) {
+    const { connection } = call;
+    this.#call = call;
     this.#acceptor = acceptor;
     this.#connection = connection;
-    this.#outbox = new Outbox(encodeFrame, clock, ledger.accounts.peers);
-    stream.on('data', (bytes: Buffer) => this.#receiveAll(this.#decode(() => readMessages(bytes)) ?? {}));
-    stream.on('error', () => {});
-    stream.once('cancelled', () => this.#markClosed());
-    stream.once('end', () => {
+    this.#outbox = new Outbox(encodeFrame, connection.clock, ledger.accounts.peers);
+    call.onMessage(bytes => this.#onMessage(bytes as Buffer));
+    call.onCancelled(() => this.#markClosed());
+    call.onEnd(() => {
       this.#markClosed();
-      stream.end();
+      call.end();
     });
   }
 
@@ -210,6 +198,18 @@ export class IncomingCall implements PeerConnection {
 
   destroy(): void {
     this.#reject({ ok: false, error: failure('CLUSTER_MISMATCH', 'the peer stream is closed; reconnect') });
+  }
+
+  #onMessage(bytes: Buffer): void {
+    try {
+      this.#receiveAll(this.#decode(() => readMessages(bytes)) ?? {});
+    } catch (error) {
+      // Raft may have found a broken invariant. That must stop the node, and the server would end only this call.
+      process.nextTick(() => {
+        throw error;
+      });
+      throw error;
+    }
   }
 
   #receiveAll({ messages = [], part, last = false }: PeerMessages): void {
@@ -252,7 +252,7 @@ export class IncomingCall implements PeerConnection {
     const handshake = { ...decodeHandshake(greeting as Message | undefined), op: 'peer' };
     const { outcome, session, isUnfinished } = this.#acceptor.accept(handshake, this);
     if (outcome.ok && isUnfinished) {
-      this.#stream.write({ messages: [{ welcome: { challenge: outcome.challenge } }] });
+      this.#call.send({ messages: [{ welcome: { challenge: outcome.challenge } }] });
       return;
     }
     if (session === undefined || !outcome.ok) {
@@ -264,15 +264,17 @@ export class IncomingCall implements PeerConnection {
     this.#session = session;
     this.#connection.becomePeer();
     // The handshake reply (`welcome`) must precede any queued messages.
-    this.#stream.write({ messages: [{ welcome }] });
-    this.#outbox.open((messages, done) => this.#stream.write({ messages }, done));
+    this.#call.send({ messages: [{ welcome }] });
+    this.#outbox.open((messages, done) => {
+      this.#call.send({ messages });
+      this.#call.whenSent(done);
+    });
   }
 
   #reject(outcome: Outcome): void {
     if (this.#isClosed) return;
     this.#markClosed();
-    if (outcome.ok) this.#stream.end();
-    else this.#stream.emit('error', serviceErrorOf(outcome.error));
+    this.#call.end(outcome.ok ? undefined : errorOf(outcome.error));
   }
 
   #markClosed(): void {

@@ -1,127 +1,151 @@
-/* Health checks and server reflection. Libraries implement both, and this file bounds the memory that they use. */
-import type {
-  handleServerStreamingCall,
-  handleUnaryCall,
-  Server,
-  ServerDuplexStream,
-  ServerWritableStream,
-  ServiceDefinition,
-} from '@grpc/grpc-js';
+/* Health checks and server reflection, which need no login. */
+import type { MethodDefinition } from '@grpc/proto-loader';
 import { ReflectionService } from '@grpc/reflection';
-import { HealthImplementation } from 'grpc-health-check';
+import { service as healthMethods } from 'grpc-health-check';
 import type { Frontend } from '../../net/frontend.ts';
-import { failure, RaftlineError } from '../../wire/errors.ts';
+import { failure } from '../../wire/errors.ts';
 import { CLIENT_SERVICES } from '../../wire/grpc.ts';
+import { CallError } from '../calls/call-error.ts';
 import { Readiness } from '../readiness.ts';
+import { errorOf, GUARANTEED_REQUEST_BYTES, type NativeCall, type NativeEndpoint } from './native-call.ts';
 import { reflectionSchema } from './reflection.ts';
 
 export const HEALTH_SERVICE = 'grpc.health.v1.Health';
 
 const [KV_SERVICE, CLUSTER_SERVICE] = CLIENT_SERVICES;
 const CHECKED_SERVICES: readonly string[] = ['', CLUSTER_SERVICE, KV_SERVICE];
-/** A request of these services has only names. No account charges it, and it needs no login. */
+/** A request of these services has only names. */
 const MAX_REQUEST_BYTES = 1_024;
 const TOO_LONG = failure('LINE_TOO_LONG', `the request exceeds ${MAX_REQUEST_BYTES} bytes`, {
   limit: MAX_REQUEST_BYTES,
 });
+
+const SHUTTING_DOWN = failure('SHUTTING_DOWN', 'this node is shutting down; use another node');
+
+type Definition = Pick<
+  MethodDefinition<object, object>,
+  'path' | 'requestStream' | 'requestDeserialize' | 'responseSerialize'
+>;
+
+function endpointOf(definition: Definition | undefined, run: NativeEndpoint['run']): NativeEndpoint {
+  if (definition === undefined) throw new Error('a standard gRPC service lacks one of its methods');
+  return {
+    path: definition.path,
+    isStreaming: definition.requestStream,
+    isSynchronous: true,
+    lists: undefined,
+    guaranteedBytes: GUARANTEED_REQUEST_BYTES,
+    decode(bytes) {
+      if (bytes.length > MAX_REQUEST_BYTES) throw errorOf(TOO_LONG);
+      try {
+        return definition.requestDeserialize(bytes);
+      } catch {
+        throw new CallError('INTERNAL', 'Error deserializing request');
+      }
+    },
+    encode: definition.responseSerialize,
+    run,
+  };
+}
+
+type HealthRequest = { readonly service: string };
+type HealthStatus = 'SERVING' | 'NOT_SERVING' | 'SERVICE_UNKNOWN';
 
 /**
  * The standard health service (grpc.health.v1). The server itself and `Cluster` are healthy as long as they accept
  * calls. `Kv` is healthy while this node is ready, so that a load balancer picks nodes that can serve.
  */
 export class HealthService {
+  readonly endpoints = [
+    endpointOf(healthMethods.Check, (request: HealthRequest) => this.#check(request)),
+    endpointOf(healthMethods.List, () => this.#list()),
+    endpointOf(healthMethods.Watch, (request: HealthRequest, call: NativeCall) => this.#watch(request, call)),
+  ];
   readonly #readiness: Readiness;
-  readonly #health = new HealthImplementation({
-    '': 'SERVING',
-    [CLUSTER_SERVICE]: 'SERVING',
-    [KV_SERVICE]: 'NOT_SERVING',
-  });
-  #isServing = false;
-  /** Open `Watch` calls for `Kv`. Without any, nothing is polled, since a check wakes an idle cluster. */
-  #watchCount = 0;
+  /** The open `Watch` calls for `Kv`, each with the last status that it was sent. */
+  readonly #watches = new Map<NativeCall, HealthStatus>();
   #isShutDown = false;
 
-  constructor(server: Frontend, grpc: Server) {
+  constructor(server: Frontend) {
     this.#readiness = new Readiness(server.service);
-    this.#health.addToServer({
-      addService: (definition, handlers) => {
-        const afterUpdate =
-          (handler: unknown): handleUnaryCall<{ service?: string }, object> =>
-          async (call, reply) => {
-            // `List` names no service, and reports all.
-            if ((call.request.service ?? KV_SERVICE) === KV_SERVICE) await this.#update();
-            (handler as handleUnaryCall<object, object>)(call, reply);
-          };
-        const watch = async (call: ServerWritableStream<{ service: string }, object>): Promise<void> => {
-          // The library keeps each name that was ever watched, so all unknown ones are made the same.
-          if (!CHECKED_SERVICES.includes(call.request.service)) call.request.service = 'unknown';
-          if (call.request.service === KV_SERVICE) {
-            this.#watchCount += 1;
-            call.once('cancelled', () => {
-              this.#watchCount -= 1;
-            });
-            await this.#update();
-          }
-          if (!call.cancelled)
-            (handlers.watch as handleServerStreamingCall<{ service: string }, object>)(call);
-        };
-        const methods = { check: afterUpdate(handlers.check), list: afterUpdate(handlers.list), watch };
-        grpc.addService(withRequestLimit(definition as ServiceDefinition), methods);
-      },
+  }
+
+  async #statusOf(service: string): Promise<HealthStatus> {
+    if (!CHECKED_SERVICES.includes(service)) return 'SERVICE_UNKNOWN';
+    const isReady = service !== KV_SERVICE || (await this.#readiness.check()) === undefined;
+    return isReady && !this.#isShutDown ? 'SERVING' : 'NOT_SERVING';
+  }
+
+  async #check({ service }: HealthRequest): Promise<object> {
+    const status = await this.#statusOf(service);
+    if (status !== 'SERVICE_UNKNOWN') return { status };
+    throw new CallError('NOT_FOUND', `Health status unknown for service ${service}`);
+  }
+
+  async #list(): Promise<object> {
+    const statuses: Record<string, object> = {};
+    for (const service of CHECKED_SERVICES) statuses[service] = await this.#check({ service });
+    return { statuses };
+  }
+
+  #watch({ service }: HealthRequest, call: NativeCall): void {
+    call.admission.release();
+    call.onCancelled(() => this.#watches.delete(call));
+    call.handleShutDown = () => {
+      if (CHECKED_SERVICES.includes(service)) call.send({ status: 'NOT_SERVING' });
+      call.abort(errorOf(SHUTTING_DOWN));
+    };
+    void this.#statusOf(service).then(status => {
+      if (service === KV_SERVICE && !call.isFinished) this.#watches.set(call, status);
+      call.send({ status });
     });
   }
 
-  /** Called periodically. */
-  check(): void {
-    if (this.#watchCount > 0) void this.#update();
-  }
-
-  async #update(): Promise<void> {
-    const isServing = (await this.#readiness.check()) === undefined;
-    if (this.#isShutDown || isServing === this.#isServing) return;
-    this.#isServing = isServing;
-    this.#health.setStatus(KV_SERVICE, isServing ? 'SERVING' : 'NOT_SERVING');
+  /** Called periodically. Without a watch, nothing is polled, since a check wakes an idle cluster. */
+  async updateWatches(): Promise<void> {
+    if (this.#watches.size === 0) return;
+    const status = await this.#statusOf(KV_SERVICE);
+    for (const [call, lastStatus] of this.#watches) {
+      if (status === lastStatus) continue;
+      this.#watches.set(call, status);
+      call.send({ status });
+    }
   }
 
   shutDown(): void {
     this.#isShutDown = true;
-    for (const service of CHECKED_SERVICES) this.#health.setStatus(service, 'NOT_SERVING');
   }
 }
 
-type ReflectionCall = ServerDuplexStream<object, object>;
-/** What the reflection library uses of a call. */
-type ReflectionStream = Pick<ReflectionCall, 'on' | 'end'> & { write(reply: object): void };
+/** What the reflection library uses of a Node.js stream. */
+interface ReflectionStream {
+  on(event: 'data' | 'end', listener: (request?: object) => void): void;
+  write(reply: object): void;
+  end(): void;
+}
 
-export function addReflection(grpc: Server, services: string[]): void {
+export function reflectionEndpoints(services: string[]): NativeEndpoint[] {
+  const endpoints: NativeEndpoint[] = [];
   new ReflectionService(reflectionSchema(), { services }).addToServer({
-    addService(definition, handlers) {
+    addService(methods, handlers) {
       const answer = handlers.ServerReflectionInfo as unknown as (stream: ReflectionStream) => void;
-      grpc.addService(withRequestLimit(definition), {
-        ServerReflectionInfo: (call: ReflectionCall) => answer(withBackpressure(call)),
-      });
+      const run = (call: NativeCall): void => {
+        call.handleShutDown = () => call.end(errorOf(SHUTTING_DOWN));
+        answer(streamOf(call));
+      };
+      endpoints.push(endpointOf(methods.ServerReflectionInfo, run));
     },
   });
+  return endpoints;
 }
 
-/** The next request is taken only once the last reply has been sent. */
-function withBackpressure(call: ReflectionCall): ReflectionStream {
+function streamOf(call: NativeCall): ReflectionStream {
   return {
-    on: call.on.bind(call),
-    end: call.end.bind(call),
+    on: (event, listener) => (event === 'data' ? call.onMessage(listener) : call.onEnd(listener)),
     write(reply) {
-      call.pause();
-      call.write(reply, () => call.resume());
+      call.send(reply);
+      call.pauseUntilSent();
     },
+    end: () => call.end(),
   };
-}
-
-/** grpc-js would hide the message of a thrown error, so the error is returned, and `GrpcAdmission` ends the call. */
-function withRequestLimit(definition: ServiceDefinition): ServiceDefinition {
-  const methods = Object.entries(definition).map(([name, method]) => {
-    const requestDeserialize = (bytes: Buffer): unknown =>
-      bytes.length > MAX_REQUEST_BYTES ? new RaftlineError(TOO_LONG) : method.requestDeserialize(bytes);
-    return [name, { ...method, requestDeserialize }];
-  });
-  return Object.fromEntries(methods);
 }

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { IncomingRequest } from '../../../src/api/grpc/calls.ts';
+import { decodeRequest } from '../../../src/api/grpc/operations.ts';
 import { parseRequestJson } from '../../../src/api/request-memory.ts';
 import { toMessage } from '../../../src/wire/grpc.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';
@@ -53,7 +53,7 @@ describe('a request with very many parts', () => {
     const fields = { key: '/k', value: 'v'.repeat(300_000) };
     const bytes = method.definition.requestSerialize(toMessage(method.request, fields));
     fakeRoom(() => false);
-    expect(new IncomingRequest(bytes).decode(method)).to.have.property('fields');
+    expect(decodeRequest(method, bytes)).to.have.property('fields');
   });
 
   slow.it('it gets BUSY over gRPC too', () => {
@@ -62,6 +62,6 @@ describe('a request with very many parts', () => {
       toMessage(method.request, { if: Array(40_000).fill({ mod: 0 }) }),
     );
     fakeRoom(() => false);
-    expect(new IncomingRequest(bytes).decode(method)).to.nested.include({ 'failure.code': 'BUSY' });
+    expect(decodeRequest(method, bytes)).to.nested.include({ 'failure.code': 'BUSY' });
   });
 });

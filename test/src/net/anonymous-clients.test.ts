@@ -11,6 +11,7 @@ import { cheapHash } from '../../shared/passwords.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { framed, openCall, replySize, SmallHeapNode, stringFields } from '../../shared/small-heap-node.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
+import { LIST_SERVICES, REFLECTION } from '../api/grpc/raw-calls.ts';
 import { sendHttp } from '../api/http/http-client.ts';
 import { type Field, headers } from './http2-frames.ts';
 
@@ -80,7 +81,11 @@ long.describe('unauthenticated clients', function () {
       return node.send('etcd', `${head}{"value":"${'v'.repeat(1_500_000)}`).resume();
     },
     'idle etcd watch streams': manyCalls('etcd', '/etcdserverpb.Watch/Watch', 500),
-    'idle gRPC streams': manyCalls('grpc', '/grpc.health.v1.Health/Watch', 100),
+    'idle gRPC streams': () => {
+      const session = node.http2('grpc');
+      for (let n = 0; n < 40; n += 1) openCall(session, REFLECTION).resume().write(LIST_SERVICES);
+      return session;
+    },
     'lease renewals': () => {
       const session = node.http2('etcd');
       const renewals = Buffer.concat(Array<Buffer>(20_000).fill(framed(Buffer.from([8, 1]))));

@@ -1,6 +1,5 @@
 import { once } from 'node:events';
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2';
-import { connect } from 'node:net';
 import { Client, credentials, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
@@ -8,14 +7,12 @@ import { GrpcServer } from '../../../../src/api/grpc/server.ts';
 import type { RunningNode } from '../../../../src/node/options.ts';
 import { systemPlatform } from '../../../../src/ports/platform.ts';
 import { formatAddress } from '../../../../src/wire/address.ts';
-import { freePort } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { GrpcClient, methodOf } from '../../../shared/grpc-client.ts';
 import { long } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { startNode } from '../../../shared/nodes.ts';
-import { skip } from '../../../shared/skip.ts';
 import { ANY_PORT, TestCluster } from '../../../shared/test-cluster.ts';
 
 /** Real sockets, with a clock that stands still until the test moves it. So no timeout depends on the machine. */
@@ -327,33 +324,6 @@ describe('a call over gRPC', () => {
     });
   });
 
-  it('a call whose connection has already closed is not executed', async () => {
-    await client.call('Set', {});
-    // A closed socket has no address, and grpc-js can still deliver its calls.
-    Object.defineProperty(service.server.clients[0]?.socket, 'remoteAddress', { value: undefined });
-    expect((await client.call('Set', { key: '/a', value: '1' })).code).to.equal(status.UNAVAILABLE);
-    expect(service.pending).to.deep.equal([]);
-  });
-
-  it('two gRPC connections from the same client port are never confused', async function () {
-    if (process.platform !== 'linux') skip(this, 'needs Linux'); // other systems have no 127.0.0.2
-    const listener = new GrpcServer(service.server, false);
-    const port = await listener.listen({ host: '0.0.0.0', port: 0 });
-    service.server.listeners.push(listener);
-    const localPort = await freePort();
-    const open = (host: string) => connect({ host, port, localAddress: '127.0.0.1', localPort });
-    const first = open('127.0.0.1');
-    const preface = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
-    first.write(preface);
-    await once(first, 'data');
-    const second = open('127.0.0.2').on('error', () => {});
-    second.write(preface);
-    // The connection is reset if the preface has arrived, and closed otherwise.
-    await new Promise(resolve => second.once('close', resolve));
-    expect(first.destroyed).to.equal(false);
-    first.destroy();
-  });
-
   it('a cancelled call frees its resources, and a late reply to it is dropped', async () => {
     const { path, requestSerialize } = methodOf('Get').definition;
     const call = client.client.makeUnaryRequest(
@@ -410,12 +380,11 @@ describe('a call over gRPC', () => {
       return stream;
     }
 
-    it('slow requests are charged for what has arrived: beyond the account, the oldest get BUSY', async () => {
+    it('a request is charged for what has arrived, and gets BUSY beyond the account', async () => {
       const { requests } = service.server.ledger.accounts;
       const stream = openStream();
       const send = (bytes: Buffer) => new Promise(resolve => stream.write(bytes, resolve));
       await send(Buffer.concat([Buffer.from([0, 0, 16, 0, 0]), Buffer.alloc(300_000)]));
-      time.now += 1_001;
       await eventually('the partial request is charged', () => requests.bytes > 200_000);
       const otherBytes = requests.maxBytes - requests.bytes;
       requests.charge(otherBytes);

@@ -1,22 +1,8 @@
-import {
-  Metadata,
-  type ServerUnaryCall,
-  type ServerWritableStream,
-  type ServiceError,
-  type sendUnaryData,
-} from '@grpc/grpc-js';
-import type { Admission } from '../../memory/admission.ts';
-import type { CallFlow } from '../../memory/call-flow.ts';
-import { ABANDONED_CALL_BYTES } from '../../memory/flow-control.ts';
-import type { ClientConnection } from '../../net/client-connection.ts';
 import { TOO_MANY_REQUESTS } from '../../net/client-limits.ts';
 import type { Frontend } from '../../net/frontend.ts';
-import { MessageQueue } from '../../net/message-queue.ts';
 import { closeReasonOf, Receiver } from '../../net/receiver.ts';
-import type { Clock } from '../../ports/clock.ts';
 import {
   type Client,
-  type Identity,
   type Notification,
   type NotifiedRevision,
   type Responder,
@@ -31,45 +17,50 @@ import {
   type Message,
   type MessageType,
   type Method,
-  statusOf,
   toMessage,
   validateEncoding,
 } from '../../wire/grpc.ts';
 import { LARGE_LIMITS, LIMITS } from '../../wire/limits.ts';
 import { isMutating, type Request } from '../../wire/ops.ts';
-import { type Outcome, outcomeOfError } from '../../wire/reply.ts';
+import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import { checkRequest } from '../../wire/request.ts';
 import { encodeOnce } from '../encoded-revisions.ts';
 import { PendingRequest } from '../pending-request.ts';
 import { ensureRoomToDecode } from '../request-memory.ts';
+import { errorOf, GUARANTEED_REQUEST_BYTES, type NativeCall, type NativeEndpoint } from './native-call.ts';
 
 /** The room for each part of a request. It is copied twice while it is decoded, and again when it is logged. */
 const DECODED_MESSAGE_BYTES = 130;
 const DECODED_SCALAR_BYTES = 16;
-const NO_BYTES = Buffer.alloc(0);
 
 /** A decoded request, with the fields of the line protocol, or the reason why it is invalid. */
 type DecodedRequest = { readonly fields: Fields } | { readonly failure: Failure };
 
-/** A request as it was received. Its bytes are dropped once they are decoded. */
-export class IncomingRequest {
-  readonly size: number;
-  #bytes: Buffer;
-
-  constructor(bytes: Buffer) {
-    this.size = bytes.length;
-    this.#bytes = bytes;
-  }
-
-  decode(method: Method): DecodedRequest {
-    const bytes = this.#bytes;
-    this.#bytes = NO_BYTES;
-    return decodeRequest(method, bytes);
-  }
+/** Serves an operation of the line protocol as a gRPC method. */
+export function endpointOf(server: Frontend, method: Method): NativeEndpoint {
+  const { op, request, definition } = method;
+  const { path, responseStream } = definition;
+  return {
+    op,
+    path,
+    isStreaming: false,
+    lists: op === 'renew' ? 'leases' : request.byJsonName.has('if') ? 'operations' : undefined,
+    guaranteedBytes: responseStream ? GUARANTEED_REQUEST_BYTES : 0,
+    onBusy: () => server.meter?.recordReply(op, failed(TOO_MANY_REQUESTS), 0),
+    decode: bytes => decodeRequest(method, bytes),
+    encode: (bytes: Buffer) => bytes,
+    run(incoming: DecodedRequest, call: NativeCall): void {
+      if (!responseStream) serveUnary(server, method, incoming, call);
+      else {
+        const stream = new ReplyStream(method, call);
+        serve(server, method, incoming, call, stream.onOutcome, stream);
+      }
+    },
+  };
 }
 
 /** Decodes a request. Never throws, whatever the bytes are. */
-function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
+export function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
   const { op, impliedFields, request, definition } = method;
   const size = bytes.length;
   const tooLong = (limit: number): DecodedRequest => {
@@ -90,52 +81,41 @@ function decodeRequest(method: Method, bytes: Buffer): DecodedRequest {
   }
 }
 
-/** The connection, caller and flow control of a call, which `GrpcAdmission` determines before the request is read. */
-export interface AdmittedCall {
-  readonly server: Frontend;
-  readonly connection: ClientConnection;
-  readonly flow: CallFlow;
-  readonly admission: Admission;
-  readonly caller: Identity | Failure;
-}
-
-/**
- * Validates a request, and executes it once memory for its reply is reserved. `timeoutMs` is the time left until its
- * gRPC deadline.
- */
+/** Validates a request, and executes it in its turn. `stream` receives the messages that follow its reply. */
 function serve(
+  server: Frontend,
   method: Method,
-  { server, connection, admission, caller }: AdmittedCall,
-  call: ServerUnaryCall<IncomingRequest, Buffer>,
   incoming: DecodedRequest,
+  call: NativeCall,
   onOutcome: Responder['reply'],
-  timeoutMs: number,
-  client?: Client,
+  stream?: Client,
 ): void {
   let request: Request;
   try {
     if ('failure' in incoming) throw new RaftlineError(incoming.failure);
     request = checkRequest(incoming.fields, server.service.stage);
-    if ('code' in caller) throw new RaftlineError(caller);
+    if (call.loginFailure !== undefined) throw new RaftlineError(call.loginFailure);
   } catch (error) {
     const outcome = outcomeOfError(error);
     server.meter?.recordReply(method.op, outcome, 0);
     onOutcome(outcome);
     return;
   }
-  connection.recordCall(caller);
-  const pending = new PendingRequest(server, request, caller, onOutcome, client);
-  call.once('cancelled', () => pending.abandon());
-  const remainingMs = Math.min(timeoutOf(request), timeoutMs);
-  // The default timeout starts once memory for the reply is reserved. gRPC itself enforces the deadline of the call.
-  pending.deadline = request.timeout === undefined ? Number.POSITIVE_INFINITY : server.now() + remainingMs;
-  const execute = (): void => {
-    pending.deadline = Math.min(pending.deadline, server.now() + remainingMs);
+  call.connection.recordCall(call.identity);
+  const pending = new PendingRequest(server, request, call.identity, onOutcome, stream);
+  call.onCancelled(() => pending.abandon());
+  pending.deadline = Math.min(pending.deadline, call.deadline);
+  const wait = call.admission.beforeServing(request);
+  if (wait === undefined) {
     pending.execute();
-  };
-  const wait = admission.beforeServing(request);
-  if (wait === undefined) execute();
-  else wait(execute);
+    return;
+  }
+  // The default timeout starts only after the wait.
+  if (request.timeout === undefined) pending.deadline = call.deadline;
+  wait(() => {
+    pending.deadline = Math.min(pending.deadline, server.now() + timeoutOf(request));
+    pending.execute();
+  });
 }
 
 function encode({ definition, reply }: Method, fields: Readonly<Fields>): Buffer {
@@ -143,35 +123,15 @@ function encode({ definition, reply }: Method, fields: Readonly<Fields>): Buffer
 }
 
 /** Serves a call with one reply. */
-export function serveUnary(
-  method: Method,
-  admitted: AdmittedCall,
-  call: ServerUnaryCall<IncomingRequest, Buffer>,
-  done: sendUnaryData<Buffer>,
-): void {
-  const { server, connection, flow, admission } = admitted;
-  const onOutcome: Responder['reply'] = (outcome, onSent) => {
-    admission.release();
-    if (connection.socket.destroyed) return;
+function serveUnary(server: Frontend, method: Method, incoming: DecodedRequest, call: NativeCall): void {
+  serve(server, method, incoming, call, (outcome, onSent) => {
+    if (call.connection.socket.destroyed) return;
     const result = outcome.ok ? encodeReply(server, method, outcome) : outcome.error;
-    if (!Buffer.isBuffer(result)) return done(serviceErrorOf(result));
-    flow.addUnread(result.length);
-    done(null, result);
+    if (!Buffer.isBuffer(result)) return call.end(errorOf(result));
+    call.send(result);
+    call.end();
     onSent?.();
-  };
-  const start = (incoming: DecodedRequest): void => {
-    serve(method, admitted, call, incoming, onOutcome, msUntilDeadline(call.getDeadline(), server.clock));
-  };
-  const decode = (): void => start(call.request.decode(method));
-  if (!admission.receive(call.request.size)) {
-    start({ failure: TOO_MANY_REQUESTS });
-    return;
-  }
-  const lists =
-    method.op === 'renew' ? 'leases' : method.request.byJsonName.has('if') ? 'operations' : undefined;
-  const wait = admission.beforeDecoding({ lists, isCompressed: false });
-  if (wait === undefined) decode();
-  else wait(decode);
+  });
 }
 
 function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome): Buffer | Failure {
@@ -186,53 +146,28 @@ function encodeReply(server: Frontend, method: Method, { ok, ...reply }: Outcome
   }
 }
 
-/** gRPC reports the deadline as wall-clock time. */
-function msUntilDeadline(deadline: Date | number, clock: Clock): number {
-  const remainingMs = Number(deadline) - clock.date();
-  return Number.isFinite(remainingMs) ? Math.max(0, remainingMs) : Number.POSITIVE_INFINITY;
-}
-
 const DEFAULT_CLIENT_MAX_MESSAGE_BYTES = 4_194_304;
 
 /** Notifications as protobuf, encoded once for all watchers. */
 const encodedNotifications = new WeakMap<Notification, { replyType: MessageType; bytes: Buffer }>();
 
 /** A server-streaming call: the events of a watch, or the chunks of a backup. */
-export class ServerStreamingCall extends Receiver {
+class ReplyStream extends Receiver {
   readonly #method: Method;
-  readonly #flow: CallFlow;
-  readonly #call: ServerWritableStream<IncomingRequest, Buffer>;
+  readonly #call: NativeCall;
   /** The store's revision when the watch started; events up to it are history. Set to 0 once an event is sent. */
   #replayEndRev = 0;
-  #hasOutcome = false;
-  /** The messages behind the one that grpc-js is sending. Undefined while it sends none. */
-  #waiting: MessageQueue | undefined;
-  /** Ends the call once those are sent. */
-  #pendingEnd: (() => void) | undefined;
 
-  constructor(method: Method, admitted: AdmittedCall, call: ServerWritableStream<IncomingRequest, Buffer>) {
-    super(admitted.connection);
+  constructor(method: Method, call: NativeCall) {
+    super(call.connection);
     this.#method = method;
-    this.#flow = admitted.flow;
     this.#call = call;
-    call.once('cancelled', () => {
-      if (!this.#hasOutcome)
-        admitted.server.flowControl.addAbandoned(ABANDONED_CALL_BYTES + call.request.size);
-      this.close();
-    });
-    serve(
-      method,
-      admitted,
-      call,
-      call.request.decode(method),
-      this.#onOutcome,
-      Number.POSITIVE_INFINITY,
-      this,
-    );
+    call.onCancelled(() => this.close());
+    call.onDrain(() => this.drain());
   }
 
-  readonly #onOutcome: Responder['reply'] = (outcome, onSent) => {
-    this.#hasOutcome = true;
+  readonly onOutcome: Responder['reply'] = (outcome, onSent) => {
+    this.#call.admission.release();
     if (this.isClosed) return;
     if (!outcome.ok) {
       this.#endWithError(outcome.error);
@@ -240,11 +175,12 @@ export class ServerStreamingCall extends Receiver {
     }
     const { ok, ...reply } = outcome as Outcome & Fields;
     if (this.#method.op === 'watch') this.#replayEndRev = Number(reply.rev);
-    this.#write(encode(this.#method, reply));
+    this.#call.send(encode(this.#method, reply));
     onSent?.();
     // A watch continues after its reply; any other call ends with it.
     if (this.#method.op === 'watch') return;
-    this.#endAfterMessages(() => this.#call.end());
+    this.close();
+    this.#call.end();
   };
 
   push(notifications: readonly Notification[]): Work<void> | undefined {
@@ -301,7 +237,7 @@ export class ServerStreamingCall extends Receiver {
         return;
       }
       if (rev > 0) this.#replayEndRev = 0;
-      this.#write(cached.bytes);
+      this.#call.send(cached.bytes);
     } catch (error) {
       // Fail this call, not the node.
       const code = error instanceof BinaryKeyError ? error.failure.code : 'INTERNAL';
@@ -310,53 +246,15 @@ export class ServerStreamingCall extends Receiver {
   }
 
   get isFull(): boolean {
-    return this.#flow.isFull;
+    return this.#call.isFull;
   }
 
   get isStalled(): boolean {
-    return this.#flow.isStalled;
-  }
-
-  #write(bytes: Buffer): void {
-    const isSending = this.#waiting !== undefined;
-    this.#waiting ??= new MessageQueue();
-    this.#waiting.push(bytes);
-    this.#flow.addUnread(bytes.length);
-    if (!isSending) this.#sendNext();
-  }
-
-  #sendNext(): void {
-    const flow = this.#flow;
-    const bytes = this.#waiting?.shift();
-    // The flow of a cancelled call is closed, which releases the bytes of the dropped messages.
-    if (bytes === undefined || this.#call.destroyed) {
-      this.#waiting = undefined;
-      this.#pendingEnd?.();
-      return;
-    }
-    this.#call.write(bytes, () => {
-      const wasFull = flow.isFull;
-      flow.addUnread(-bytes.length);
-      this.#sendNext();
-      if (wasFull && !flow.isFull) this.drain();
-    });
+    return this.#call.isStalled;
   }
 
   #endWithError(reason: Failure): void {
-    this.#endAfterMessages(() => this.#call.emit('error', serviceErrorOf(reason)));
-  }
-
-  #endAfterMessages(end: () => void): void {
     this.close();
-    if (this.#waiting === undefined) end();
-    else this.#pendingEnd ??= end;
+    this.#call.end(errorOf(reason));
   }
-}
-
-/** Converts a failure to a gRPC error: a standard status code, and all details in the trailing metadata. */
-export function serviceErrorOf(reason: Failure): ServiceError {
-  const { code, details, trailers } = statusOf(reason);
-  const metadata = new Metadata();
-  for (const [name, value] of Object.entries(trailers)) metadata.set(name, value);
-  return Object.assign(new Error(details), { code, details, metadata });
 }
