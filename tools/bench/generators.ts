@@ -12,6 +12,7 @@ import type {
   LoadResult,
   Task,
 } from './requests.ts';
+import { GO_CLIENT_KINDS } from './requests.ts';
 
 /** The load generators. Each kind of client has its own process, so that they share no heap and no JIT state. */
 export class LoadGenerators {
@@ -58,8 +59,9 @@ export class LoadGenerators {
   #processFor(clientKind: ClientKind): ChildProcess {
     const existing = this.#processes.get(clientKind);
     if (existing !== undefined) return existing;
-    const child =
-      clientKind === 'etcd-go' ? startGo() : fork(fileURLToPath(new URL('load.js', import.meta.url)));
+    const child = GO_CLIENT_KINDS.some(kind => kind === clientKind)
+      ? startGo()
+      : fork(fileURLToPath(new URL('load.js', import.meta.url)));
     this.#processes.set(clientKind, child);
     return child;
   }

@@ -49,7 +49,7 @@ interface Round extends LoadResult {
  * affects all rows alike. Servers and load generators have their own processes.
  */
 export async function measureTable(
-  { rows, loads }: Table,
+  { rows, loads, timeScale = 1 }: Table,
   plan: Plan,
   directory: string,
   report: (load: Load, measurements: readonly Measurement[]) => void,
@@ -59,7 +59,10 @@ export async function measureTable(
   const subjectOf = (row: Row) => running.get(row.subject.name) as RunningSubject;
   const taskFor = (row: Row, { callers, depth }: Load): Task => {
     const { clientKind, op, size } = row;
-    const duration = Math.max(plan.duration, size < LARGE_VALUE_CHARS ? 0 : MIN_LARGE_VALUE_DURATION_MS);
+    const duration = Math.max(
+      timeScale * plan.duration,
+      size < LARGE_VALUE_CHARS ? 0 : MIN_LARGE_VALUE_DURATION_MS,
+    );
     return {
       address: subjectOf(row).address,
       clientKind,
@@ -67,7 +70,7 @@ export async function measureTable(
       size,
       callers,
       depth,
-      warmUp: plan.warmUp,
+      warmUp: timeScale * plan.warmUp,
       duration,
     };
   };

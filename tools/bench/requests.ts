@@ -24,9 +24,17 @@ export function requestLines(op: Operation, size: number, keyCount?: number): st
 
 /**
  * How requests reach a server: as prepared lines on sockets, or through a client library. `sessionless` is our client without a
- * session. `etcd-go` is etcd's own Go client, in the program `etcd-load`.
+ * session. `etcd-go` is etcd's own Go client, in the program `etcd-load`, which also calls either API with plain
+ * grpc-go.
  */
-export type ClientKind = 'lines' | 'raftline' | 'sessionless' | 'grpc' | 'etcd3' | 'etcd-go';
+export type ClientKind =
+  | 'lines'
+  | 'raftline'
+  | 'sessionless'
+  | 'grpc'
+  | 'etcd3'
+  | (typeof GO_CLIENT_KINDS)[number];
+export const GO_CLIENT_KINDS = ['etcd-go', 'grpc-go-native', 'grpc-go-etcd'] as const;
 
 export interface Task {
   /** With several addresses, separated by commas, callers of the kind `lines` are spread over them. */

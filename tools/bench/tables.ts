@@ -46,6 +46,8 @@ export interface Table {
   readonly about: string;
   readonly loads: readonly Load[];
   readonly rows: readonly Row[];
+  /** Multiplies the warm-up and the duration of each round. */
+  readonly timeScale?: number;
   /** What the cells show in Markdown. */
   readonly shows: 'ratio' | 'latency';
 }
@@ -59,7 +61,7 @@ const CONCURRENT_LOAD: Load = { callers: 64, depth: 1 };
 
 const OP_LABELS = { set: 'write', get: 'read' } as const;
 
-function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_CHARS): Row[] {
+export function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_CHARS): Row[] {
   return (['set', 'get'] as const).map(op => ({
     name: `${OP_LABELS[op]}, ${subject.name}`,
     subject,
@@ -70,7 +72,7 @@ function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_VALUE_C
 }
 
 /** Sets each row's baseline to the row of subject `other` that has the same operation. */
-function comparedWith(other: string, rows: readonly Row[]): Row[] {
+export function comparedWith(other: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, baseline: `${OP_LABELS[row.op]}, ${other}` }));
 }
 

@@ -24,6 +24,7 @@ const keyCount = 1_000
 // task mirrors Task in requests.ts.
 type task struct {
 	Address  string  `json:"address"`
+	Kind     string  `json:"clientKind"`
 	Op       string  `json:"op"`
 	Size     int     `json:"size"`
 	Callers  int     `json:"callers"`
@@ -75,14 +76,32 @@ func keysOf(size int) []string {
 	return keys
 }
 
-func prepare(t *task) error {
+// sender makes the nth request of a run.
+type sender func(n uint64, key string) error
+
+func senderOf(t *task, op string) (sender, error) {
+	value := strings.Repeat("v", t.Size)
+	if methods, ok := grpcMethods[t.Kind]; ok {
+		return grpcSender(t.Address, op, methods[op], value)
+	}
 	client, err := clientOf(t.Address)
+	return func(_ uint64, key string) (err error) {
+		if op == "get" {
+			_, err = client.Get(context.Background(), key)
+		} else {
+			_, err = client.Put(context.Background(), key, value)
+		}
+		return err
+	}, err
+}
+
+func prepare(t *task) error {
+	send, err := senderOf(t, "set")
 	if err != nil {
 		return err
 	}
-	value := strings.Repeat("v", t.Size)
-	for _, key := range keysOf(t.Size) {
-		if _, err := client.Put(context.Background(), key, value); err != nil {
+	for n, key := range keysOf(t.Size) {
+		if err := send(uint64(n), key); err != nil {
 			return err
 		}
 	}
@@ -106,21 +125,16 @@ func (r *recorder) add(latency time.Duration, err error) {
 }
 
 func run(t *task) (*loadResult, error) {
-	client, err := clientOf(t.Address)
+	send, err := senderOf(t, t.Op)
 	if err != nil {
 		return nil, err
 	}
-	keys, value := keysOf(t.Size), strings.Repeat("v", t.Size)
+	keys := keysOf(t.Size)
 	var next atomic.Uint64
 	var record recorder
 	ask := func(due time.Time) {
-		key := keys[next.Add(1)%keyCount]
-		var err error
-		if t.Op == "get" {
-			_, err = client.Get(context.Background(), key)
-		} else {
-			_, err = client.Put(context.Background(), key, value)
-		}
+		n := next.Add(1)
+		err := send(n, keys[n%keyCount])
 		record.add(time.Since(due), err)
 	}
 	var stopped atomic.Bool
