@@ -8,6 +8,7 @@ import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
 import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet, userCountOf } from './fleet.ts';
 import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
 import { FLEET_PARTS, type FleetPart, fleetSubjects } from './fleet-subjects.ts';
+import { GRPC_TABLE, grpcTable } from './grpc-table.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
@@ -54,7 +55,7 @@ const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5, user: 1 };
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
        npm run bench -- --beside PROGRAM [--quick] [--only WORD,…]
-       npm run bench -- --beside PROGRAM --table fleet
+       npm run bench -- --beside PROGRAM --table fleet,grpc
        npm run bench -- --scale [--keys N] [--directory DIR]
 
 Benchmarks raftline against a plain echo server, and against etcd if Go or etcd is installed. Every node is a separate
@@ -62,7 +63,8 @@ process and syncs to a real disk. A machine's speed varies from minute to minute
 interleaved rounds, and the result is the ratio between them: the median of the rounds, with the minimum and maximum.
 
   --quick          fewer and shorter rounds
-  --table NAME,…   only these tables: limit, etcd, open, values, security, snapshots, crowds, restart, slow, workloads, fleet
+  --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
+                   workloads, fleet
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
@@ -76,7 +78,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 Each of these flags measures something else instead:
 
   --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
-                   and "beside-values", and it adds a column to the table "fleet"
+                   and "beside-values", and it adds that version to the tables "fleet" and "grpc"
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
@@ -92,7 +94,8 @@ function selectTables(
   figures: readonly Figure[],
   { tables, only }: Flags,
 ): Table[] {
-  const names = [...[...allTables, ...figures].map(({ name }) => name), WORKLOADS_TABLE, FLEET_TABLE];
+  const listed = [...allTables, ...figures].map(({ name }) => name);
+  const names = [...new Set([...listed, GRPC_TABLE, WORKLOADS_TABLE, FLEET_TABLE])];
   for (const name of tables ?? []) {
     if (!names.includes(name))
       throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
@@ -117,13 +120,15 @@ function estimateSeconds(
   figures: readonly Figure[],
   { rounds, warmUp, duration, isQuick }: Plan,
 ): number {
-  const tableEstimatesMs = tables.map(({ rows, loads }) => {
+  const tableEstimatesMs = tables.map(({ rows, loads, timeScale = 1 }) => {
     const measurements = loads.reduce(
       (sum, { share }) => sum + rows.length * (rounds + (share === undefined ? 0 : 2)),
       0,
     );
     const subjects = new Set(rows.map(({ subject }) => subject.name)).size;
-    return measurements * (warmUp + duration + MEASUREMENT_OVERHEAD_MS) + subjects * SUBJECT_START_MS;
+    return (
+      measurements * (timeScale * (warmUp + duration) + MEASUREMENT_OVERHEAD_MS) + subjects * SUBJECT_START_MS
+    );
   });
   const figureEstimatesMs = figures.map(({ estimateMs }) => estimateMs(isQuick));
   return [...tableEstimatesMs, ...figureEstimatesMs].reduce((sum, time) => sum + time, 0) / 1_000;
@@ -204,7 +209,9 @@ async function main(): Promise<void> {
   const flags = { tables: values.table?.split(','), only: values.only?.split(',') };
   const isDefaultSuite = values.beside === undefined && !values.transports;
   const hasFleet = flags.tables?.includes(FLEET_TABLE) ?? isDefaultSuite;
-  const needsEtcd = hasFleet || (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
+  const hasGrpc = flags.tables?.includes(GRPC_TABLE) ?? isDefaultSuite;
+  const needsEtcd =
+    hasFleet || hasGrpc || (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
     throw new Error(`--etcd ${values.etcd}: not an etcd binary`);
@@ -214,7 +221,11 @@ async function main(): Promise<void> {
       : values.transports
         ? [[transportsTable()], [transportBytes]]
         : [allTables(etcd), [...FIGURES, slowFigure(etcd)]];
-  const tables = selectTables(suiteTables, suiteFigures, flags);
+  const goTable = flags.tables?.find(name => name === FLEET_TABLE || name === GRPC_TABLE);
+  if (goTable !== undefined && !etcd?.hasGoClient)
+    throw new Error(`the table ${goTable} needs Go, to build its load generator`);
+  const grpcTables = etcd?.hasGoClient ? [grpcTable(etcd, values.beside && resolve(values.beside))] : [];
+  const tables = selectTables([...suiteTables, ...grpcTables], suiteFigures, flags);
   // `--only` selects table rows, so it excludes the standalone measurements.
   const figures = flags.only ? [] : suiteFigures.filter(({ name }) => flags.tables?.includes(name) ?? true);
   const plan = values.quick ? QUICK_PLAN : FULL_PLAN;
@@ -225,8 +236,6 @@ async function main(): Promise<void> {
   const workloadPlan = etcd && tool !== undefined ? { etcd, tool, rounds, seconds } : undefined;
   if (workloadPlan === undefined && flags.tables?.includes(WORKLOADS_TABLE) && workloads.length > 0)
     throw new Error(`the table ${WORKLOADS_TABLE} needs Go, to build etcd's benchmark tool`);
-  if (!etcd?.hasGoClient && flags.tables?.includes(FLEET_TABLE))
-    throw new Error(`the table ${FLEET_TABLE} needs Go, to build its load generator`);
   const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
   const fleetPlan: FleetPlan = {
     ...fleetDefaults,
