@@ -28,6 +28,8 @@ export interface CoreClusterOptions {
   /** The disk of each node before its first start. */
   readonly disks?: Readonly<Record<string, DurableState>>;
   readonly timing?: Timing;
+  /** Some members run elsewhere, so the invariants that span nodes cannot be checked. */
+  readonly isPartial?: boolean;
 }
 
 interface Node {
@@ -46,6 +48,9 @@ const CHUNKS_PER_SNAPSHOT = 3;
 
 /** After this many deliveries, the nodes are assumed to be in a livelock. */
 const MAX_DELIVERIES = 20_000;
+/** Mocha cannot end a synchronous loop, so each loop that waits for a core has a limit. */
+const MAX_READY_CYCLES = 1_000;
+const MAX_ROUNDS = 1_000;
 
 /**
  * A cluster of cores without time, threads or randomness. Messages wait on their links until a test delivers them. A crash
@@ -63,7 +68,7 @@ export class CoreCluster {
   readonly #queues = new Map<string, Message[]>();
   readonly #cutLinks = new Set<string>();
   /** All snapshots that were ever made, by their index, and all entries that were ever applied. */
-  readonly #snapshots = new Map<number, ModelSnapshot>();
+  readonly snapshots = new Map<number, ModelSnapshot>();
   readonly #history: Entry[] = [];
   readonly #minReadIndexes = new Map<string, number>();
   #voteRequestCount = 0;
@@ -150,6 +155,11 @@ export class CoreCluster {
       for (const id of this.ids) if (this.isRunning(id)) this.tick(id);
   }
 
+  canTimeOut(id: string): boolean {
+    const { state, membership } = this.core(id);
+    return state.role !== 'leader' && membership?.mayCampaign !== false;
+  }
+
   /** Ticks a node until it starts an election. */
   timeOut(id: string): void {
     const { state } = this.core(id);
@@ -198,7 +208,7 @@ export class CoreCluster {
     const from = Math.max(log.base.index, index - keep);
     const base = { index: from, term: log.termAt(from) ?? 0 };
     const snapshot = { index, term, configuration: state.configurationAt(index), base };
-    this.#snapshots.set(index, snapshot);
+    this.snapshots.set(index, snapshot);
     this.#node(id).disk.saveSnapshot(snapshot);
     snapshots.compact(snapshot);
     snapshots.compactLog(from, {
@@ -264,6 +274,20 @@ export class CoreCluster {
 
   /** Starts a node from its disk, and connects it. */
   restart(id: string): void {
+    this.#start(id);
+    for (const other of this.ids) {
+      if (other === id || this.#cutLinks.has(`${other} ${id}`)) continue;
+      if (this.isRunning(other)) this.linkUp(other, id);
+    }
+  }
+
+  /** Crashes a node and starts it again. The others do not notice. */
+  reboot(id: string): void {
+    this.crash(id);
+    this.#start(id);
+  }
+
+  #start(id: string): void {
     const node = this.#node(id);
     const { nodes, members = nodes, make } = this.#options;
     const { snapshot, ...durable } = node.disk.durable;
@@ -275,10 +299,6 @@ export class CoreCluster {
     const fraction = (nodes.indexOf(id) + 1) / (nodes.length + 1);
     node.core = make(initialState, this.timing, () => fraction);
     this.#processReady(id);
-    for (const other of nodes) {
-      if (other === id || this.#cutLinks.has(`${other} ${id}`)) continue;
-      if (this.isRunning(other)) this.linkUp(other, id);
-    }
   }
 
   // Network operations.
@@ -313,6 +333,21 @@ export class CoreCluster {
       delivered += count;
       if (delivered > MAX_DELIVERIES) throw new Error('livelock: the nodes never stop exchanging messages');
     }
+  }
+
+  /** Delivers round after round until a condition holds. */
+  deliverUntil(description: string, condition: () => boolean): void {
+    for (let rounds = 0; !condition(); rounds += 1) {
+      if (rounds === MAX_ROUNDS || this.deliverRound() === 0)
+        throw new Error(`gave up after ${rounds} rounds of messages, waiting until ${description}`);
+    }
+  }
+
+  dropMessage(from: string, to: string, message: Message): void {
+    this.#queues.set(
+      `${from} ${to}`,
+      this.queue(from, to).filter(other => other !== message),
+    );
   }
 
   drop(from: string, to: string): readonly Message[] {
@@ -378,7 +413,8 @@ export class CoreCluster {
     const node = this.#node(id);
     const core = this.core(id);
     this.#installSnapshot(node);
-    for (let isDone = false; !isDone; ) {
+    for (let cycles = 0, isDone = false; !isDone; cycles += 1) {
+      if (cycles === MAX_READY_CYCLES) throw new Error(`livelock: ${id} never stops writing or sending`);
       const ready = core.ready();
       for (const envelope of ready.messages) {
         this.invariants.checkSent(id, envelope);
@@ -420,7 +456,7 @@ export class CoreCluster {
     const { state, snapshots } = this.core(node.id);
     if (incoming?.chunks !== CHUNKS_PER_SNAPSHOT || !state.isVoteDurable) return;
     node.incoming = undefined;
-    const snapshot = this.#snapshots.get(incoming.index);
+    const snapshot = this.snapshots.get(incoming.index);
     if (snapshot === undefined || snapshots?.needsSnapshot(incoming) !== true) return;
     node.disk.saveSnapshot(snapshot);
     if (snapshots.restore(snapshot, snapshot.configuration)) node.disk.markCommitted(snapshot.index);
@@ -437,7 +473,7 @@ export class CoreCluster {
   }
 
   #checkInvariants({ state }: Core): void {
-    if (this.invariants.isUnchanged(state)) return;
+    if (this.#options.isPartial || this.invariants.isUnchanged(state)) return;
     const running = this.#running().map(core => core.state);
     this.invariants.check(state, running, this.#disks());
   }
@@ -456,10 +492,10 @@ export class CoreCluster {
   }
 
   #send(from: string, envelope: Envelope): void {
-    this.onSent(from, envelope);
     if (envelope.message.type === 'request-vote') this.#voteRequestCount += 1;
     const key = `${from} ${envelope.to}`;
     const message = withChunkData(envelope.message);
+    this.onSent(from, { to: envelope.to, message });
     if (message.type === 'install') {
       const end = message.offset + message.chunk.length;
       const nextOffset = end < CHUNKS_PER_SNAPSHOT ? end : undefined;

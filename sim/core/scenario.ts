@@ -20,13 +20,11 @@ type Arguments = readonly string[];
 const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: string[]) => unknown>> = {
   tick: (cluster, id, count = '1') =>
     id === 'all' ? cluster.tickAll(Number(count)) : cluster.tick(id, Number(count)),
-  'time-out': (cluster, id) => cluster.timeOut(id),
   elect(cluster, candidate, _with, ...voters) {
     for (const voter of voters) cluster.tick(voter, cluster.timing.electionTicks);
     cluster.timeOut(candidate);
     cluster.deliverAll();
   },
-  propose: (cluster, id, ...commands) => cluster.propose(id, ...commands),
   compact: (cluster, id, keep = '0') => cluster.compact(id, Number(keep)),
   read: (cluster, id, number) => cluster.read(id, Number(number)),
   transfer: (cluster, id, to) => cluster.transfer(id, to),
@@ -43,11 +41,14 @@ const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: s
     cluster.sync(id, batches === undefined ? undefined : Number(batches)),
   'release-disk': (cluster, id) => cluster.releaseDisk(id),
   restart: (cluster, id) => cluster.restart(id),
+  reboot: (cluster, id) => cluster.reboot(id),
+  reconnect: (cluster, id, peer) => cluster.linkUp(id, peer),
 };
 
 /**
  * Runs a scenario script, which has one command per line. Lines that start with `#` are comments. The trace echoes each
- * command, followed by the state changes that it caused.
+ * command, followed by the state changes that it caused. A command that the state does not allow is refused, so a history
+ * that a bug made possible still runs once the bug is fixed.
  *
  *   cluster n1 n2 n3 [+ n4 n5]        starts nodes, those after the + without a cluster; `disk` lines before it set their disks
  *   disk n1 log 1x3,4x2 term 4 vote n1 commit 2 size 64
@@ -59,10 +60,12 @@ const SILENT_COMMANDS: Readonly<Record<string, (cluster: CoreCluster, ...args: s
  *   learn NODE NODES… · vote NODE VOTERS… · force NODE VOTERS… (old voters that are not named leave the cluster)
  *   deliver [FROM TO [COUNT]]         delivers all messages and their replies, or the messages of one link
  *   round                             delivers all messages that are in flight now, but not their answers
+ *   arrive FROM TO NUMBER [ENTRIES]   delivers the link's NUMBERth message, even again; or only its first ENTRIES
  *   drop FROM TO · duplicate FROM TO · reverse FROM TO
  *   keep FROM TO · replay FROM TO     copies the messages of a link, and delivers the copies later
  *   cut A B · cut-one-way FROM TO · isolate NODE · partition A,B C,D,E · heal
  *   hold-disk NODE · sync NODE [BATCHES] · release-disk NODE · crash NODE · restart NODE
+ *   reboot NODE · reconnect NODE PEER a crash and restart that no peer notices; a node notices a new connection
  *   state · travelling · count TYPES… (messages of these types since the last count)
  */
 export class Scenario {
@@ -70,6 +73,7 @@ export class Scenario {
   readonly #disks: Record<string, DurableState> = {};
   #startedCluster: CoreCluster | undefined;
   readonly #savedMessages = new Map<string, readonly Message[]>();
+  readonly #sentMessages = new Map<string, Message[]>();
   readonly #counts = new Map<string, number>();
   #summaries = new Map<string, NodeSummary>();
   #appliedCounts = new Map<string, number>();
@@ -93,6 +97,21 @@ export class Scenario {
     return this.#startedCluster;
   }
 
+  /** All messages that were ever sent on a link. */
+  sentOn(from: string, to: string): readonly Message[] {
+    return this.#sentMessages.get(`${from} ${to}`) ?? [];
+  }
+
+  /** One line for each node. */
+  describeNodes(): string[] {
+    const { cluster } = this;
+    return (
+      cluster?.ids.map(id =>
+        cluster.isRunning(id) ? formatState(id, this.#summarize(id)) : `${id} is down`,
+      ) ?? []
+    );
+  }
+
   get #cluster(): CoreCluster {
     if (this.#startedCluster === undefined)
       throw new Error('the first command of a scenario must be cluster');
@@ -110,6 +129,22 @@ export class Scenario {
     const format = (label: string, messages: readonly Message[]) =>
       messages.map(message => `${label}: ${this.#formatMessage(a, b, message)}`);
     switch (command) {
+      case 'time-out':
+        if (!cluster.canTimeOut(a)) return ['refused: cannot campaign'];
+        cluster.timeOut(a);
+        return [];
+      case 'propose':
+        if (!cluster.leaders.includes(a)) return ['refused: not-leading'];
+        cluster.propose(a, ...args.slice(1));
+        return [];
+      case 'arrive': {
+        const sent = this.sentOn(a, b)[Number(c) - 1];
+        if (sent === undefined) return ['refused: no such message'];
+        const message = shorterBatchesOf(sent)[Number(args[3]) - 1] ?? sent;
+        cluster.dropMessage(a, b, sent);
+        if (cluster.isRunning(b)) cluster.step(a, b, message);
+        return [this.#formatMessage(a, b, message)];
+      }
       case 'learn':
       case 'vote':
       case 'force':
@@ -131,9 +166,7 @@ export class Scenario {
         for (const byNode of [this.#summaries, this.#appliedCounts, this.#grantedCounts]) byNode.delete(a);
         return [];
       case 'state':
-        return cluster.ids.map(id =>
-          cluster.isRunning(id) ? formatState(id, this.#summarize(id)) : `${id} is down`,
-        );
+        return this.describeNodes();
       case 'travelling':
         return cluster.ids.flatMap(from =>
           cluster.ids.flatMap(to =>
@@ -156,8 +189,12 @@ export class Scenario {
     const nodes = args.filter(word => word !== '+');
     const members = args.slice(0, args.includes('+') ? args.indexOf('+') : undefined);
     this.#startedCluster = new CoreCluster({ nodes, members, make: this.#make, disks: this.#disks });
-    this.#startedCluster.onSent = (_from, { message }) =>
+    this.#startedCluster.onSent = (from, { to, message }) => {
       this.#counts.set(message.type, (this.#counts.get(message.type) ?? 0) + 1);
+      const sent = this.#sentMessages.get(`${from} ${to}`) ?? [];
+      sent.push(message);
+      this.#sentMessages.set(`${from} ${to}`, sent);
+    };
     return [];
   }
 
@@ -170,7 +207,7 @@ export class Scenario {
     if (kind === 'learn') this.#cluster.changeMembership(leader, voters, [...members, ...ids]);
     else {
       const remaining = members.filter(id => ids.includes(id) || !voters.includes(id));
-      this.#cluster.changeMembership(leader, ids, remaining, kind === 'force');
+      this.#cluster.changeMembership(leader, ids, [...remaining, ...ids], kind === 'force');
     }
     const { laggingVoters } = core.membership ?? {};
     return laggingVoters === undefined || laggingVoters.length === 0
@@ -245,6 +282,14 @@ export class Scenario {
       members: formatMembers(configuration),
     };
   }
+}
+
+/** What a leader would have sent in place of an AppendEntries if only one, two, … of its entries had fit in a batch. */
+export function shorterBatchesOf(message: Message): Message[] {
+  if (message.type !== 'append') return [];
+  return message.entries
+    .slice(1)
+    .map((_, index) => ({ ...message, entries: message.entries.slice(0, index + 1) }));
 }
 
 function formatState(id: string, { role, term, log, commit }: NodeSummary): string {
