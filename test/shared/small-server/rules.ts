@@ -178,7 +178,10 @@ function voteRules(start: Start): void {
     // Twelve equal draws from ten values are as good as impossible.
     for (let round = 0; round < 12 && timeouts.size < 2; round += 1) {
       let ticks = 0;
-      for (; n1.received.length === 0; ticks += 1) await cluster.tick('n2');
+      for (; n1.received.length === 0; ticks += 1) {
+        expect(ticks, 'the ticks without an election').to.be.below(1_000);
+        await cluster.tick('n2');
+      }
       await n1.next('request-vote');
       timeouts.add(ticks);
     }

@@ -52,6 +52,8 @@ describe('stage 2: a write at the leader', () => {
     leader.written('n2');
     leader.written('n2');
     expect(leader.outcomes).to.deep.equal([]);
+    leader.written('n3');
+    expect(leader.outcomes).to.have.length(1);
   });
 
   it('a write fails when too many followers are down to form a majority', () => {

@@ -24,6 +24,8 @@ for (const { number, make } of RAFT_STAGES) {
       const node = start('n2', initialState([], { term: 1 }));
       node.receive('n2', { ...append, term: 0, entries });
       expect(node.state.log.last.index).to.equal(0);
+      node.receive('n2', { ...append, term: 1, entries });
+      expect(node.state.log.last.index).to.equal(1);
     });
 
     it('a node that has just started has a quorum, and is not removed', () => {

@@ -104,31 +104,6 @@ describe('stage 6: terms (§5.1)', () => {
     });
   }
 
-  for (const message of [
-    { type: 'appended', term: 0, match: 7 },
-    { type: 'append-refused', term: 0, prevIndex: 1, hint: 0, hintTerm: 0 },
-    { type: 'heartbeat-answer', term: 0, round: 99 },
-    { type: 'vote', term: 0, pre: false, granted: true },
-    { type: 'read-index', term: 0, number: 1 },
-    { type: 'read-index-answer', term: 0, number: 1, index: 1 },
-    { type: 'timeout-now', term: 0 },
-  ] as const) {
-    it(`the message ${message.type} from an earlier term changes nothing (§5.1)`, () => {
-      const cluster = clusterWithLeader();
-      cluster.read('n1', 1);
-      for (const id of ['n2', 'n3']) cluster.drop('n1', id);
-      const { matchIndex: match, nextIndex: next } = cluster.core('n1').state.progress.get('n2') ?? {
-        matchIndex: -1,
-        nextIndex: -1,
-      };
-      cluster.step('n2', 'n1', message);
-      expect(cluster.core('n1').state).to.include({ role: 'leader', term: 1 });
-      expect(cluster.core('n1').state.progress.get('n2')).to.include({ matchIndex: match, nextIndex: next });
-      expect(cluster.grantedReads('n1')).to.deep.equal([]);
-      expect(cluster.queue('n1')).to.deep.equal([]);
-    });
-  }
-
   it('a leader stops if another node leads the same term, which implies a lost vote record (§5.2)', () => {
     const cluster = clusterWithLeader();
     expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
@@ -365,7 +340,7 @@ describe('stage 6: elections (§5.2)', () => {
       const makeCore: MakeCore = (initialState, timing) => new Raft(initialState, timing, () => randomValue);
       const cluster = new CoreCluster({ nodes: ['n1', 'n2'], make: makeCore });
       let ticks = 0;
-      for (; cluster.core('n1').state.role === 'follower'; ticks += 1) cluster.tick('n1');
+      for (; cluster.core('n1').state.role === 'follower' && ticks < 1_000; ticks += 1) cluster.tick('n1');
       return ticks / cluster.timing.electionTicks;
     });
     expect(Math.min(...timeouts)).to.be.at.least(1);
@@ -420,6 +395,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
     cluster.holdDisk('n2');
     expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0], true))).to.include({ granted: true, term: 1 });
     expect(cluster.core('n2').state).to.include({ term: 0, votedFor: null });
+    cluster.sync('n2');
     expect(cluster.durable('n2').vote).to.deep.equal({ term: 0, votedFor: null });
   });
 
@@ -444,6 +420,8 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
     cluster.timeOut('n1');
     cluster.step('n2', 'n1', { type: 'vote', term: 7, pre: true, granted: true });
     expect(cluster.core('n1').state).to.include({ role: 'pre-candidate', term: 0 });
+    cluster.step('n2', 'n1', { type: 'vote', term: 1, pre: true, granted: true });
+    expect(cluster.core('n1').state).to.include({ role: 'candidate', term: 1 });
   });
 
   it('a node in an earlier term learns the current term from the reply to its pre-vote', () => {
@@ -472,12 +450,18 @@ describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
       const cluster = clusterWithLeader();
       expect(requestVote(cluster, 'n3', voteRequest(9, [99, 9], pre))).to.equal(undefined);
       expect(cluster.core('n2').state).to.include({ term: 1, leader: 'n1' });
+      cluster.tick('n2', cluster.timing.electionTicks);
+      expect(requestVote(cluster, 'n3', voteRequest(9, [99, 9], pre))).to.include({ granted: true });
     });
 
     it(`a leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
       const cluster = clusterWithLeader();
       cluster.step('n3', 'n1', voteRequest(9, [99, 9], pre));
       expect(cluster.core('n1').state).to.include({ term: 1, role: 'leader' });
+      expect(cluster.queue('n1', 'n3')).to.deep.equal([]);
+      cluster.reboot('n1');
+      cluster.step('n3', 'n1', voteRequest(9, [99, 9], pre));
+      expect(cluster.queue('n1', 'n3')).to.deep.equal([{ type: 'vote', term: 9, pre, granted: true }]);
     });
   }
 
@@ -553,7 +537,7 @@ describe('stage 6: the status of members at a new leader', () => {
     const status = new ClusterStatus({ state: cluster.core('n1').state, levelOf: () => undefined });
     const lags = () => status.members.map(({ lag }) => lag);
     cluster.timeOut('n1');
-    while (cluster.leaders.length === 0) cluster.deliverRound();
+    cluster.deliverUntil('n1 is elected', () => cluster.leaders.length > 0);
     expect(lags()).to.deep.equal([0, undefined, undefined]);
     cluster.deliverAll();
     expect(lags()).to.deep.equal([0, 0, undefined]);

@@ -76,6 +76,8 @@ describe('stage 6: leadership transfer (thesis §3.10)', () => {
     const cluster = clusterWithLeader();
     cluster.step('n2', 'n3', { type: 'timeout-now', term: 1 });
     expect(cluster.core('n3').state.role).to.equal('follower');
+    cluster.step('n1', 'n3', { type: 'timeout-now', term: 1 });
+    expect(cluster.core('n3').state.role).to.equal('candidate');
   });
 
   it('a TimeoutNow from an earlier term is ignored', () => {

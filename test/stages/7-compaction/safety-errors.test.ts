@@ -30,10 +30,9 @@ describe('stage 7: the snapshot of a leader', () => {
     cluster.deliverAll();
     cluster.compact('n1');
     cluster.heal();
-    while (!cluster.queue('n1', 'n3').some(({ type }) => type === 'install')) {
-      cluster.deliver('n1', 'n3');
-      cluster.deliver('n3', 'n1');
-    }
+    cluster.deliverUntil('n1 sends its snapshot', () =>
+      cluster.queue('n1', 'n3').some(({ type }) => type === 'install'),
+    );
     cluster.propose('n1', 'c', 'd');
     cluster.deliver('n1', 'n2');
     cluster.deliver('n2', 'n1');

@@ -140,6 +140,8 @@ describe('stage 8: failover without the election timeout', () => {
     const cluster = clusterOf(3);
     for (const id of ['n1', 'n2']) cluster.suspect(id, 'n3');
     for (const id of ['n1', 'n2']) expect(cluster.core(id).state.leader).to.equal('n1');
+    cluster.suspect('n2', 'n1');
+    expect(cluster.core('n2').state.leader).to.equal(null);
   });
 
   it('a learner forgets a leader that it suspects, and does not campaign', () => {

@@ -130,10 +130,10 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
-    while (state.configuration.old !== undefined) {
+    cluster.deliverUntil('the joint configuration ends', () => {
       expect(membership?.changeBlocker).to.equal('change');
-      cluster.deliverRound();
-    }
+      return state.configuration.old === undefined;
+    });
     expect(state.commitIndex).to.be.below(state.configurationIndex);
     expect(membership?.changeBlocker).to.equal('change');
     cluster.deliverAll();
