@@ -54,7 +54,7 @@ const RULES: readonly (readonly [rule: string, ...properties: string[]])[] = [
 ];
 
 /** States the Raft rule that a failed test violated; undefined if it is no rule from the paper. */
-export function ruleOf({ property = '' }: TestResult): string | undefined {
+export function ruleOf({ property = '' }: Pick<TestResult, 'property'>): string | undefined {
   return RULES.find(([, ...properties]) => properties.includes(property))?.[0];
 }
 

@@ -305,10 +305,19 @@ long.describe('tools/build/raftline.mjs', function () {
     });
   }
 
+  /** The real modules need the client library and the lab. */
+  function writeTestStubs(): void {
+    write('test/shared/leak-check.ts', 'export {};\n');
+    write(
+      'test/shared/broken-rule.ts',
+      'export const describeBrokenRule = () => [], mostBasicFirst = (all: unknown) => all;\n',
+    );
+  }
+
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
     const parts = ['reporter', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
     for (const file of ['.mocharc.json', ...parts]) cpSync(join(root, file), join(project, file));
-    write('test/shared/leak-check.ts', 'export {};\n'); // the real one needs the client library
+    writeTestStubs();
     write(
       'test/stages/2-two/good.test.ts',
       `import { skip } from '../../shared/skip.ts';
@@ -347,12 +356,27 @@ long.describe('tools/build/raftline.mjs', function () {
     beforeEach(() => {
       for (const file of ['.mocharc.json', 'test/shared/reporter.ts', 'test/shared/long.ts'])
         cpSync(join(root, file), join(project, file));
-      write('test/shared/leak-check.ts', 'export {};\n');
+      writeTestStubs();
       write('test/quick/a.test.ts', "const title: string = 'is quick';\nit(title, () => {});\n");
       write(
         'test/slow/b.test.ts',
         "import { long, slow } from '../shared/long.ts';\nlong.it('is slow', () => {});\n",
       );
+    });
+
+    it('a stage of Raft tests its servers only if its rules hold', async () => {
+      write('test/shared/test-cluster.ts', 'export {};\n');
+      write(
+        'test/stages/6-six/a.test.ts',
+        "import '../../shared/test-cluster.ts';\nit('serves', () => {});\n",
+      );
+      write('test/stages/6-six/b.test.ts', "it('votes', done => done(process.env.MISTAKE));\n");
+      const wrong = new Script(project, ['test', '6'], { ...env, MISTAKE: 'votes twice' });
+      expect(await wrong.exit, wrong.output).to.equal(1);
+      expect(wrong.output).to.contain('votes twice').and.not.contain('serves');
+      const right = new Script(project, ['test', '6'], env);
+      expect(await right.exit, right.output).to.equal(0);
+      expect(right.output).to.match(/✔ votes.*✔ serves/s);
     });
 
     it('a named file runs its long tests, and a selection without tests fails', async () => {

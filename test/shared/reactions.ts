@@ -22,10 +22,15 @@ export function itReacts(
       actual = `throws ${String(error)}`;
     }
     if (actual === reactionCase.expected) return;
-    const reaction: ReactionReport = { ...reactionCase, actual };
-    const lines = Object.entries(reaction).map(([label, text]) => `${label}: ${text}`);
-    throw Object.assign(new Error(lines.join('\n'), { cause }), { reaction });
+    throw wrongReaction({ ...reactionCase, actual }, cause);
   });
+}
+
+export function wrongReaction(reaction: ReactionReport, cause?: unknown): Error {
+  const { state, message, expected, actual } = reaction;
+  const lines = [`expected "${expected}", but got "${actual}"`, `state: ${state}`, `message: ${message}`];
+  const text = lines.map(line => line.replaceAll('\n', '; ')).join('\n');
+  return Object.assign(new Error(text, { cause }), { reaction });
 }
 
 export function listOf(items: readonly (string | number)[]): string {

@@ -3,11 +3,14 @@ import { SourceMap } from 'node:module';
 import { relative, sep } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
+import { describeBrokenRule, type Failure, mostBasicFirst } from './broken-rule.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
 const EVENTS = Mocha.Runner.constants;
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+/** How many failures a run of a whole stage prints with their stack traces. */
+const MAX_DETAILED_FAILURES = 3;
 
 /** The results of one test file so far. */
 class Tally {
@@ -37,7 +40,7 @@ class Tally {
 /**
  * Prints one line for each file, each failure as soon as it is known, and a summary. Files run in parallel, and a
  * worker reports its results only when its file has finished. A run of one file or of stages also prints the titles,
- * which state the rules.
+ * which state the rules, and a failed run of one stage ends with the most basic broken rule.
  */
 class PerFileReporter extends Base {
   #tally: Tally | undefined;
@@ -50,6 +53,9 @@ class PerFileReporter extends Base {
     super(runner, options);
     const names = options.files?.map(nameOf) ?? [];
     const showsTitles = names.length === 1 || names.every(name => name.startsWith('stages/'));
+    const stages = new Set(names.map(name => /^stages\/\d+/.exec(name)?.[0]));
+    const isOneStage = stages.size === 1 && !stages.has(undefined);
+    const failures: (Failure & { readonly test: Test })[] = [];
     runner.on(EVENTS.EVENT_TEST_PASS, test => {
       this.#tallyFor(test).passed += 1;
       if (showsTitles) this.#printTitle(test);
@@ -61,7 +67,9 @@ class PerFileReporter extends Base {
     });
     runner.on(EVENTS.EVENT_TEST_FAIL, (test, error) => {
       this.#tallyFor(test).failed += 1;
-      if (error.stack !== undefined) error.stack = withSourcePositions(error.stack);
+      for (const part of [error, error.cause])
+        if (typeof part?.stack === 'string') part.stack = withSourcePositions(part.stack);
+      failures.push({ test, title: test.title, file: this.#tallyFor(test).file, error });
       print(`  ${Base.color('fail', `${Base.symbols.err} ${test.titlePath().join(' › ')}`)}`);
       print(`      ${firstLine(error)}`);
     });
@@ -79,8 +87,14 @@ class PerFileReporter extends Base {
     runner.once(EVENTS.EVENT_RUN_END, () => {
       this.#flushTally();
       this.#printSkipped();
+      if (isOneStage && names.length > 1)
+        this.failures = mostBasicFirst(failures)
+          .slice(0, MAX_DETAILED_FAILURES)
+          .map(({ test }) => test);
       this.epilogue();
-      if (!RUNS_LONG_TESTS) print('  Long tests run with npm test [STAGE] -- --all\n');
+      if (isOneStage && failures.length > 0)
+        for (const line of [...describeBrokenRule(failures), '']) print(`  ${line}`.trimEnd());
+      else if (!RUNS_LONG_TESTS) print('  Long tests run with npm test [STAGE] -- --all\n');
     });
   }
 

@@ -1,8 +1,9 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { expect } from 'chai';
 import type { MakeCore } from '../../sim/core/core-cluster.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
+import { wrongReaction } from './reactions.ts';
 
 /** Separates the commands from their expected trace. */
 const SEPARATOR = '\n---\n';
@@ -17,17 +18,55 @@ export function testScenarioFiles(testFile: string, makeCore: MakeCore): void {
   const files = readdirSync(directory).filter(file => file.endsWith('.txt'));
   if (files.length === 0) throw new Error(`there are no scenarios in ${fileURLToPath(directory)}`);
   for (const file of files) {
-    const path = new URL(file, directory);
-    const [commands = '', trace = ''] = readFileSync(path, 'utf8').split(SEPARATOR);
-    const [title = file, ...lines] = commands.split('\n');
+    const path = fileURLToPath(new URL(file, directory));
+    const [script = '', trace] = readFileSync(path, 'utf8').split(SEPARATOR);
+    const [title = file] = script.split('\n');
     it(title.replace(/^# /, ''), () => {
-      const scenario = new Scenario(makeCore);
-      const actual = lines.flatMap(line => scenario.run(line)).join('\n');
-      if (process.env.UPDATE_SCENARIOS === '1') {
-        writeFileSync(path, `${commands.trimEnd()}${SEPARATOR}${actual.trim()}\n`);
-      } else {
-        expect(actual.trim()).to.equal(trace.trim(), `${file}: UPDATE_SCENARIOS=1 rewrites the trace`);
-      }
+      const isUpdating = process.env.UPDATE_SCENARIOS === '1';
+      const actual = checkScenario(makeCore, relative('', path), script, isUpdating ? undefined : trace);
+      if (isUpdating) writeFileSync(path, `${script.trimEnd()}${SEPARATOR}${actual}\n`);
     });
   }
+}
+
+/**
+ * Runs a script, and returns its trace. It throws at the first command that violates an invariant, or departs from the
+ * expected trace. The scripts that the search saves have no trace.
+ */
+export function checkScenario(makeCore: MakeCore, path: string, script: string, trace?: string): string {
+  const scenario = new Scenario(makeCore);
+  const expectedParts = trace?.trim().split(/\n(?=> )/);
+  const parts: string[] = [];
+  for (const [index, line] of script.split('\n').entries()) {
+    const state = scenario.describeNodes().join('\n') || 'no node has started';
+    const expectedPart = expectedParts?.[parts.length];
+    const failure = (actual: string, cause?: unknown) => {
+      const expected = expectedPart === undefined ? 'keeps every invariant' : effectsOf(expectedPart);
+      const error = wrongReaction({ state, message: line, expected, actual }, cause);
+      return Object.assign(error, { scenario: `${path}:${index + 1}` });
+    };
+    let part: string;
+    try {
+      part = scenario.run(line).join('\n');
+    } catch (error) {
+      throw failure(`throws ${String(error)}`, error);
+    }
+    if (part === '') continue;
+    parts.push(part);
+    if (expectedParts === undefined || part === expectedPart) continue;
+    throw expectedPart?.split('\n')[0] === part.split('\n')[0]
+      ? failure(effectsOf(part))
+      : outdatedTrace(path);
+  }
+  if (expectedParts !== undefined && expectedParts.length > parts.length) throw outdatedTrace(path);
+  return parts.join('\n');
+}
+
+/** A command's part of a trace, without the echo of the command. */
+function effectsOf(part: string): string {
+  return part.split('\n  ').slice(1).join('\n') || 'nothing changes';
+}
+
+function outdatedTrace(path: string): Error {
+  return new Error(`the trace of ${path} is for other commands. UPDATE_SCENARIOS=1 rewrites it`);
 }

@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { build } from './build.mjs';
 import { outputOf } from './compile.mjs';
-import { at, fail, filesIn, run } from './shell.mjs';
+import { at, fail, filesIn, log, run } from './shell.mjs';
 import { testOnEachChange } from './watch.mjs';
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
@@ -123,6 +123,34 @@ export async function test(args) {
   else if (selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'full';
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
   leaveCertificatesToNpm();
+  const isOneRaftStage =
+    words.length === 1 && /^(test\/)?(stages\/)?[4-8](-[\w-]+)?\/?$/.test(words[0] ?? '');
+  return isOneRaftStage ? runRulesThenServers(specs) : runMocha(specs, flags);
+}
+
+/** The fixtures that run whole servers. */
+const SERVER_FIXTURES = /\/shared\/(cluster|test-cluster|small-server|simulated)/;
+
+/**
+ * With a broken rule of Raft, each test of a server would wait for its timeout, and explain nothing.
+ * @param {string[]} specs
+ */
+async function runRulesThenServers(specs) {
+  const servers = specs.filter(spec => SERVER_FIXTURES.test(readFileSync(at(spec), 'utf8')));
+  const status = await runMocha(specs.filter(spec => !servers.includes(spec)));
+  log(
+    status === 0
+      ? 'the rules hold; now testing whole servers'
+      : 'whole servers are tested once these tests pass',
+  );
+  return status === 0 ? runMocha(servers) : status;
+}
+
+/**
+ * @param {string[]} specs
+ * @param {string[]} flags
+ */
+function runMocha(specs, flags = []) {
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
   const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
   return run(process.execPath, mocha, { isGroup: true });
