@@ -2,6 +2,16 @@ import { parseArgs } from 'node:util';
 import { simulateApplications } from './applications/simulate.ts';
 import { checkDocuments } from './checks/documents.ts';
 import type { Violation } from './checks/violation.ts';
+import {
+  type Bounds,
+  FIGURE_8_SEARCH,
+  formatBounds,
+  InvalidBoundError,
+  parseBounds,
+} from './explore/bounds.ts';
+import { saveCounterexample, toCounterexample } from './explore/counterexample.ts';
+import { loadOpenCore } from './explore/open-core.ts';
+import { describeExtent, Search } from './explore/search.ts';
 import { MUTANTS } from './mutants/mutants.ts';
 import { testMutants } from './mutants/mutation-testing.ts';
 import { describeCoverage, measureCoverage } from './runner/coverage.ts';
@@ -24,7 +34,19 @@ other checks what applications on the client library observe.
   --scenario NAME [--trace]  one scenario
   --planted                  injects known bugs (mutants) into the production code, and shows which test kills each
   --plant WORDS              the same, only for mutants whose name contains WORDS
-  --help                     shows this help`;
+  --explore [BOUNDS]         searches every history of three Raft cores, and prints a shortest one that fails
+  --help                     shows this help
+
+The bounds of --explore, with their defaults. Without any, it takes terms=4 contenders=1, as Figure 8 needs.
+
+  stage=8                    the wiring of stage 6, 7 or 8
+  terms=2                    the highest term
+  contenders=2               how many nodes campaign or lead at once
+  late=0                     how many messages are late at once; the others arrive in the next step or never
+  writes=0                   the writes in a history, besides the no-ops of its leaders
+  snapshots=0                the snapshots in a history
+  changes=0                  the changes of the voters in a history
+  states=5000000             stops after this many states`;
 
 /** The number of seeds to try against a mutant that no scenario catches. */
 const SEEDS_PER_MUTANT = 150;
@@ -93,13 +115,36 @@ async function runMutants(nameFilter: string): Promise<number> {
   return survivors === 0 ? 0 : 1;
 }
 
+async function explore(bounds: Bounds): Promise<number> {
+  print(`searching ${formatBounds(bounds)}`);
+  const make = await loadOpenCore(bounds.stage);
+  let printedAt = performance.now();
+  const result = new Search(make, bounds).run(progress => {
+    if (performance.now() - printedAt < 5_000) return;
+    printedAt = performance.now();
+    print(`so far: ${describeExtent(progress)}`);
+  });
+  if (result.failingHistory !== undefined) {
+    print(saveCounterexample(bounds.stage, toCounterexample(make, result.failingHistory)).join('\n'));
+    return 1;
+  }
+  print(`nothing was violated; searched ${describeExtent(result)}`);
+  print(
+    result.isExhausted
+      ? 'the bounds are exhausted'
+      : 'the bounds are not exhausted: raise states= to go further',
+  );
+  return 0;
+}
+
 function parseSeed(text: string | undefined): number | undefined {
   if (text === undefined || /^\d{1,15}$/.test(text)) return text === undefined ? undefined : Number(text);
   throw new Error(`invalid seed "${text}": expected an integer`);
 }
 
 async function main(): Promise<number> {
-  const { values: flags } = parseArgs({
+  const { values: flags, positionals } = parseArgs({
+    allowPositionals: process.argv.includes('--explore'),
     options: {
       seed: { type: 'string' },
       seeds: { type: 'string' },
@@ -110,6 +155,7 @@ async function main(): Promise<number> {
       scenarios: { type: 'boolean' },
       planted: { type: 'boolean' },
       plant: { type: 'string' },
+      explore: { type: 'boolean' },
       help: { type: 'boolean' },
     },
   });
@@ -117,6 +163,7 @@ async function main(): Promise<number> {
     print(USAGE);
     return 0;
   }
+  if (flags.explore) return explore(positionals.length === 0 ? FIGURE_8_SEARCH : parseBounds(positionals));
   const trace = flags.trace ? printTrace : undefined;
   if (flags.planted || flags.plant !== undefined) return runMutants(flags.plant ?? '');
   if (flags.scenarios) return runScenarios();
@@ -141,7 +188,8 @@ try {
   process.exitCode = await main();
 } catch (error) {
   const isUsage =
-    error instanceof TypeError && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS');
+    error instanceof InvalidBoundError ||
+    (error instanceof TypeError && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS'));
   process.stderr.write(
     isUsage ? `${error.message}\n${USAGE}\n` : `${error instanceof Error ? error.stack : error}\n`,
   );

@@ -1,0 +1,38 @@
+import { join } from 'node:path';
+import { compileFunction } from 'node:vm';
+import { build, type Plugin, stop } from 'esbuild';
+import type { MakeCore } from '../core/core-cluster.ts';
+import { DIST_DIR, type Patch, patchedFile } from '../mutants/variants.ts';
+
+export const STAGE_DIRECTORIES: Readonly<Record<number, string>> = {
+  6: 'stages/6-election',
+  7: 'stages/7-compaction',
+  8: 'stages/8-membership',
+};
+
+/**
+ * Loads a copy of a stage's compiled core in which each `#field` is an ordinary `_field`. The search can then compare
+ * whole states, including any field that a student adds, and the chapters need no code for that.
+ */
+export async function loadOpenCore(stage: number, bug?: Patch): Promise<MakeCore> {
+  const { outputFiles } = await build({
+    entryPoints: [join(DIST_DIR, `${STAGE_DIRECTORIES[stage]}/raft.js`)],
+    bundle: true,
+    globalName: 'wiring',
+    write: false,
+    plugins: bug === undefined ? [] : [plant(bug)],
+  }).finally(stop);
+  const code = outputFiles[0]?.text.replace(/#(?=[a-z_$])/gi, '_');
+  const Raft = compileFunction(`${code}\nreturn wiring.Raft;`)();
+  return (...args) => new Raft(...args);
+}
+
+function plant(bug: Patch): Plugin {
+  return {
+    name: 'plant',
+    setup: ({ onLoad }) =>
+      onLoad({ filter: /\.js$/ }, ({ path }) =>
+        path === join(DIST_DIR, bug.file) ? { contents: patchedFile(bug) } : undefined,
+      ),
+  };
+}

@@ -1,0 +1,3 @@
+import { testShortHistories } from '../../shared/search.ts';
+
+testShortHistories(6);
