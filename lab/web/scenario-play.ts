@@ -1,3 +1,4 @@
+import { messageOf } from '../../sim/checks/violation.ts';
 import type { CoreCluster } from '../../sim/core/core-cluster.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
 import type { Message } from '../../src/raft/messages.ts';
@@ -36,6 +37,8 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   #stepCount = 0;
   /** The index of the current line. */
   line = 0;
+  /** The violation at which the scenario has stopped, if the code has a mistake. */
+  failure: string | undefined;
 
   constructor(stage: number, text: string) {
     const [title = '', ...lines] = text.trimEnd().split('\n');
@@ -52,12 +55,13 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   #restart(): [Scene, Iterator<void>] {
     this.#stepCount = 0;
     this.line = 0;
+    this.failure = undefined;
     const { make } = webStage(this.#stage);
     const makeCore = make?.('n1');
     if (makeCore === undefined) throw new Error(`there are no scenarios of stage ${this.#stage}`);
     const scenario = new Scenario((...args) => this.#decisionTracer.instrument(makeCore(...args)));
     const scene = new Scene(this.#stage, 50);
-    return [scene, this.#play(scene, scenario)];
+    return [scene, this.#playUntilFailure(scene, scenario)];
   }
 
   get history(): TimeControl {
@@ -93,6 +97,17 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     this.scene.now = Math.max(timeMs, (this.#stepCount - 1) * STEP_MS);
   }
 
+  *#playUntilFailure(scene: Scene, scenario: Scenario): Generator<void> {
+    try {
+      yield* this.#play(scene, scenario);
+    } catch (error) {
+      if (scenario.cluster !== undefined) this.#updateScene(scene, scenario.cluster);
+      this.failure = `Violated: ${messageOf(error)}.`;
+      scene.addEvent('alarm', this.failure);
+      yield;
+    }
+  }
+
   /** Plays the scenario and yields after each animation step. Messages move in one step and arrive in the next. */
   *#play(scene: Scene, scenario: Scenario): Generator<void> {
     for (const [lineIndex, { text, isComment }] of this.lines.entries()) {
@@ -112,6 +127,12 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
         const isMoving = (flight: InFlightMessage, position: number) =>
           command === 'round' || (flight.from === from && flight.to === to && position < maxMessages);
         if (this.#launchMessages(scene, cluster, isMoving)) yield;
+      } else if (cluster !== undefined && command === 'arrive' && from !== undefined && to !== undefined) {
+        const message = scenario.sentOn(from, to)[Number(count) - 1];
+        if (message !== undefined) {
+          this.#launchMessage(scene, cluster, from, to, message);
+          yield;
+        }
       }
       scenario.run(text);
       if (scenario.cluster === undefined) continue;
@@ -128,13 +149,20 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   ): boolean {
     const waiting = messagesInFlight(cluster, (from, to, message, position) => {
       const flight = this.#toInFlightMessage(from, to, message);
-      return isMoving(flight, position)
-        ? { ...flight, sent: scene.now, arrives: scene.now + STEP_MS * MESSAGE_TRAVEL_FRACTION }
-        : flight;
+      return isMoving(flight, position) ? launched(flight, scene) : flight;
     });
     scene.inFlight = waiting;
     scene.version += 1;
     return waiting.some(({ arrives }) => arrives !== Number.POSITIVE_INFINITY);
+  }
+
+  /** Starts the animation of one message, which is no longer on its link if it arrives for a second time. */
+  #launchMessage(scene: Scene, cluster: CoreCluster, from: string, to: string, message: Message): void {
+    const index = cluster.queue(from, to).indexOf(message);
+    const isMoving = (flight: InFlightMessage, position: number) =>
+      flight.from === from && flight.to === to && position === index;
+    if (!this.#launchMessages(scene, cluster, isMoving))
+      scene.inFlight = [...scene.inFlight, launched(this.#toInFlightMessage(from, to, message), scene)];
   }
 
   #toInFlightMessage(from: string, to: string, message: Message): InFlightMessage {
@@ -160,6 +188,10 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
       this.#toInFlightMessage(from, to, message),
     );
   }
+}
+
+function launched(flight: InFlightMessage, { now }: Scene): InFlightMessage {
+  return { ...flight, sent: now, arrives: now + STEP_MS * MESSAGE_TRAVEL_FRACTION };
 }
 
 /** All messages in flight, in order. `position` is the message's index in its link's queue. */

@@ -22,9 +22,11 @@ export async function loadStory(picture: Picture, name: string): Promise<() => v
   // Only this part is redrawn as the scenario plays, so that the list of scenarios stays open.
   const progress = html('div');
   let shownLine = -1;
+  let shownFailure: string | undefined;
   const onRefresh = () => {
-    if (player.line === shownLine) return;
+    if (player.line === shownLine && player.failure === shownFailure) return;
     shownLine = player.line;
+    shownFailure = player.failure;
     progress.replaceChildren(...renderProgress(player));
   };
   return () => {
@@ -57,6 +59,7 @@ function renderProgress(player: ScenarioPlayer): HTMLElement[] {
   const last = before.findLastIndex(({ isComment }) => isComment);
   const first = before.findLastIndex(({ isComment }, index) => index < last && !isComment) + 1;
   const comments = before.slice(first, last + 1).map(({ text }) => text);
+  if (player.failure !== undefined) comments.push(player.failure);
   const commands = player.lines
     .map((line, index) => ({ ...line, at: index }))
     .filter(({ isComment }) => !isComment);
