@@ -68,5 +68,6 @@ async function writeFiles(team: Team, layer: string, document: Document): Promis
     ? team.write('json', json)
     : team.write('yaml', stringify(JSON.parse(json)));
   const settings = { file, schema: schema && team.write('json', schema), partial, encrypt, recipients };
-  return `--file=${team.write('yaml', stringify({ layers: { [layer]: settings } }))}`;
+  // Each layer has a manifest of its own, and so a name of its own.
+  return `--file=${team.write('yaml', stringify({ name: layer, layers: { [layer]: settings } }))}`;
 }
