@@ -18,6 +18,7 @@ import {
 import {
   adoptedProvenance,
   conflictOf,
+  type Provenance,
   type ProvenanceConflict,
   parseProvenance,
   provenanceAfterChange,
@@ -159,22 +160,22 @@ function planRecord(
   wanted: LayerState,
   isChanged: boolean,
 ): RecordPlan {
-  const recorded = record.value === null ? {} : parseProvenance(provenance);
+  const hasName = record.value !== null && provenance.value !== null;
+  const recorded = parseProvenance(hasName ? provenance : record);
   const conflict = conflictOf(recorded, source);
   const isForeign = conflict?.code === 'other-name';
-  if (isChanged || (isForeign && source.takesOver)) {
-    const provenanceWrites = provenanceWritesOf(provenance, provenanceAfterChange(recorded, source));
-    return { conflict, recordWrite: recordWriteOf(record, wanted), provenanceWrites };
-  }
+  const rewriteWith = (next: Provenance): RecordPlan => ({
+    recordWrite: recordWriteOf(record, wanted, next),
+    provenanceWrites: provenanceWritesOf(provenance, next),
+  });
+  if (isChanged || (isForeign && source.takesOver))
+    return { conflict, ...rewriteWith(provenanceAfterChange(recorded, source)) };
   // New digests would let the owner's next run undo a change that was made in the store.
   if (isForeign) return { provenanceWrites: [] };
-  const adopt = (isOutdated: boolean): Write[] =>
-    provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
-  if (!isRecorded(record, wanted))
-    return { recordWrite: recordWriteOf(record, wanted), provenanceWrites: adopt(true) };
-  if (source.name === undefined) return { provenanceWrites: [] };
+  if (!isRecorded(record, wanted)) return rewriteWith(adoptedProvenance(recorded, source, true));
   // raftline 0.9.0 writes a record without its provenance.
-  const writes = adopt(provenance.mod < record.mod);
+  const isOutdated = provenance.mod < record.mod;
+  const writes = provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
   return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
 }
 

@@ -18,6 +18,7 @@ import {
   type MemberChange,
   typedTextOf,
 } from './members.ts';
+import { type Commit, type Provenance, parseProvenance } from './provenance.ts';
 
 export const RECORD_PREFIX = '/.raftline-apply/';
 
@@ -32,6 +33,8 @@ interface LayerRecord {
   readonly version: number;
   readonly members: Digests;
   readonly settings: Digests;
+  /** Only for a manifest without a name. */
+  readonly commit?: Commit | undefined;
 }
 
 /** Records are arranged like their layers, so that a role can cover those of one team or environment. */
@@ -60,14 +63,14 @@ export function lockKeyOf(prefix: string): string {
 }
 
 export function isRecorded(entry: Entry, state: LayerState): boolean {
-  return entry.value === formatRecord(state, entry.version);
+  return entry.value === formatRecord(state, entry.version, parseProvenance(entry).commit);
 }
 
-export function recordWriteOf(entry: Entry, state: LayerState): Write {
+export function recordWriteOf(entry: Entry, state: LayerState, { name, commit }: Provenance): Write {
   return {
     key: entry.key,
     before: entry,
-    after: { value: formatRecord(state, entry.version + 1) },
+    after: { value: formatRecord(state, entry.version + 1, name === undefined ? commit : undefined) },
     guard: entry.mod,
   };
 }
@@ -96,13 +99,18 @@ function unrecorded(changes: readonly MemberChange[], digests: Digests): MemberC
   });
 }
 
-function formatRecord({ members, settings }: LayerState, version: number): string {
+function formatRecord(
+  { members, settings }: LayerState,
+  version: number,
+  commit: Commit | undefined,
+): string {
   const digestsOf = (all: FlatMembers): Digests =>
     [...all].map(([path, member]) => [digestOf(path), digestOfValue(member)]);
   return JSON.stringify({
     version,
     members: digestsOf(members),
     settings: digestsOf(settings),
+    commit,
   } satisfies LayerRecord);
 }
 

@@ -139,6 +139,7 @@ describe(
         repo.setName(undefined);
         commit(2);
         await repo.overwrite();
+        expect(await cluster.client().get(`${RECORD}.from`)).to.include({ value: null });
         git('commit', '--amend', '-m', 'reworded');
         expect(await repo.apply()).to.equal(UP_TO_DATE);
         writeSize(3);
@@ -182,6 +183,14 @@ describe(
       for (const [subject, storeSize] of Object.entries({
         'an uncommitted change': () => repo.apply(),
         'a change in the store': () => cluster.run('set', '/app/size', '2'),
+        async 'a change that was recorded without its provenance'() {
+          const client = cluster.client();
+          const { value } = await client.get(`${RECORD}.from`);
+          await repo.apply();
+          await client.set(`${RECORD}.from`, value ?? '');
+          const record = JSON.parse((await client.get(RECORD)).value ?? '');
+          await client.set(RECORD, JSON.stringify({ ...record, version: record.version + 1 }));
+        },
         async 'a change from outside git'() {
           renameSync(repo.path('.git'), repo.path('history'));
           await repo.apply();
