@@ -112,7 +112,6 @@ describe(
       const share = () => sharing.send(link as PeerLink, '127.0.0.1:7001', [['hash', 'fingerprint']]);
       /** Shares a password before and after the peer's welcome, and then lets the peer restart. */
       async function countReceived(welcome: string): Promise<number> {
-        link?.redial();
         await waitForHandshake();
         share();
         sockets.at(-1)?.write(`${welcome}\n`);
@@ -122,6 +121,7 @@ describe(
         const received = lines.splice(0).filter(line => line.includes('fingerprint'));
         sockets.at(-1)?.destroy();
         await advance(5);
+        link?.redial();
         return received.length;
       }
       expect({
