@@ -35,6 +35,10 @@ interface SchemaField {
   readonly isRepeated: boolean;
   /** Whether the field is declared `optional`, so that unset can be distinguished from 0 or an empty string. */
   readonly isOptional: boolean;
+  /** Its JSON value if a message does not set it; undefined if it is then omitted. */
+  readonly unsetValue: unknown;
+  /** Its entry in `MAP_FIELDS`. */
+  readonly pairs: readonly [name: string, content: string] | undefined;
   /** For an enum: the prefix of its value names, such as `READ_`. */
   readonly enumPrefix: string;
   readonly messageType: MessageType | undefined;
@@ -42,6 +46,7 @@ interface SchemaField {
 
 export interface MessageType {
   readonly name: string;
+  readonly isRequest: boolean;
   readonly fields: readonly SchemaField[];
   readonly byJsonName: ReadonlyMap<string, SchemaField>;
   readonly byNumber: ReadonlyMap<number, SchemaField>;
@@ -74,6 +79,61 @@ const FIELD_TYPES: Readonly<Record<string, SchemaField['type']>> = {
   TYPE_MESSAGE: 'message',
 };
 
+/** Fields that are null in a JSON reply, rather than omitted, when the protobuf message does not set them. */
+const NULL_WHEN_UNSET: ReadonlySet<string> = new Set([
+  'GetReply.value',
+  'Entry.value',
+  'ListReply.next',
+  'LeasesReply.next',
+  'ChangesReply.next',
+  'UsersReply.next',
+  'RolesReply.next',
+  'PoliciesReply.next',
+  'WhoamiReply.user',
+  'ClientsReply.next',
+  'ConnectedClient.user',
+  'GetResult.value',
+  'KeysResult.next',
+  'EntriesResult.next',
+  'LeaderEvent.id',
+  'LeaderEvent.address',
+  'HelloReply.cluster',
+  'StatusReply.cluster',
+]);
+/** Protobuf message types whose empty value decodes to null, except in requests, where it decodes to `{}`. */
+const NULL_WHEN_EMPTY: ReadonlySet<string> = new Set(['Previous', 'Node']);
+/** Lists that a request line must have, even if they are empty. */
+const REQUIRED_LISTS: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
+/** Fields that a reply line omits when they are empty or unset. */
+const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
+  'InitRequest.instances',
+  'RemoveReply.entries',
+  'RemoveResult.entries',
+  'LeaseReply.lease',
+  'LeaseReply.ttl',
+  'LeaseReply.ttls',
+  'LeasesReply.keys',
+  'Policy.sensitive',
+  'Policy.encrypt',
+  'Policy.recipients',
+  'Policy.pinned',
+  'PolicyReply.violations',
+  'ValidateReply.next',
+  'StatusReply.notices',
+  'StatusReply.stalled',
+  'StatusReply.ancestors',
+  'StatusReply.encrypted',
+]);
+/** The message whose variants have no tag in JSON. */
+const UNTAGGED_MESSAGE = 'TxnResult';
+/** Repeated name-value pairs that are JSON objects with user-defined keys. */
+const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
+  ['InitRequest.nodes', ['id', 'address']],
+  ['InitRequest.instances', ['id', 'instance']],
+  ['HelpReply.ops', ['op', 'usage']],
+  ['StatusReply.memory', ['account', 'bytes']],
+]);
+
 const messageTypes = new Map<string, MessageType>();
 
 export function messageTypeOf(name: string): MessageType {
@@ -88,20 +148,26 @@ export function messageTypeOf(name: string): MessageType {
   const byJsonName = new Map<string, SchemaField>();
   const byNumber = new Map<number, SchemaField>();
   const variants = new Map<string, SchemaField>();
-  const messageType: MessageType = { name, fields, byJsonName, byNumber, discriminator, variants };
+  const isRequest = /(?:Request|Step)$/.test(name);
+  const messageType: MessageType = { name, isRequest, fields, byJsonName, byNumber, discriminator, variants };
   // Register the type before its fields, since a message type can be recursive.
   messageTypes.set(name, messageType);
   for (const { name: fieldName, number, label, type, typeName } of field) {
     const kind = FIELD_TYPES[type];
     if (kind === undefined)
       throw new Error(`${name}.${fieldName} has the type ${type}, which has no JSON mapping`);
+    const fullName = `${name}.${fieldName}`;
+    const isRepeated = label === 'LABEL_REPEATED';
+    const isOptional = oneofNames.has(`_${fieldName}`);
     const schemaField: SchemaField = {
       name: fieldName,
       jsonName: fieldName.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase()),
       number,
       type: kind,
-      isRepeated: label === 'LABEL_REPEATED',
-      isOptional: oneofNames.has(`_${fieldName}`),
+      isRepeated,
+      isOptional,
+      unsetValue: unsetValueOf(fullName, kind, { isRequest, isRepeated, isOptional }),
+      pairs: MAP_FIELDS.get(fullName),
       enumPrefix: kind === 'enum' ? `${typeName.replace(/(?<=[a-z])(?=[A-Z])/g, '_').toUpperCase()}_` : '',
       messageType: kind === 'message' ? messageTypeOf(typeName) : undefined,
     };
@@ -111,6 +177,17 @@ export function messageTypeOf(name: string): MessageType {
     if (discriminator !== undefined) variants.set(fieldName.replaceAll('_', '-'), schemaField);
   }
   return messageType;
+}
+
+function unsetValueOf(
+  name: string,
+  type: SchemaField['type'],
+  { isRequest, isRepeated, isOptional }: Record<'isRequest' | 'isRepeated' | 'isOptional', boolean>,
+): unknown {
+  if (OMITTED_WHEN_UNSET.has(name) || (isRequest && !REQUIRED_LISTS.has(name))) return undefined;
+  if (isRepeated) return [];
+  if (isOptional) return NULL_WHEN_UNSET.has(name) ? null : undefined;
+  return { string: '', bytes: '', number: 0, boolean: false, enum: undefined, message: null }[type];
 }
 
 /** A method of a gRPC service, and its operation. */
@@ -177,61 +254,6 @@ export type Message = Record<string, unknown>;
 /** The same message as line-protocol fields. */
 export type Fields = Record<string, unknown>;
 
-/** Fields that are null in a JSON reply, rather than omitted, when the protobuf message does not set them. */
-const NULL_WHEN_UNSET: ReadonlySet<string> = new Set([
-  'GetReply.value',
-  'Entry.value',
-  'ListReply.next',
-  'LeasesReply.next',
-  'ChangesReply.next',
-  'UsersReply.next',
-  'RolesReply.next',
-  'PoliciesReply.next',
-  'WhoamiReply.user',
-  'ClientsReply.next',
-  'ConnectedClient.user',
-  'GetResult.value',
-  'KeysResult.next',
-  'EntriesResult.next',
-  'LeaderEvent.id',
-  'LeaderEvent.address',
-  'HelloReply.cluster',
-  'StatusReply.cluster',
-]);
-/** Protobuf message types whose empty value decodes to null, except in requests, where it decodes to `{}`. */
-const NULL_WHEN_EMPTY: ReadonlySet<string> = new Set(['Previous', 'Node']);
-/** Lists that a request line must have, even if they are empty. */
-const REQUIRED_LISTS: ReadonlySet<string> = new Set(['TxnRequest.then', 'TxnStep.then']);
-/** Fields that a reply line omits when they are empty or unset. */
-const OMITTED_WHEN_UNSET: ReadonlySet<string> = new Set([
-  'InitRequest.instances',
-  'RemoveReply.entries',
-  'RemoveResult.entries',
-  'LeaseReply.lease',
-  'LeaseReply.ttl',
-  'LeaseReply.ttls',
-  'LeasesReply.keys',
-  'Policy.sensitive',
-  'Policy.encrypt',
-  'Policy.recipients',
-  'Policy.pinned',
-  'PolicyReply.violations',
-  'ValidateReply.next',
-  'StatusReply.notices',
-  'StatusReply.stalled',
-  'StatusReply.ancestors',
-  'StatusReply.encrypted',
-]);
-/** The message whose variants have no tag in JSON. */
-const UNTAGGED_MESSAGE = 'TxnResult';
-/** Repeated name-value pairs that are JSON objects with user-defined keys. */
-const MAP_FIELDS: ReadonlyMap<string, readonly [name: string, content: string]> = new Map([
-  ['InitRequest.nodes', ['id', 'address']],
-  ['InitRequest.instances', ['id', 'instance']],
-  ['HelpReply.ops', ['op', 'usage']],
-  ['StatusReply.memory', ['account', 'bytes']],
-]);
-
 /** A protobuf string cannot hold a binary key. An encoder would replace its bytes, and so name another key. */
 export class BinaryKeyError extends RaftlineError {
   constructor(key: string) {
@@ -263,7 +285,7 @@ export function toMessage(messageType: MessageType, fields: Readonly<Fields>): M
     if (content === undefined) continue;
     const field = messageType.byJsonName.get(key);
     if (field === undefined) throw new Error(`${messageType.name} has no field ${key}`);
-    const pairs = MAP_FIELDS.get(`${messageType.name}.${field.name}`);
+    const { pairs } = field;
     if (pairs !== undefined) message[field.name] = toPairs(pairs, content);
     else if (field.isRepeated) message[field.name] = (content as unknown[]).map(item => toValue(field, item));
     else if (content !== null) message[field.name] = toValue(field, content);
@@ -309,30 +331,21 @@ export function fromMessage(messageType: MessageType, message: Readonly<Message>
     if (messageType.name === UNTAGGED_MESSAGE) return content;
     return { [messageType.discriminator]: variant.name.replaceAll('_', '-'), ...content };
   }
-  const isRequest = /(?:Request|Step)$/.test(messageType.name);
+  const { isRequest } = messageType;
   const fields: Fields = {};
   for (const field of messageType.fields) {
     const content = message[field.name];
-    const name = `${messageType.name}.${field.name}`;
+    const { pairs, unsetValue } = field;
     if (content === undefined) {
-      const defaultValue = isRequest && !REQUIRED_LISTS.has(name) ? undefined : unsetValueOf(field, name);
-      if (defaultValue !== undefined) fields[field.jsonName] = defaultValue;
+      if (unsetValue !== undefined) fields[field.jsonName] = field.isRepeated ? [] : unsetValue;
       continue;
     }
-    const pairs = MAP_FIELDS.get(name);
     if (pairs !== undefined) fields[field.jsonName] = fromPairs(pairs, content as Message[]);
     else if (field.isRepeated)
       fields[field.jsonName] = (content as unknown[]).map(item => fromValue(field, item, isRequest));
     else fields[field.jsonName] = fromValue(field, content, isRequest);
   }
   return fields;
-}
-
-function unsetValueOf(field: SchemaField, name: string): unknown {
-  if (OMITTED_WHEN_UNSET.has(name)) return undefined;
-  if (field.isRepeated) return [];
-  if (field.isOptional) return NULL_WHEN_UNSET.has(name) ? null : undefined;
-  return { string: '', bytes: '', number: 0, boolean: false, enum: undefined, message: null }[field.type];
 }
 
 function fromPairs([name, content]: readonly [string, string], pairs: readonly Message[]): Fields {
