@@ -50,7 +50,7 @@ export const TARGETS: readonly Target[] = [
   },
   {
     name: 'etcd',
-    sources: /^src\/api\/etcd\//,
+    sources: /^src\/api\/(etcd|calls)\//,
     testFiles: /^test\/src\/api\/etcd\//,
     includesSimulated: true,
     minPercent: 80,
