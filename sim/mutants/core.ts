@@ -35,6 +35,13 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     caughtBy: 'a leader that was paused during an election returns no stale reads',
   },
   {
+    name: 'the election timeout does not back off',
+    file: ELECTION_FILE,
+    find: '2 ** failedElections',
+    replace: '1',
+    caughtBy: { run: 'world', property: 'a majority elects a leader and commits', fromSeed: 22 },
+  },
+  {
     name: 'entries are acknowledged before they are durable',
     file: REPLICATION_FILE,
     find: "state.sendWhenDurable(from, { type: 'appended', term, match: matchIndex });",

@@ -8,7 +8,7 @@ const SLOW_LINK_DELAYS_MS = [0, 15, 60];
 /** The machines that join later repeat the first ones. */
 const MACHINE_COUNT = 7;
 /** Gives these choices a random stream of their own, so that they leave the other choices of a seed as they are. */
-const STREAM_OFFSET = 2 ** 40;
+const STREAM_OFFSET = 2 ** 45;
 
 /** Disks and links that are slow for a whole run. They are not faults: nothing repairs them. */
 export interface SlowHardware {
