@@ -79,6 +79,18 @@ long.describe(
       expect(context.pending[0]?.options.timeout).to.equal(250);
     });
 
+    it('a renewal that times out causes a failover only if its node had half of the time', async () => {
+      await grant();
+      await advance(3_005);
+      context.servedMs = 1_400;
+      await context.refuse('renew', 'TIMEOUT');
+      expect(context.switchReasons).to.deep.equal([]);
+      await expectAfter(25, 'renew');
+      context.servedMs = 1_500;
+      await context.refuse('renew', 'TIMEOUT');
+      expect(context.switchReasons).to.have.length(1);
+    });
+
     it('a permanent renewal error loses the lease, unless it was revoked meanwhile', async () => {
       const lease = await grant();
       await advance(3_005);

@@ -78,6 +78,8 @@ export class ScriptedContext implements ClientContext {
   readonly streams: ScriptedStream[] = [];
   readonly handles = new Map<() => Promise<void>, (() => number) | undefined>();
   readonly switchReasons: string[] = [];
+  /** How long the current node has served this client. */
+  servedMs = Number.POSITIVE_INFINITY;
   #replacement = new AbortController();
   readonly #closeController = new AbortController();
   readonly closing: AbortSignal = this.#closeController.signal;
@@ -164,8 +166,8 @@ export class ScriptedContext implements ClientContext {
     return key;
   }
 
-  switchNode(reason: string): void {
-    this.switchReasons.push(reason);
+  switchNode(reason: string, minServedMs = 0): void {
+    if (this.servedMs >= minServedMs) this.switchReasons.push(reason);
   }
 
   endOnClose(end: () => Promise<void>, until?: () => number): () => void {

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { expect } from 'chai';
 import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
 import { CLIENT_RELEASE_TIMEOUT_MS } from '../../../src/wire/limits.ts';
@@ -6,8 +7,8 @@ import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { EtcdClient } from '../api/etcd/etcd-client.ts';
 import { addUsers, asRoot, WITH_ETCD } from '../api/etcd/etcd-cluster.ts';
-import { WatchStream } from '../api/etcd/watch-stream.ts';
 
 const FEW = THRESHOLDS.clientsReleasedAtOnce;
 /** Enough clients for a gradual release to take 3 s. */
@@ -56,14 +57,13 @@ describe(
       expect(await peakRate).to.be.below(80);
     });
 
-    long.it('ends the streams of etcd clients gradually', async () => {
+    long.it('ends the keep-alive streams of etcd clients gradually', async () => {
       const id = await cluster.bootstrap(WITH_ETCD);
-      const streams = Array.from({ length: MANY }, () => new WatchStream(cluster.etcdAddress(id)));
-      for (const stream of streams) {
-        stream.create({ key: 'k' });
-        await stream.next();
-      }
-      const peakRate = peakRateOf(streams.map(stream => stream.ending()));
+      const clients = Array.from({ length: MANY }, () => new EtcdClient(cluster.etcdAddress(id)));
+      const streams = clients.map(client => client.stream('LeaseKeepAlive'));
+      for (const stream of streams) stream.write({ ID: 1 });
+      await Promise.all(streams.map(stream => once(stream, 'data')));
+      const peakRate = peakRateOf(streams.map(stream => once(stream, 'error')));
       await cluster.stop(id);
       expect(await peakRate).to.be.below(50);
     });
