@@ -1,5 +1,7 @@
+import { inspect } from 'node:util';
 import { expect } from 'chai';
 import { messageOf } from '../../sim/checks/violation.ts';
+import { CoreCluster } from '../../sim/core/core-cluster.ts';
 import {
   type Bounds,
   FIGURE_8_SEARCH,
@@ -8,7 +10,7 @@ import {
   STAGE_SEARCHES,
 } from '../../sim/explore/bounds.ts';
 import { type Counterexample, toCounterexample } from '../../sim/explore/counterexample.ts';
-import { keyOf } from '../../sim/explore/equality.ts';
+import { IDS, IGNORED_FIELDS, keyOf } from '../../sim/explore/equality.ts';
 import { loadOpenCore } from '../../sim/explore/open-core.ts';
 import { Search } from '../../sim/explore/search.ts';
 import { StateSet } from '../../sim/explore/state-set.ts';
@@ -114,6 +116,14 @@ describe('the search of short histories', function () {
     const half = new Search(make, { ...bounds, states: whole.states / 2 }).run();
     expect({ whole: whole.isExhausted, half: half.isExhausted }).to.deep.equal({ whole: true, half: false });
     expect(half.depth).to.be.within(1, whole.depth - 1);
+  });
+
+  slow.it('ignores only fields that exist, since a renamed timer would multiply the states', async () => {
+    const cluster = new CoreCluster({ nodes: IDS, make: await loadOpenCore(8) });
+    cluster.timeOut('n1');
+    cluster.deliverUntil('n1 is elected', () => cluster.leaders.length > 0);
+    const text = inspect([cluster.core('n1'), cluster.queue('n1')], { depth: 5 });
+    expect([...IGNORED_FIELDS].filter(name => !text.includes(` ${name}:`))).to.deep.equal([]);
   });
 
   it('counts states as equal if they differ only in the names of nodes', () => {
