@@ -56,6 +56,7 @@ describe('the end of a failed run of a stage', () => {
       '  expected: grants',
       '  actual:   denies',
       '  test:     test/stages/6-election/a.test.ts',
+      '  also:     no invariant is violated',
     ]);
   });
 

@@ -6,7 +6,7 @@ import { ruleOf } from '../../lab/exercises/rules.ts';
 import type { ReactionReport } from '../../lab/exercises/test-worker.ts';
 import { truncateText } from '../../src/wire/text.ts';
 
-/** A failed test. An error from a worker is a plain object, so only its fields tell what it is. */
+/** A failed test. An error from a worker has lost its class, and keeps only its enumerable fields. */
 export interface Failure {
   readonly title: string;
   /** The name of its file, as `npm test` takes it. */
@@ -24,6 +24,8 @@ export interface Failure {
 const LABEL_CHARS = 10;
 const MAX_TEXT_CHARS = 240;
 const MAX_FIELD_LINES = 8;
+/** What several broken rules have in common often points to the mistake. */
+const MAX_OTHER_RULES = 3;
 /** The stack frame of a test's own function. */
 const TEST_FRAME = /at (?:async )?Context\.<anonymous> \((.+\.ts):(\d+):\d+\)/;
 const RAFT_FRAME = /(?<=[( ])(?:stages|src[\\/]raft)[\\/]\S+\.ts:\d+/;
@@ -33,8 +35,8 @@ const KINDS: readonly ((failure: Failure) => boolean)[] = [
   ({ error }) => error.reaction !== undefined && error.scenario === undefined && error.cause === undefined,
   failure => failsOwnAssertion(failure) && failure.file.endsWith('/paper'),
   failsOwnAssertion,
-  ({ error }) => error.reaction !== undefined,
   failure => violatedRule(failure) !== undefined,
+  ({ error }) => error.reaction !== undefined,
   () => true,
 ];
 
@@ -46,7 +48,7 @@ export function mostBasicFirst<Item extends Failure>(failures: readonly Item[]):
 
 /** The history that the search found, if any, and then the most basic failure. */
 export function describeBrokenRule(failures: readonly Failure[]): string[] {
-  const [failure] = mostBasicFirst(failures);
+  const [failure, ...others] = mostBasicFirst(failures);
   if (failure === undefined) return [];
   const history = failures.find(({ error }) => error.history !== undefined)?.error.history;
   const { title, file, error } = failure;
@@ -65,12 +67,13 @@ export function describeBrokenRule(failures: readonly Failure[]): string[] {
     ...(history === undefined ? [] : [...history, '']),
     failures.length === 1 ? 'The broken rule:' : `The most basic of the ${failures.length} failures:`,
     ...Object.entries(fields).flatMap(([label, text]) => (text === undefined ? [] : labelled(label, text))),
+    ...others.slice(0, MAX_OTHER_RULES).flatMap(other => labelled('also', other.title)),
   ];
 }
 
 /** If a test fails in a function that sets it up, its title says nothing about the mistake. */
-function failsOwnAssertion({ error: { stack = '' } }: Failure): boolean {
-  return TEST_FRAME.test(/^ +at (?!.*node_modules).*/m.exec(stack)?.[0] ?? '');
+function failsOwnAssertion({ error: { stack = '', cause } }: Failure): boolean {
+  return cause === undefined && TEST_FRAME.test(/^ +at (?!.*node_modules).*/m.exec(stack)?.[0] ?? '');
 }
 
 function causeOf({ cause }: Error): Failure['error'] | undefined {

@@ -30,7 +30,8 @@ export function wrongReaction(reaction: ReactionReport, cause?: unknown): Error 
   const { state, message, expected, actual } = reaction;
   const lines = [`expected "${expected}", but got "${actual}"`, `state: ${state}`, `message: ${message}`];
   const text = lines.map(line => line.replaceAll('\n', '; ')).join('\n');
-  return Object.assign(new Error(text, { cause }), { reaction });
+  // Only enumerable fields get from a worker to the reporter.
+  return Object.assign(new Error(text), { cause, reaction });
 }
 
 export function listOf(items: readonly (string | number)[]): string {

@@ -32,7 +32,7 @@ export function runSchedules(faults: Faults, options: CoreClusterOptions): void 
       schedule.run(STEPS_PER_SCHEDULE);
       schedule.settle();
     } catch (error) {
-      throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error });
+      throw Object.assign(new Error(`seed ${seed}: ${(error as Error).message}`), { cause: error });
     } finally {
       setThresholds();
     }

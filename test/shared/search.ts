@@ -22,7 +22,8 @@ export function testShortHistories(stage: number): void {
         }
         const counterexample = toCounterexample(make, result.failingHistory);
         const { error: cause } = counterexample;
-        throw Object.assign(new Error(messageOf(cause), { cause }), {
+        throw Object.assign(new Error(messageOf(cause)), {
+          cause,
           history: saveCounterexample(stage, counterexample),
         });
       });
