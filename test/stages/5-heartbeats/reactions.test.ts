@@ -21,6 +21,20 @@ function describeLeader(voterCount: number, learnerCount = 0): string {
   return `n1 leads the voters ${listOf(nodeIds(voterCount))}${withoutVote}`;
 }
 
+describe('stage 5: rounds of heartbeats', () => {
+  const state = `${describeLeader(3)}, and has sent its first round of heartbeats`;
+  itReacts(
+    'each heartbeat interval starts a round with the next number',
+    { state, message: 'none: a heartbeat interval passes', expected: 'sends round 2' },
+    () => {
+      const node = leaderOf(3);
+      for (let ticks = 0; ticks < heartbeatTicks; ticks += 1) node.raft.tick();
+      const [heartbeat] = node.sent('heartbeat');
+      return heartbeat === undefined ? 'sends no heartbeat' : `sends round ${heartbeat.round}`;
+    },
+  );
+});
+
 describe('stage 5: the quorum check (exercise 5/check-quorum)', () => {
   const describeQuorum = (hasQuorum: boolean) => (hasQuorum ? 'has a quorum' : 'has no quorum');
   for (const [title, voters, learners, before, responsive, hasQuorum] of [

@@ -33,6 +33,27 @@ function ticksUntilCampaign(node: Node): number {
   return Number.POSITIVE_INFINITY;
 }
 
+describe('stage 6: the election restriction (exercise 6/up-to-date)', () => {
+  const LOG = [1, 2, 3];
+  for (const [title, lastIndex, lastTerm, isGranted] of [
+    ['a longer log that ends in an earlier term gets no vote', 9, 2, false],
+    ['a shorter log that ends in the same term gets no vote', 2, 3, false],
+    ['an equal log gets the vote', 3, 3, true],
+    ['a longer log that ends in the same term gets the vote', 4, 3, true],
+    ['a shorter log that ends in a later term gets the vote', 1, 4, true],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: `n1 has not voted in term 5, and its log has entries of the terms ${listOf(LOG)}`,
+        message: `a RequestVote of term 5 with lastIndex ${lastIndex} and lastTerm ${lastTerm}`,
+        expected: describeVote(isGranted),
+      },
+      () => requestVote(nodeWith(LOG, { term: 5 }), voteRequest(5, lastIndex, lastTerm)),
+    );
+  }
+});
+
 describe('stage 6: a message of a later term (exercise 6/later-term)', () => {
   const ROLES = {
     follower: () => nodeWith([], { term: 1, vote: 'n3' }),
@@ -130,27 +151,6 @@ describe('stage 6: an optimisation beyond Figure 2', () => {
       return requestVote(node, voteRequest(2));
     },
   );
-});
-
-describe('stage 6: the election restriction (exercise 6/up-to-date)', () => {
-  const LOG = [1, 2, 3];
-  for (const [title, lastIndex, lastTerm, isGranted] of [
-    ['a longer log that ends in an earlier term gets no vote', 9, 2, false],
-    ['a shorter log that ends in the same term gets no vote', 2, 3, false],
-    ['an equal log gets the vote', 3, 3, true],
-    ['a longer log that ends in the same term gets the vote', 4, 3, true],
-    ['a shorter log that ends in a later term gets the vote', 1, 4, true],
-  ] as const) {
-    itReacts(
-      title,
-      {
-        state: `n1 has not voted in term 5, and its log has entries of the terms ${listOf(LOG)}`,
-        message: `a RequestVote of term 5 with lastIndex ${lastIndex} and lastTerm ${lastTerm}`,
-        expected: describeVote(isGranted),
-      },
-      () => requestVote(nodeWith(LOG, { term: 5 }), voteRequest(5, lastIndex, lastTerm)),
-    );
-  }
 });
 
 describe('stage 6: entries of earlier terms (exercise 6/current-term)', () => {
@@ -272,6 +272,25 @@ describe('stage 6: counting votes (exercise 6/old-votes)', () => {
       }
       if (state === SECOND) grant(node, true, ['n2', 'n3']);
       grant(node, pre, voters);
+      return `is a ${node.state.role}`;
+    });
+  }
+});
+
+describe('stage 6: the responses that count in a campaign', () => {
+  for (const [title, role, pre, granted, term, roleAfter] of [
+    ['a granted vote counts', 'candidate', false, true, 1, 'leader'],
+    ['a denied vote does not count', 'candidate', false, false, 1, 'candidate'],
+    ['a late pre-vote does not count as a vote', 'candidate', true, true, 1, 'candidate'],
+    ['a granted pre-vote counts', 'pre-candidate', true, true, 2, 'candidate'],
+    ['a late vote does not count as a pre-vote', 'pre-candidate', false, true, 1, 'pre-candidate'],
+  ] as const) {
+    const state = `n1 is a ${role} of three nodes in term 1`;
+    const message = `a ${granted ? 'granted' : 'denied'} ${pre ? 'pre-vote' : 'vote'} of term ${term} from n2`;
+    itReacts(title, { state, message, expected: `is a ${roleAfter}` }, () => {
+      const node = nodeWith().campaign();
+      if (role === 'pre-candidate') ticksUntilCampaign(node);
+      node.receive('n2', { type: 'vote', term, pre, granted });
       return `is a ${node.state.role}`;
     });
   }

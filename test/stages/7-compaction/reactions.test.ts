@@ -89,3 +89,49 @@ describe('stage 7: stale snapshots (exercise 7/stale-snapshot)', () => {
     );
   }
 });
+
+describe('stage 7: a follower acknowledges only what is known to match the leader', () => {
+  const state = 'a follower in term 2 has 5 entries of term 1, and a snapshot of the 3 that are committed';
+  const cases: readonly (readonly [string, string, number, (node: ScriptedNode<Raft>) => unknown])[] = [
+    [
+      'an installed snapshot is acknowledged up to its last entry',
+      describeSnapshot(4, 1),
+      4,
+      node => node.raft.snapshots.restore({ index: 4, term: 1 }, node.state.configuration),
+    ],
+    [
+      'a stale snapshot is acknowledged only up to the commit index',
+      describeSnapshot(2, 1),
+      3,
+      node =>
+        node.receive('n2', {
+          type: 'install',
+          lastIndex: 2,
+          lastTerm: 1,
+          offset: 0,
+          chunk: [],
+          bytes: 0,
+          hash: '',
+        }),
+    ],
+    [
+      'an AppendEntries about compacted entries is acknowledged only up to the commit index',
+      'AppendEntries with prevIndex 1, prevTerm 1 and no entries',
+      3,
+      node => node.receive('n2', { type: 'append', prevIndex: 1, prevTerm: 1, entries: [], commit: 1 }),
+    ],
+  ];
+  for (const [title, message, match, deliver] of cases) {
+    itReacts(title, { state, message, expected: `acknowledges entry ${match}` }, () => {
+      const node = new ScriptedNode(
+        new Raft(initialState([1, 1, 1, 1, 1], { commit: 3 }), DEFAULT_TIMING, () => 0),
+      );
+      node.depose().runReady();
+      node.state.compact({ index: 3, term: 1 });
+      node.state.compactLog(3);
+      deliver(node);
+      const [response] = node.sent('appended');
+      return response === undefined ? 'does not respond' : `acknowledges entry ${response.match}`;
+    });
+  }
+});

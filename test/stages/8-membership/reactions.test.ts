@@ -43,6 +43,26 @@ describe('stage 8: joint consensus (exercise 8/joint)', () => {
   }
 });
 
+describe('stage 8: the two phases of a change (§6)', () => {
+  const TWO_VOTERS = configurationWithVoters(nodeIds(2));
+  const joint = { ...TWO_VOTERS, old: nodeIds(3) };
+  for (const [title, peer, configuration] of [
+    ['the joint configuration stays until it is committed', 'n3', joint],
+    ['the final configuration follows once the joint one is committed', 'n2', TWO_VOTERS],
+  ] as const) {
+    const state = 'n1 leads three voters, and was asked to remove n3';
+    const expected = `has ${describeConfiguration(configuration)}`;
+    itReacts(title, { state, message: `${peer} acknowledges the whole log`, expected }, () => {
+      const node = leader();
+      node.raft.membership.proposeChange(TWO_VOTERS, true);
+      node.runReady();
+      node.acknowledge(peer);
+      node.runReady();
+      return `has ${describeConfiguration(node.state.configuration)}`;
+    });
+  }
+});
+
 describe('stage 8: one change at a time (exercise 8/one-change)', () => {
   const describeDecision = (isAllowed: boolean) => (isAllowed ? 'starts the change' : 'rejects the change');
   const acknowledge = (node: ScriptedNode<Raft>) => node.acknowledge('n2', 'n3');
