@@ -1,21 +1,21 @@
-// An application's configuration: read from memory, current within moments, and told of when it changes.
+// Typed settings that are read from memory, and follow the keys under a prefix.
 import { connect } from 'raftline';
 import { address } from './address.js';
 
 const client = connect(address);
 await client.set('/example/config/level', 'info');
 
-const config = client.cached('/example/config/');
-await config.ready;
-console.log('level', config.get('/example/config/level'));
+const settings = client.settings('/example/config/', { level: 'warn' });
+await settings.$ready;
+console.log('level', settings.level);
 
 const changed = new Promise(resolve => {
-  config.onChange(changes => {
-    for (const { key, before, entry } of changes) console.log(key, before?.value, '->', entry?.value);
+  settings.$onChange(changes => {
+    for (const { name, before, value } of changes) console.log(name, before, '->', value);
     resolve();
   });
 });
 await client.set('/example/config/level', 'debug');
 await changed;
-console.log('level', config.get('/example/config/level'));
+console.log('level', settings.level);
 await client.close();

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Keeps a folder of files, as in Git, and the keys of a cluster the same. Run it as often as you like: what has not
-# changed is left alone, so nobody who watches the keys is woken for nothing.
+# Stores each file of a directory verbatim in one key. Unchanged files are skipped, so they cause no watch events.
+# For a key for each setting in the files, see apply.sh.
 PATH="$(dirname "$0")/bin:$PATH"
 folder=$(mktemp -d)
 mkdir "$folder/web"

@@ -1,6 +1,5 @@
 #!/bin/sh
-# Runs a command whenever configuration changes. This one keeps the value in a file, as one would that writes files and
-# tells a program to read them again.
+# Runs a command at the start, and again whenever a key changes. To write a config file, see render.sh.
 PATH="$(dirname "$0")/bin:$PATH"
 file=$(mktemp)
 raftline set /example/reload/level info --quiet

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Makes a key of each setting in a configuration file, and removes the keys of settings that have gone.
+# Imports a config file once, with a key for each setting. To keep the keys equal to the file, see apply.sh.
 PATH="$(dirname "$0")/bin:$PATH"
 folder=$(mktemp -d)
-printf 'db:\n  host: db.example\n  port: 5432\nhosts: [a, b]\n' > "$folder/config.yaml"
-raftline import "$folder/config.yaml" --prefix /example/settings/ --quiet
-printf 'db:\n  host: db.example\n  port: 5433\n' > "$folder/config.yaml"
-raftline import "$folder/config.yaml" --prefix /example/settings/ --prune
-raftline list /example/settings/ --values
+printf 'db:\n  host: db.example\n  version: "16.10"\n' > "$folder/config.yaml"
+
+raftline import "$folder/config.yaml" --prefix /example/settings/ --exact --quiet
+raftline get /example/settings/db/host
+raftline export /example/settings/ --format yaml
 rm -r "$folder"

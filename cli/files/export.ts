@@ -79,10 +79,11 @@ in a document.
 
 --from reads the keys from a backup file, without contacting a node.
 
+To copy keys between environments, use raftline promote. To undo changes, use raftline rollback.
+
   raftline export /app/ > app.ndjson
   raftline export /app/ --format yaml > values.yaml
-  raftline export /staging/ --as /production/ | raftline import
-  raftline export /app/ --at '2026-12-22 18:00' | raftline import
+  raftline export /app/ --at '2026-12-22 18:00' --format yaml
   raftline export /app/ --from yesterday.ndjson.gz | raftline import
   raftline export | jq -r .key
   raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,

@@ -50,7 +50,7 @@ export const importKeys: ClientCommand = clientCommand({
   usage:
     'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--keep-order] [--keep-secrets] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
-etcdctl get -w json. The input may be gzip-compressed.
+etcdctl get -w json. The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply.
 
 In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
 the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value, and a setting

@@ -113,8 +113,8 @@ Nodes retain the recent history of the whole store (see raftline serve --help), 
 printed if earlier changes may be missing. Exits with 1 if there are no changes.
 
   raftline history /app/db
-  raftline get /app/db --rev 41      the value as it was then
-  raftline get /app/db --rev 41 --raw | raftline set /app/db -     restores that value`,
+  raftline get /app/db --rev 41          the value as it was then
+  raftline rollback /app/db --rev 41     restores it, and any keys under it`,
   flags: {
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     who: { type: 'boolean', about: 'include the time, user and message in piped output' },

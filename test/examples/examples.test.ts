@@ -12,7 +12,7 @@ const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 
 /** The expected output of each example, line by line. */
 const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
-  'configuration.js': ['level info', '/example/config/level info -> debug', 'level debug'],
+  'configuration.js': ['level info', 'level info -> debug', 'level debug'],
   'election.js': ['leader one', 'leader two with a higher fence: true', 'leader null'],
   'lead.js': ['leads, time 1', 'has lost it', 'leads, time 2'],
   'leases.js': ['online: yes lease held: true', 'online: null lease held: false'],
@@ -39,6 +39,7 @@ const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
  * show.
  */
 const SCRIPTS: Readonly<Record<string, readonly string[]>> = {
+  'apply.sh': ['pageSize: 50'],
   'backup.sh': ['the backup is whole'],
   'certificate.sh': ['the copy is the same'],
   'edit.sh': ['/example/edit/site.conf is set', 'listen 8080;'],
@@ -60,12 +61,15 @@ const SCRIPTS: Readonly<Record<string, readonly string[]>> = {
   'reload.sh': ['info', 'debug'],
   'render.sh': ['nginx -s reload', 'listen 80;', 'upstream 10.0.0.1:80;', 'upstream 10.0.0.2:80;'],
   'restart.sh': ['level info', 'level debug'],
-  'settings.sh': [
-    '1 key imported, 1 key unchanged, 1 key removed',
-    '/example/settings/db/host\tdb.example',
-    '/example/settings/db/port\t5433',
+  'settings.sh': ['db.example', 'db:', '  host: db.example', '  version: "16.10"'],
+  'staging.sh': [
+    '--- /example/staging/',
+    '+++ /example/production/',
+    '~ db: db.staging -> db.production',
+    '~ pageSize: 50 -> 20',
+    '/example/production/db\tdb.production',
+    '/example/production/pageSize\t50',
   ],
-  'staging.sh': ['different\t/example/production/level\tinfo\tdebug', '1 key imported'],
   'traefik.sh': [
     'http:',
     '  services:',
@@ -76,7 +80,7 @@ const SCRIPTS: Readonly<Record<string, readonly string[]>> = {
     '          - url: http://10.0.0.6:80',
   ],
   'undo.sh': ['max 100'],
-  'yesterday.sh': ['1 key imported', 'pg'],
+  'yesterday.sh': ['pg'],
 };
 
 describe('the examples', function () {

@@ -57,21 +57,27 @@ long.describe(
       await site.expectCluster([1, 2, 3]);
     });
 
-    it('keys can be returned to an earlier time', () =>
+    /** Changes one key and creates another. Returns an earlier time, for the time on the page. */
+    async function makeMistake(): Promise<Record<string, string>> {
+      await advance(1_500);
+      const then = { '2026-12-22 18:00': formatLocalTime(date()) };
+      await advance(1_500);
+      await n1.run('raftline set /app/db mysql; raftline set /app/later x');
+      return then;
+    }
+
+    it('a rollback returns a prefix to an earlier time', () =>
       Runbook.follow([GUIDE, 'Point-in-time recovery'], async steps => {
-        await advance(1_500);
-        const then = { '2026-12-22 18:00': formatLocalTime(date()) };
-        await advance(1_500);
-        await n1.run('raftline set /app/db mysql; raftline set /app/later x');
+        const then = await makeMistake();
         expect(await n1.run(steps.next())).to.include('mysql');
         await n1.run(steps.next(then));
-        await site.expectCluster([1, 2, 3]);
-        await n1.run(steps.next());
-        await n1.run(steps.next(then));
-        const dryRun = steps.next();
-        expect((await n1.attempt(dryRun)).out).to.include('/app/later');
-        await n1.run(dryRun.replace(` ${steps.quote('--compare')}`, ''));
-        expect(await n1.run('raftline list /app/')).to.equal('/app/db\n');
+        expect(await n1.run('raftline list /app/ --values')).to.equal('/app/db\tpg\n');
+      }));
+
+    it('an import of earlier keys restores their values, and keeps later keys', () =>
+      Runbook.follow([GUIDE, 'More than 1 MB of changes'], async steps => {
+        await n1.run(steps.next(await makeMistake()));
+        expect(await n1.run('raftline list /app/ --values')).to.equal('/app/db\tpg\n/app/later\tx\n');
       }));
   }),
 );
