@@ -1,6 +1,6 @@
 /**
- * The fixed limits and timings that an operator or a client can notice. Internal constants stay with their code, and
- * the defaults of flags are in the help of `serve`.
+ * The main fixed limits and timings of a node. The constants of one mechanism, such as the shares of the heap or lease
+ * renewals, stay with its code, as do those of the client and the CLI. The defaults of flags are in the help of `serve`.
  *
  * `npm run docs` generates docs/reference/limits.md from this file. A `// ##` comment starts a section, and the first
  * sentence of a doc comment describes the value. Further sentences are for maintainers.

@@ -42,7 +42,7 @@ export function limitsPage(source: string): string[] {
   const sections = source.split(/^\/\/ (?=## )/m).slice(1);
   return [
     '# Limits and timings',
-    'These values are fixed, and defined in [src/wire/limits.ts](../../src/wire/limits.ts). [Server flags](server-flags.md) has those that you can change, such as the election timeout, the snapshot thresholds and the length of the history. [Quotas](../guides/security.md#quotas-and-rate-limits) limit single users.',
+    'These are the main fixed limits of a node, from [src/wire/limits.ts](../../src/wire/limits.ts). [Server flags](server-flags.md) has those that you can change, such as the election timeout, the snapshot thresholds and the length of the history. [Quotas](../guides/security.md#quotas-and-rate-limits) limit single users. [Memory](../design/memory.md), [leases](../design/cluster-lifecycle.md#leases), [schemas](schemas.md#limits), [HTTP/2](../design/http2.md), [`apply`](apply.md#concurrent-and-interrupted-runs) and the [client](../guides/client-library.md#connections-and-failover) have further limits on their own pages.',
     ...sections.flatMap(section => [
       ...section.slice(0, section.indexOf('\n\n')).split('\n// '),
       table(['what', 'value', 'constant'], [...rowsOf(section)]),
