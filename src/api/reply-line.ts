@@ -25,7 +25,7 @@ function isPlainGet(outcome: Outcome): outcome is ReplyOf<'get'> {
   return outcome.ok && Object.keys(outcome).length === PLAIN_GET_FIELDS;
 }
 
-/** A fast path of `encodeReply` for the most frequent reply (see docs/design/testing.md). */
+/** A fast path of `encodeReply` for the most frequent reply (see docs/design/dependencies.md). */
 function encodeGet(
   id: RequestId | undefined,
   { rev, key, value, create, mod, version }: ReplyOf<'get'>,
