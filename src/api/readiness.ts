@@ -11,6 +11,9 @@ const STALL_REASONS: Readonly<Record<Stall, (node: string) => string>> = {
   commit: () => 'the cluster cannot commit writes',
 };
 
+/** The stalls that no other node can cause. */
+const OWN_STALLS: readonly Stall[] = ['disk', 'apply'];
+
 /** The current status of this node. The request carries a node identity, so that it needs no login. */
 export function localStatus(service: Service): Status {
   let status: Outcome | undefined;
@@ -54,12 +57,28 @@ export class Readiness {
 
 /** Why a node is not ready, as far as it knows without asking the leader. */
 export function problemIn(status: Status): string | undefined {
-  const { node, role, removed, leader, members, notice, stalled } = status;
+  const { node, role, leader, members, stalled = [] } = status;
   if (role === 'single') return undefined;
-  if (removed === true) return `${node} was removed from its cluster`;
-  if (role === 'uninitialised') return notice ?? `${node} waits for a cluster`;
+  const membershipProblem = membershipProblemIn(status);
+  if (membershipProblem !== undefined) return membershipProblem;
   if (leader === null) return `${node} knows no leader`;
   if (role === 'leader' && tolerableFailures(members) < 0)
     return `${node} is the leader, but cannot reach a majority`;
-  return stalled?.map(stall => STALL_REASONS[stall](node)).join('; ');
+  return describeStalls(node, stalled);
+}
+
+/** What is wrong with the node itself, whatever the state of the other nodes. */
+export function ownProblemIn(status: Status): string | undefined {
+  const { node, stalled = [] } = status;
+  const ownStalls = stalled.filter(stall => OWN_STALLS.includes(stall));
+  return membershipProblemIn(status) ?? describeStalls(node, ownStalls);
+}
+
+function membershipProblemIn({ node, role, removed, notice }: Status): string | undefined {
+  if (removed === true) return `${node} was removed from its cluster`;
+  return role === 'uninitialised' ? (notice ?? `${node} waits for a cluster`) : undefined;
+}
+
+function describeStalls(node: string, stalls: readonly Stall[]): string | undefined {
+  return stalls.map(stall => STALL_REASONS[stall](node)).join('; ') || undefined;
 }

@@ -6,7 +6,7 @@ import { RaftlineError } from '../../wire/errors.ts';
 import { GRPC_STATUS } from '../../wire/grpc-status.ts';
 import type { CallError } from '../calls/call-error.ts';
 import { type CallRules, ServerCall } from '../calls/server-call.ts';
-import { problemIn, type Readiness } from '../readiness.ts';
+import { ownProblemIn, problemIn, type Readiness } from '../readiness.ts';
 import { parseRequestJson } from '../request-memory.ts';
 import type { EtcdNode } from './call.ts';
 import type { CallDispatcher } from './call-dispatcher.ts';
@@ -88,10 +88,10 @@ export class JsonServer {
 
   async #reportReadiness(exchange: Exchange, path: string, query: URLSearchParams): Promise<void> {
     exchange.survivesHalfClose = true;
-    // Liveness probes use these parameters of etcd, and must not restart a node for catching up.
+    // Liveness probes use these parameters of etcd, and must not restart a node that catches up or has lost its quorum.
     const isLocal =
       query.get('serializable') === 'true' || query.getAll('exclude').includes('linearizable_read');
-    const reason = this.#localProblem ?? (isLocal ? undefined : await this.#readiness.check());
+    const reason = isLocal ? this.#ownProblem : (this.#knownProblem ?? (await this.#readiness.check()));
     if (exchange.isClosed) return;
     const status = reason === undefined ? 200 : 503;
     const health = { health: String(reason === undefined), reason: reason ?? '' };
@@ -99,7 +99,12 @@ export class JsonServer {
     else exchange.respond(status, TEXT_HEADERS, `${reason ?? 'ok'}\n`);
   }
 
-  get #localProblem(): string | undefined {
+  get #ownProblem(): string | undefined {
+    const { status } = this.#node;
+    return ownProblemIn(status) ?? heldLevelProblem(status);
+  }
+
+  get #knownProblem(): string | undefined {
     const { status } = this.#node;
     if (status.leader === null) return 'this node knows no leader';
     return problemIn(status) ?? heldLevelProblem(status);

@@ -21,6 +21,21 @@ describe(
       for (const id of cluster.ids) expect(await readyz(id), id).to.include({ status: 200 });
     });
 
+    it('the survivor of a lost quorum passes the local health checks of etcd, and only those', async () => {
+      const [survivor = '', ...others] = await cluster.idsFromLeader();
+      for (const id of others) cluster.node(id).kill();
+      await eventually('it has no leader', async () => (await cluster.status(survivor)).leader === null);
+      for (const path of ['/health?serializable=true', '/readyz?exclude=linearizable_read'])
+        expect(await etcdStatus(survivor, path), path).to.equal(200);
+      for (const path of [
+        '/health',
+        '/readyz',
+        '/health?serializable=false',
+        '/readyz?exclude=data_corruption',
+      ])
+        expect(await etcdStatus(survivor, path), path).to.equal(503);
+    });
+
     long.it('a node that has a leader is not ready until it has caught up', async () => {
       const [leader = '', behind = ''] = await cluster.idsFromLeader();
       await cluster.stop(behind);

@@ -70,6 +70,18 @@ long.describe(
       expect(connection.protocol).to.equal('http');
     });
 
+    it('a local health check fails only for a problem of the node itself', async () => {
+      for (const [problem, response] of [
+        [{ stalled: ['replication', 'commit'] }, '200 ended ok\n'],
+        [{ stalled: ['disk', 'commit'] }, '503 ended the disk of n1 is stalled or full\n'],
+        [{ removed: true }, '503 ended n1 was removed from its cluster\n'],
+      ] as const) {
+        Object.assign(status, problem);
+        await open('/readyz?exclude=linearizable_read');
+        expect(stream.summary).to.equal(response);
+      }
+    });
+
     it('only a POST without an Origin reaches a method', async () => {
       for (const [headers, code] of [
         [{ ':method': 'GET' }, 501],
