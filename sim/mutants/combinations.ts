@@ -29,7 +29,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'applications',
       property: 'writes continue while one node loses large packets',
-      fromSeed: 66,
+      fromSeed: 68,
     },
   },
   {
@@ -78,6 +78,6 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: 'src/node/client-requests.js',
     find: 'if (needsLoad && router !== undefined)',
     replace: 'if (false)',
-    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 3 },
+    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 8 },
   },
 ];

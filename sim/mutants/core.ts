@@ -39,7 +39,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     file: ELECTION_FILE,
     find: '2 ** failedElections',
     replace: '1',
-    caughtBy: { run: 'world', property: 'a majority elects a leader and commits', fromSeed: 22 },
+    caughtBy: { run: 'world', property: 'a cluster recovers when its faults are repaired', fromSeed: 22 },
   },
   {
     name: 'entries are acknowledged before they are durable',

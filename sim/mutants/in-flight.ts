@@ -14,7 +14,7 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     file: 'src/replica/writes/rule-change-gate.js',
     find: "'set-role': 'access',",
     replace: '',
-    caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 2 },
   },
   {
     name: 'a long search for plain text goes on under the old policies',

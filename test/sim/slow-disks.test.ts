@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { checkFailover } from '../../sim/checks/progress.ts';
 import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
 import { MS } from '../../sim/world/event-loop.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
@@ -17,7 +18,7 @@ function playWithDisks(
     for (const [index, fsyncMs] of fsyncsMs.entries()) driver.node(index + 1).disk.throttleUs = fsyncMs * MS;
     play(driver);
   });
-  expect(violation?.message).to.equal(undefined);
+  if (violation !== undefined) throw violation;
 }
 
 /** Sends a write to n1 several times a second from now on, so that its log always has uncommitted entries. */
@@ -82,5 +83,13 @@ slow.describe('a cluster with slow disks', () => {
       },
       timing,
     );
+  });
+});
+
+slow.describe('the failover check of slow seeds', () => {
+  it('accepts a slow disk in the remaining majority, but not one that prevents an election', () => {
+    const check = ({ world }: ScenarioDriver) => checkFailover(world, 10_000);
+    playWithDisks([0, 0, 600], check);
+    expect(() => playWithDisks([0, 0, 60_000], check)).to.throw('a majority elects a leader');
   });
 });
