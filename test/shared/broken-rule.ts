@@ -53,6 +53,7 @@ export function describeBrokenRule(failures: readonly Failure[]): string[] {
   const history = failures.find(({ error }) => error.history !== undefined)?.error.history;
   const { title, file, error } = failure;
   const [, path, line] = TEST_FRAME.exec(error.stack ?? '') ?? [];
+  const otherTitles = [...new Set(others.map(other => other.title))].filter(other => other !== title);
   const isInTestFile = path?.endsWith('.test.ts') === true;
   const fields = {
     rule: violatedRule(failure) ?? title,
@@ -67,7 +68,7 @@ export function describeBrokenRule(failures: readonly Failure[]): string[] {
     ...(history === undefined ? [] : [...history, '']),
     failures.length === 1 ? 'The broken rule:' : `The most basic of the ${failures.length} failures:`,
     ...Object.entries(fields).flatMap(([label, text]) => (text === undefined ? [] : labelled(label, text))),
-    ...others.slice(0, MAX_OTHER_RULES).flatMap(other => labelled('also', other.title)),
+    ...otherTitles.slice(0, MAX_OTHER_RULES).flatMap(other => labelled('also', other)),
   ];
 }
 

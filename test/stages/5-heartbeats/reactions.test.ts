@@ -33,6 +33,24 @@ describe('stage 5: rounds of heartbeats', () => {
       return heartbeat === undefined ? 'sends no heartbeat' : `sends round ${heartbeat.round}`;
     },
   );
+
+  itReacts(
+    'a late response does not take back the response to a later round',
+    {
+      state: `${describeLeader(5)}; a read waits for round 2, to which n2 has responded`,
+      message: 'the response of n2 to round 1, and then that of n3 to round 2',
+      expected: 'serves the read',
+    },
+    () => {
+      const node = leaderOf(5);
+      node.raft.heartbeats.requestReadIndex(1);
+      node.runReady();
+      for (const round of [2, 1]) node.receive('n2', { type: 'heartbeat-answer', round });
+      node.receive('n3', { type: 'heartbeat-answer', round: 2 });
+      node.runReady();
+      return node.reads.length > 0 ? 'serves the read' : 'keeps the read waiting';
+    },
+  );
 });
 
 describe('stage 5: the quorum check (exercise 5/check-quorum)', () => {
