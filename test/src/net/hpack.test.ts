@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { HeaderDecoder } from '../../../src/net/hpack.ts';
+import { DEFAULT_HTTP2_OPTIONS } from '../../../src/net/http2-options.ts';
 
 /** A block of literal fields that are not added to the dynamic table. */
 const blockOf = (...names: string[]) => Buffer.from(names.map(name => `\0\x01${name}\0`).join(''), 'latin1');
@@ -23,5 +24,15 @@ describe('the cache of decoded header blocks', () => {
     expect(decoder.decode(blockOf(...names)))
       .to.eql(first)
       .and.not.equal(first);
+  });
+});
+
+describe('a header field that a request repeats', () => {
+  it('it has its first or its last value, as the port chooses', () => {
+    const block = Buffer.from('\0\x01a\x05first\0\x01a\x04last');
+    for (const repeatedField of ['first', 'last'] as const)
+      expect(new HeaderDecoder({ ...DEFAULT_HTTP2_OPTIONS, repeatedField }).decode(block)?.get('a')).to.equal(
+        repeatedField,
+      );
   });
 });
