@@ -86,6 +86,43 @@ describe(
       }
     });
 
+    long.it('shows empty objects, and names that differ only by a slash', async () => {
+      await repo.apply();
+      repo.write({ 'canary.yaml': 'cache: {}\nroutes: {/admin: 1, /admin/: 2}' });
+      expect(await repo.apply())
+        .to.include('+ cache: {}')
+        .and.include('3 members of 1 layer');
+    });
+
+    long.it('sets only the policies that change, and takes a lock only for them', async () => {
+      await repo.apply();
+      const rev = await revision();
+      repo.write({ 'canary.yaml': 'a: 1' });
+      await repo.apply();
+      expect(await revision()).to.equal(rev + 1);
+      repo.replace('raftline.yaml', 'base: /prod/', 'base: /prod/, keepVersions: 9');
+      await repo.apply();
+      expect(await revision(), 'after a lock, one policy and the record').to.equal(rev + 4);
+    });
+
+    long.it('reports a full quota in a dry run', async () => {
+      await repo.apply();
+      await cluster.run('role', 'set', 'deploy', '--write=/', '--max-keys=2');
+      await cluster.launch('user', 'set', 'me', '--all').finish('password');
+      await cluster.launch('user', 'set', 'deployer', '--roles=deploy').finish('password');
+      await cluster.run('access', 'on');
+      repo.write({ 'canary.yaml': 'a: 1\nb: 2\nc: 3' });
+      const login = {
+        RAFTLINE_ADDRESS: cluster.addresses.join(),
+        RAFTLINE_USER: 'deployer',
+        RAFTLINE_PASSWORD: 'password',
+      };
+      const args = ['apply', '--dry-run', '--file', repo.path('raftline.yaml')];
+      const { status, err } = await new InProcessProgram(args, login).finish();
+      expect(err).to.include('quota');
+      expect(status).to.equal(4);
+    });
+
     long.it('leaves leased keys alone, and warns if a file has one', async () => {
       await client.set('/canary/alive', 'yes', { ttl: 60 });
       await repo.apply();
