@@ -1,6 +1,7 @@
 import type { ClientHttp2Session } from 'node:http2';
 import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
+import { CONVERSE_METHOD } from '../../../../src/api/grpc/peer-stream.ts';
 import { GrpcServer } from '../../../../src/api/grpc/server.ts';
 import type { Frontend } from '../../../../src/net/frontend.ts';
 import { failure } from '../../../../src/wire/errors.ts';
@@ -9,7 +10,7 @@ import { slow } from '../../../shared/long.ts';
 import { ManualService } from '../../../shared/manual-service.ts';
 import { fakeRoom, resetRoom } from '../../../shared/room.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
-import { openCall, stringFields } from '../../../shared/small-heap-node.ts';
+import { framed, openCall, stringFields } from '../../../shared/small-heap-node.ts';
 import { ANY_PORT } from '../../../shared/test-cluster.ts';
 import { connectHttp2, holdClockForHttp2 } from '../http/http-client.ts';
 import {
@@ -56,7 +57,7 @@ slow.describe(
     beforeEach(async () => {
       service = new ManualService();
       server = service.server;
-      const port = await new GrpcServer(server, false).listen(ANY_PORT);
+      const port = await new GrpcServer(server, true).listen(ANY_PORT);
       await service.listen();
       session = connectHttp2(`127.0.0.1:${port}`);
       await settle();
@@ -173,6 +174,19 @@ slow.describe(
       expect(answer.join())
         .to.include('grpc-message: 40000 characters')
         .and.include('raftline-code: CONFLICT');
+    });
+
+    it('an exception while a message of a peer is handled reaches the process, as on the line transport', async () => {
+      const broken = new Error('a broken invariant');
+      const accept = (): never => {
+        throw broken;
+      };
+      Object.defineProperty(server, 'peers', { value: { accept } });
+      const uncaught: Error[] = [];
+      process.setUncaughtExceptionCaptureCallback(error => uncaught.push(error));
+      call(CONVERSE_METHOD.path, framed(CONVERSE_METHOD.requestSerialize({ messages: [{ greeting: {} }] })));
+      await settle().finally(() => process.setUncaughtExceptionCaptureCallback(null));
+      expect(uncaught).to.eql([broken]);
     });
 
     it('a released connection ends its idle streams at once, and closes after its last reply', async () => {
