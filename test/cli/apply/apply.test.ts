@@ -86,6 +86,14 @@ describe(
       }
     });
 
+    long.it('shows a new schema as one line, and what differs in a changed one', async () => {
+      expect(await repo.apply()).to.include('+ (policy) schema\n');
+      repo.replace('schema.json', '100', '777');
+      expect(await repo.apply())
+        .to.include('777')
+        .and.include('3 policies of 3 layers changed');
+    });
+
     long.it('shows empty objects, and names that differ only by a slash', async () => {
       await repo.apply();
       repo.write({ 'canary.yaml': 'cache: {}\nroutes: {/admin: 1, /admin/: 2}' });

@@ -98,6 +98,12 @@ describe(
       );
     }
 
+    it('lets a partial layer leave a blank secret to the layers over it', async () => {
+      repo.replace('raftline.yaml', 'base: /common/', 'base: /common/, partial: true');
+      repo.write({ 'common.yaml': 'size: 1\npassword: ""', 'canary.yaml': 'password: null' });
+      await repo.apply('--check');
+    });
+
     it('stops at a secret in a layer without recipients', async () => {
       repo.write({ 'common.yaml': 'size: 1\npassword: hunter2' });
       await expectProblem('common.yaml:2: /common/password is a secret, but /common/ has no recipients');
@@ -181,6 +187,9 @@ describe(
         'raftline.yaml:6: canary.yaml: line 2 starts a second document',
       ],
       ['a schema that is not JSON', 'schema.json', '{', 'raftline.yaml:1: schema.json: invalid JSON'],
+      ['an invalid schema', 'schema.json', '{"type":"text"}', 'schema.json: '],
+      ['a key that is too long', 'canary.yaml', `? ${'k'.repeat(5000)}\n: 1`, 'canary.yaml:1: "key"'],
+      ['no layers and no name', 'raftline.yaml', 'layers: {}', 'raftline.yaml:1: "layers" must name a file'],
       ['an empty manifest', 'raftline.yaml', '', 'raftline.yaml: "layers" must name a file'],
     ] as const)
       it(`stops at ${rule}`, async () => {
@@ -216,6 +225,14 @@ describe(
         'partial: true',
         'recipients: [AGE-SECRET-KEY-hunter2]',
         '4: "recipients[0]" is a secret key',
+      ],
+      ['a layer without a file', 'file: canary.yaml, ', '', '6: /canary/ needs a file'],
+      ['a blank setting', ' schema.json', '', '1: "schema" has no value'],
+      [
+        'a setting like no other',
+        'encrypt:',
+        'zzz:',
+        '2: unknown setting "zzz"; the settings here are name,',
       ],
       ['a missing file', 'canary.yaml', 'gone.yaml', '6: gone.yaml'],
       ['overlapping layers', '/canary/', '/prod/canary', '6: /prod/canary/ overlaps /prod/'],

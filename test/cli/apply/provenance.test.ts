@@ -237,6 +237,17 @@ describe(
         await repo.apply();
       });
 
+      long.it('is dropped when a manifest outside git takes over, until that is in git', async () => {
+        git('checkout', '--orphan', 'billing');
+        repo.setName('billing');
+        await repo.overwrite('/app/');
+        commit(2);
+        expect(await repo.expectNoWrite(0, '--diff-id', '--dry-run')).not.to.include(MISSING);
+        await deploy(1);
+        git('checkout', 'HEAD~');
+        await repo.expectNoWrite(1, MISSING);
+      });
+
       long.it('warns if git cannot read the repository', async () => {
         repo.write({ '.git/config': '[' });
         await repo.expectNoWrite(0, 'warning: git cannot read the repository of raftline.yaml (');
