@@ -165,9 +165,9 @@ function mayKnowEncodings(file: string, imported: string): boolean {
   return ENGINE_AND_GATES.test(file) || (ENCRYPTION_HOLDERS[imported]?.includes(file) ?? false);
 }
 
-/** The protocol adapter that a file belongs to, if any. Adapters do not import each other. */
+/** The protocol adapter that a file belongs to, if any. Adapters do not import each other, but share `calls`. */
 function adapterOf(file: string): string | undefined {
-  return /^src\/api\/([^/]+)\//.exec(file)?.[1];
+  return /^src\/api\/(?!calls\/)([^/]+)\//.exec(file)?.[1];
 }
 
 function mayImportInLab(part: string, imported: string): boolean {
