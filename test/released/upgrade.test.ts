@@ -23,7 +23,10 @@ const CURRENT: Build = { program: PROGRAM, connect };
 const TIMEOUT_SECONDS = 60;
 const WRITE_INTERVAL_MS = 10;
 /** A node that does not understand its peer reconnects, and only its debug log tells. */
-const LOG_PEERS = ['--import', 'data:text/javascript,process.env.DEBUG="raftline:peers,raftline:link"'];
+const LOG_PEERS = [
+  '--import',
+  'data:text/javascript,process.env.DEBUG="raftline:peers,raftline:link,raftline:grpc"',
+];
 
 /** Holds a lock, counts up a key under it, reads each write back, and watches the key. */
 async function startApplication(client: Client, name: string) {
