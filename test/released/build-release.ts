@@ -20,9 +20,10 @@ export interface Build {
 export async function buildRelease(test: Mocha.Context, commit: string, directory: string): Promise<Build> {
   const archive = join(directory, 'source.tar');
   mkdirSync(directory);
-  await run('git', ['archive', '--output', archive, commit], { cwd: PACKAGE.directory }).catch(() =>
-    skip(test, 'needs a git clone with its whole history'),
-  );
+  const git = (...args: string[]) => run('git', args, { cwd: PACKAGE.directory });
+  const shallow = await git('rev-parse', '--is-shallow-repository').catch(() => undefined);
+  if (shallow?.stdout !== 'false\n') skip(test, 'needs a git clone with its whole history');
+  await git('archive', '--output', archive, commit);
   await run('tar', ['-xf', archive], { cwd: directory });
   installPackages(test, directory, ['--ignore-scripts', '--include=dev']);
   await run('npm', ['run', 'prepack'], { cwd: directory });
