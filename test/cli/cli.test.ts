@@ -31,7 +31,7 @@ import {
 } from '../shared/program.ts';
 import { rejection, reply, type ScriptedServer, startScriptedServer } from '../shared/scripted-server.ts';
 import { advance, now, simulated } from '../shared/simulated.ts';
-import { skip } from '../shared/skip.ts';
+import { skip, skipWithoutProc } from '../shared/skip.ts';
 
 describe(
   'the command line',
@@ -488,9 +488,7 @@ describe('the command line in a process of its own', () => {
   );
 
   long.it('arguments that are not UTF-8 are rejected', function () {
-    if (process.platform !== 'linux') {
-      skip(this, 'only Linux tells a program the bytes it was started with');
-    }
+    skipWithoutProc(this); // only /proc has the bytes that a program was started with
     const { status, stderr } = spawnSync('sh', [
       '-c',
       '"$0" "$1" get "$(printf "a\\377")"',

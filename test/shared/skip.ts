@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+
 /** Skips the current test, or from a `before` hook all tests of its suite. The reporter shows the reason. */
 export function skip(context: Mocha.Context, reason: string): never {
   const current = context.runnable();
@@ -8,4 +10,9 @@ export function skip(context: Mocha.Context, reason: string): never {
   if ('type' in current && current.type === 'test') addReason(current);
   else current.parent?.eachTest(addReason);
   return context.skip();
+}
+
+/** macOS and Windows have no /proc, and in a Linux chroot it may be an ordinary, empty directory. */
+export function skipWithoutProc(context: Mocha.Context): void {
+  if (!existsSync('/proc/self/stat')) skip(context, 'needs /proc');
 }

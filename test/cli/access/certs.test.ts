@@ -8,7 +8,7 @@ import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
-import { skip } from '../../shared/skip.ts';
+import { skip, skipWithoutProc } from '../../shared/skip.ts';
 
 describe('raftline certs', () => {
   let directory: string;
@@ -133,8 +133,8 @@ describe('raftline certs', () => {
     });
   });
 
-  it('a directory that cannot be created is reported', async () => {
-    if (process.platform !== 'linux') return;
+  it('a directory that cannot be created is reported', async function () {
+    skipWithoutProc(this);
     const error = await makeCertificates('/proc/raftline/certs', { days: 1 }).then(() => undefined, String);
     expect(error).to.include('ENOENT');
   });

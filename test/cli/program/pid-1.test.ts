@@ -8,7 +8,7 @@ import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM } from '../../shared/program.ts';
-import { skip } from '../../shared/skip.ts';
+import { skip, skipWithoutProc } from '../../shared/skip.ts';
 
 /** Runs a program as the first process of its own process namespace, as in a container. */
 const UNSHARE_AS_PID_1 = ['--pid', '--fork', '--mount-proc', '--kill-child'];
@@ -19,7 +19,8 @@ describe('raftline as PID 1 of a container', () => {
     skip(this, 'needs the program unshare, and the right to make namespaces');
   });
 
-  it('SIGTERM terminates the program, although the kernel ignores it for PID 1 by default', async () => {
+  it('SIGTERM terminates the program, although the kernel ignores it for PID 1 by default', async function () {
+    skipWithoutProc(this);
     // A server that never answers, so that the program waits.
     const server = createServer(() => {}).listen(0, '127.0.0.1');
     await once(server, 'listening');

@@ -9,7 +9,7 @@ import { PACKAGE } from '../../../src/wire/version.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
-import { skip } from '../../shared/skip.ts';
+import { skipWithoutProc } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
 const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.js', import.meta.url));
@@ -130,7 +130,7 @@ describe('raftline judge', function () {
     };
 
     beforeEach(function () {
-      if (process.platform !== 'linux') skip(this, 'needs /proc');
+      skipWithoutProc(this);
     });
 
     long.it('after a failure', async () => {

@@ -10,7 +10,7 @@ import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { encodeRecord } from '../../../src/disk/record.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { long, slow } from '../../shared/long.ts';
-import { skip } from '../../shared/skip.ts';
+import { skip, skipWithoutProc } from '../../shared/skip.ts';
 import { FaultyDisk } from './faulty-disk.ts';
 import { contents, entries, entry, TempJournals, type TestJournalOptions } from './journal-helpers.ts';
 
@@ -114,10 +114,13 @@ describe('the data directory: ownership and creation', () => {
     expect(disk.calls.slice(0, renameIndex)).to.include(`fsyncNow ${basename(path)}`);
   });
 
-  it('missing parent directories are created, and a failure to create them is reported', async () => {
+  it('missing parent directories are created', async () => {
     const path = join(journals.directory(), 'a', 'b', 'c');
     await (await journals.open(path)).close();
-    if (process.platform !== 'linux') return;
+  });
+
+  it('a failure to create a parent directory is reported', async function () {
+    skipWithoutProc(this);
     const error = await journals.open('/proc/raftline/n1').then(
       () => undefined,
       (problem: unknown) => problem,

@@ -6,7 +6,7 @@ import { withSeed } from '../../../../tools/shared/random.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long } from '../../../shared/long.ts';
 import { type ForkedNode, forkNode, type TestOptions } from '../../../shared/nodes.ts';
-import { skip } from '../../../shared/skip.ts';
+import { skipWithoutProc } from '../../../shared/skip.ts';
 import { connectorTo, fillPage, LIST_PAGE, MEBIBYTE, REJECTION_CODES } from './line-helpers.ts';
 
 const IDLE_CONNECTIONS = 2_000;
@@ -203,7 +203,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
   });
 
   it('64 file descriptors stay reserved for files, however many clients connect', async function () {
-    if (process.platform !== 'linux') skip(this, 'needs Linux'); // only Linux reports the free descriptors
+    skipWithoutProc(this); // only /proc reports the free descriptors
     await start({}, 256);
     const clients: LineClient[] = [];
     const rejected = new Set<LineClient>();
