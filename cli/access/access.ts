@@ -12,13 +12,13 @@ import {
   sendRequest,
   targetsOf,
 } from '../program/command-context.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flag, type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, quoteIfNeeded } from '../program/output.ts';
 
-const ALL_FLAG: Flag = {
+const ALL_FLAG = {
   type: 'boolean',
   about: 'grant all permissions, including user and role management',
-};
+} satisfies Flag;
 
 export const user = commandGroup(
   {
@@ -43,8 +43,7 @@ revokes access immediately, and changing a password does so for clients that log
     async set(invocation, context) {
       const [, name = ''] = invocation.args;
       const { roles, all } = invocation.flags;
-      const permissions =
-        roles !== undefined || all === true ? { roles: splitList(roles), all: all === true } : {};
+      const permissions = roles !== undefined || all ? { roles: splitList(roles), all: all === true } : {};
       const shouldPrompt = !invocation.flags['no-password'] && !context.isPrompt;
       const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or unchanged)') : '';
       const fields = { user: name, ...(password !== '' && { password }), ...permissions };
@@ -64,6 +63,28 @@ revokes access immediately, and changing a password does so for clients that log
   },
 );
 
+const ROLE_FLAGS = {
+  read: { type: 'string', value: 'P[,P…]', about: 'readable key prefixes' },
+  write: { type: 'string', value: 'P[,P…]', about: 'writable (and readable) key prefixes' },
+  cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
+  backup: { type: 'boolean', about: 'allow backups, which contain all keys and password hashes' },
+  all: ALL_FLAG,
+  'max-keys': {
+    type: 'string',
+    value: 'N',
+    about: 'maximum keys per user; the word none removes a limit',
+  },
+  'max-bytes': {
+    type: 'string',
+    value: 'SIZE',
+    about: 'maximum size of keys and values per user, such as 10M',
+  },
+  'max-leases': { type: 'string', value: 'N', about: 'maximum leases per user' },
+  'max-sessions': { type: 'string', value: 'N', about: 'maximum sessions per user' },
+  'max-watches': { type: 'string', value: 'N', about: 'maximum watches per user and node' },
+  'max-rate': { type: 'string', value: 'N', about: 'maximum requests per second, per user and node' },
+} satisfies Flags;
+
 export const role = commandGroup(
   {
     name: 'role',
@@ -82,27 +103,7 @@ it last. Watches and requests are counted per node. If a user has several roles,
   raftline role set web --max-watches 100 --max-rate none
   raftline role set operator --cluster
   raftline role set nightly --backup`,
-    flags: {
-      read: { type: 'string', value: 'P[,P…]', about: 'readable key prefixes' },
-      write: { type: 'string', value: 'P[,P…]', about: 'writable (and readable) key prefixes' },
-      cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
-      backup: { type: 'boolean', about: 'allow backups, which contain all keys and password hashes' },
-      all: ALL_FLAG,
-      'max-keys': {
-        type: 'string',
-        value: 'N',
-        about: 'maximum keys per user; the word none removes a limit',
-      },
-      'max-bytes': {
-        type: 'string',
-        value: 'SIZE',
-        about: 'maximum size of keys and values per user, such as 10M',
-      },
-      'max-leases': { type: 'string', value: 'N', about: 'maximum leases per user' },
-      'max-sessions': { type: 'string', value: 'N', about: 'maximum sessions per user' },
-      'max-watches': { type: 'string', value: 'N', about: 'maximum watches per user and node' },
-      'max-rate': { type: 'string', value: 'N', about: 'maximum requests per second, per user and node' },
-    },
+    flags: ROLE_FLAGS,
     arity: [2, 2],
   },
   {
@@ -164,18 +165,18 @@ function describeLimits(limits: RoleLimits): string {
 const SIZE_UNITS: Readonly<Record<string, number>> = { '': 1, K: 1_024, M: 1_048_576, G: 1_073_741_824 };
 
 /** The protocol removes a limit with 0. The command line uses `none`, because 0 could be read as "nothing is allowed". */
-function parseLimitFlags({ flags }: Invocation): RoleLimits {
+function parseLimitFlags({ flags }: Invocation<typeof ROLE_FLAGS>): RoleLimits {
   const limits: Partial<Record<keyof RoleLimits, number>> = {};
   for (const name of LIMIT_NAMES) {
     const text = flags[`max-${name}`];
     if (text === undefined) continue;
-    const [, digits = '', unit = ''] = /^(\d+)([KMG]?)$/i.exec(String(text)) ?? [];
+    const [, digits = '', unit = ''] = /^(\d+)([KMG]?)$/i.exec(text) ?? [];
     const max = Number(digits) * (SIZE_UNITS[unit.toUpperCase()] ?? 1);
     if (text === 'none') limits[name] = 0;
     else if (max > 0 && Number.isSafeInteger(max) && (unit === '' || name === 'bytes')) limits[name] = max;
     else {
       const example = name === 'bytes' ? 'a size such as 500K or 10M' : 'a positive integer';
-      const shownValue = JSON.stringify(escapeInvisible(String(text)));
+      const shownValue = JSON.stringify(escapeInvisible(text));
       throw new UsageError(`role: --max-${name} must be ${example}, or none for no limit, not ${shownValue}`);
     }
   }
@@ -183,11 +184,9 @@ function parseLimitFlags({ flags }: Invocation): RoleLimits {
 }
 
 /** Splits at commas. The empty string is not a valid name, but it is a valid prefix, which matches all keys. */
-function splitList(text: unknown, mayBeEmpty = false): string[] {
+function splitList(text: string | undefined, mayBeEmpty = false): string[] {
   if (text === undefined) return [];
-  return String(text)
-    .split(',')
-    .filter(part => mayBeEmpty || part !== '');
+  return text.split(',').filter(part => mayBeEmpty || part !== '');
 }
 
 export const access = commandGroup(
@@ -335,13 +334,13 @@ export function promptSecret(question: string): Promise<string> {
  * terminal, unless it is set in the environment.
  */
 export async function applyLogin({ flags }: Invocation): Promise<void> {
-  const address = String(flags.address ?? process.env.RAFTLINE_ADDRESS ?? '');
+  const address = flags.address ?? process.env.RAFTLINE_ADDRESS ?? '';
   const userName =
     flags.user ??
     address.split(ADDRESS_SEPARATORS).map(parseAddressUser).find(Boolean) ??
     process.env.RAFTLINE_USER;
   if (userName === undefined || userName === '') return;
-  process.env.RAFTLINE_USER = String(userName);
+  process.env.RAFTLINE_USER = userName;
   const { RAFTLINE_PASSWORD, RAFTLINE_PASSWORD_FILE, RAFTLINE_USER } = process.env;
   if (!RAFTLINE_PASSWORD && !RAFTLINE_PASSWORD_FILE && process.stdin.isTTY)
     setPromptedPassword(await promptSecret(`Password for ${escapeInvisible(RAFTLINE_USER)}: `));

@@ -4,14 +4,33 @@ import { type NodeAddress, parseNodes } from '../../src/wire/address.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { withFileErrors } from '../files/atomic-file.ts';
 import { readInput } from '../program/arguments.ts';
-import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { defineCommand, type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { PROGRAM_NAME } from '../program/npm.ts';
 import { exitOnOutputError, print, quoteIfNeeded } from '../program/output.ts';
 
 const DAY_MS = 86_400_000;
 const DEFAULT_VALIDITY_DAYS = 365;
 
-export const certs: Command = {
+const CERTS_FLAGS = {
+  nodes: {
+    type: 'string',
+    value: 'n1=…,n2=…',
+    about: 'nodes that need a certificate, with their addresses',
+  },
+  user: {
+    type: 'string',
+    value: 'NAME',
+    about: 'a user that needs a certificate (default on the first run: admin)',
+  },
+  days: {
+    type: 'integer',
+    value: 'N',
+    about: `the validity period in days (default: ${DEFAULT_VALIDITY_DAYS})`,
+    min: 1,
+  },
+} satisfies Flags;
+
+export const certs = defineCommand({
   name: 'certs',
   about: 'creates and renews the TLS certificates of a cluster',
   usage: 'certs DIR --nodes n1=10.0.0.1:7001,… [--user NAME] [--days N]',
@@ -26,24 +45,7 @@ certificates. Running nodes load changed files by themselves.
   raftline certs ./certs --nodes n4=10.0.0.4:7001        adds a node
   raftline certs ./certs --user app                      adds a user
   raftline certs ./certs                                 renews all certificates`,
-  flags: {
-    nodes: {
-      type: 'string',
-      value: 'n1=…,n2=…',
-      about: 'nodes that need a certificate, with their addresses',
-    },
-    user: {
-      type: 'string',
-      value: 'NAME',
-      about: 'a user that needs a certificate (default on the first run: admin)',
-    },
-    days: {
-      type: 'integer',
-      value: 'N',
-      about: `the validity period in days (default: ${DEFAULT_VALIDITY_DAYS})`,
-      min: 1,
-    },
-  },
+  flags: CERTS_FLAGS,
   arity: [1, 1],
   async run(invocation) {
     exitOnOutputError();
@@ -64,16 +66,14 @@ certificates. Running nodes load changed files by themselves.
       return 0;
     });
   },
-};
+});
 
-function parseOptions({ flags }: Invocation) {
+function parseOptions({ flags }: Invocation<typeof CERTS_FLAGS>) {
   const { nodes, user, days = DEFAULT_VALIDITY_DAYS } = flags;
-  if (user !== undefined && !/^[A-Za-z0-9][\w.@-]{0,63}$/.test(String(user)))
-    throw new UsageError(
-      `certs: --user ${quoteIfNeeded(String(user))}: use up to 64 letters, digits and . _ @ -`,
-    );
-  const parsedNodes = nodes === undefined ? [] : readInput('certs: --nodes: ', String(nodes), parseNodes);
-  return { nodes: parsedNodes, user: user as string | undefined, days: Number(days) };
+  if (user !== undefined && !/^[A-Za-z0-9][\w.@-]{0,63}$/.test(user))
+    throw new UsageError(`certs: --user ${quoteIfNeeded(user)}: use up to 64 letters, digits and . _ @ -`);
+  const parsedNodes = nodes === undefined ? [] : readInput('certs: --nodes: ', nodes, parseNodes);
+  return { nodes: parsedNodes, user, days };
 }
 
 /** The flags with which a node or a client uses its certificate. */

@@ -8,11 +8,11 @@ import { hashPassword } from '../../src/net/logins.ts';
 import { resetFilePath } from '../../src/node/user-reset.ts';
 import { accountName } from '../../src/wire/fields.ts';
 import { AtomicFile } from '../files/atomic-file.ts';
-import { type Command, UsageError } from '../program/command-spec.ts';
+import { defineCommand, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { readNewPassword } from './access.ts';
 
-export const resetUser: Command = {
+export const resetUser = defineCommand({
   name: 'reset-user',
   about: 'restores administrator access when the password is lost',
   usage: 'reset-user NAME --data DIR',
@@ -26,8 +26,7 @@ not affected.
   arity: [1, 1],
   async run({ args: [name], flags: { data } }) {
     exitOnOutputError();
-    if (typeof data !== 'string' || data === '')
-      throw new UsageError('reset-user: missing option --data: give the data directory of a node');
+    if (!data) throw new UsageError('reset-user: missing option --data: give the data directory of a node');
     const user = accountName.check(name, 'NAME', 0);
     try {
       const identity = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity();
@@ -56,4 +55,4 @@ not affected.
       return 2;
     }
   },
-};
+});

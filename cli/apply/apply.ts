@@ -12,27 +12,27 @@ import { RECORD_PREFIX, recordDirectoryOf } from '../../client/config/apply/reco
 import { hasCode, ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
-import { checkDiffId, REVIEW_FLAGS, reportChangedDiff } from '../changes/apply-plan.ts';
+import { checkDiffId, reportChangedDiff } from '../changes/apply-plan.ts';
 import { toClusterPolicies } from '../changes/policies.ts';
 import { loadJsonParser } from '../files/settings.ts';
 import {
-  type ClientCommand,
   clientCommand,
   printConfirmation,
   printNote,
   reportNoResult,
   sendRequest,
 } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { hasFeatureLevel } from '../program/feature-level.ts';
 import { formatCount, print, printError } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { reviewDrift } from './drift.ts';
+import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
 import { readCheckout } from './git-checkout.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { type LayerFile, locateKey, readLayerFiles } from './layer-files.ts';
-import { MANIFEST_FLAG, type Manifest, readManifest } from './manifest.ts';
+import { type Manifest, readManifest } from './manifest.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { Problems, warn } from './problems.ts';
@@ -49,7 +49,7 @@ import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers }
 
 type Plans = readonly SelectedPlan[];
 
-export const apply: ClientCommand = clientCommand({
+export const apply = clientCommand({
   name: 'apply',
   hasSession: true,
   about: 'makes prefixes and their policies equal to the files of raftline.yaml',
@@ -79,20 +79,7 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
   raftline apply --check
   raftline apply --dry-run
   raftline apply /staging/ -m 'pull request 12'`,
-  flags: {
-    ...MANIFEST_FLAG,
-    check: { type: 'boolean', about: 'only validate the files, without a cluster' },
-    overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
-    prune: {
-      type: 'boolean',
-      about: 'remove the keys, policy and record of the layers that have left a manifest with a name',
-    },
-    ...REVIEW_FLAGS,
-    json: {
-      type: 'boolean',
-      about: 'print a JSON object for each difference, and one with the new revision',
-    },
-  },
+  flags: APPLY_FLAGS,
   arity: [0, Number.POSITIVE_INFINITY],
   contactsNode: ({ flags }) => !flags.check,
   async perform(invocation, context) {
@@ -136,7 +123,7 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
   },
 });
 
-function readSource({ args, flags }: Invocation, { name, path }: Manifest): RunSource {
+function readSource({ args, flags }: ApplyInvocation, { name, path }: Manifest): RunSource {
   const checkout = readCheckout(path, reason =>
     warn(`git cannot read the repository of ${path} (${reason}), so an old checkout would go unnoticed`),
   );
@@ -145,7 +132,7 @@ function readSource({ args, flags }: Invocation, { name, path }: Manifest): RunS
 }
 
 async function planAndShow(
-  invocation: Invocation,
+  invocation: ApplyInvocation,
   client: Client,
   wanted: readonly SelectedLayer[],
   manifest: Manifest,
@@ -202,7 +189,7 @@ function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
 }
 
 /** Resolves with the exit status. */
-async function carryOut(invocation: Invocation, client: Client, plans: Plans): Promise<number> {
+async function carryOut(invocation: ApplyInvocation, client: Client, plans: Plans): Promise<number> {
   const { 'dry-run': isDryRun, 'diff-id': approvedId, yes, json } = invocation.flags;
   const id = diffIdOfLayers(plans);
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff('apply', invocation);
@@ -243,8 +230,8 @@ async function checkMaySetPolicies(client: Client, plans: Plans): Promise<void> 
     );
 }
 
-async function write({ flags }: Invocation, client: Client, plans: Plans): Promise<number> {
-  const options = { message: String(flags.message ?? 'applied from files') };
+async function write({ flags }: ApplyInvocation, client: Client, plans: Plans): Promise<number> {
+  const options = { message: flags.message ?? 'applied from files' };
   const withNewPolicy: string[] = [];
   try {
     return (await commitLayers(client, plans, options, prefix => withNewPolicy.push(prefix))).rev;

@@ -3,8 +3,9 @@ import { decryptToken, tokenPartsOf } from '../../client/config/apply/tokens.ts'
 import { hasCode } from '../../client/errors.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';
 import { identityOptionOf } from '../keys/identity.ts';
+import type { SecretsInvocation } from '../keys/secrets-flags.ts';
 import { reportNoResult } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { print, write } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { describeFault, readSourceOf } from './layer-files.ts';
@@ -14,7 +15,7 @@ import { locate } from './source-file.ts';
 
 const COMMAND = 'secrets decrypt';
 
-export async function decryptSecret(invocation: Invocation): Promise<number> {
+export async function decryptSecret(invocation: SecretsInvocation): Promise<number> {
   if (invocation.flags.write) throw new UsageError(`${COMMAND}: --write is only for secrets encrypt`);
   const problems = new Problems(COMMAND);
   const { key, layer, path } = await resolveSecretKey(invocation, problems);

@@ -8,8 +8,8 @@ import { isOutline } from '../../src/config/read.ts';
 import { isJsonList } from '../../src/document/json-members.ts';
 import { parentsOf } from '../../src/document/paths.ts';
 import { pagesOf } from '../program/command-context.ts';
-import type { Invocation } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
+import type { ApplyInvocation } from './flags.ts';
 import type { LayerFile } from './layer-files.ts';
 import type { Manifest } from './manifest.ts';
 import { warn } from './problems.ts';
@@ -27,7 +27,7 @@ const REMEDIES = {
 
 /** Prints what the run would undo, and resolves with whether it may go on. */
 export async function reviewDrift(
-  { flags }: Invocation,
+  { flags }: ApplyInvocation,
   client: Client,
   manifest: Manifest,
   plans: readonly SelectedPlan[],

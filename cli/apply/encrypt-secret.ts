@@ -10,8 +10,9 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import { promptSecret } from '../access/access.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { TYPED_FORMATS } from '../files/settings.ts';
+import type { SecretsInvocation } from '../keys/secrets-flags.ts';
 import { type CommandContext, printConfirmation } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
 import { readStdin } from '../program/stdin.ts';
 import { readSourceOf } from './layer-files.ts';
@@ -24,7 +25,10 @@ import { describeFileError, formatOf, locate, readSourceFile } from './source-fi
 
 const COMMAND = 'secrets encrypt';
 
-export async function encryptSecret(invocation: Invocation, { isPrompt }: CommandContext): Promise<number> {
+export async function encryptSecret(
+  invocation: SecretsInvocation,
+  { isPrompt }: CommandContext,
+): Promise<number> {
   if (isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
   const problems = new Problems(COMMAND);
   const { key, layer, path } = await resolveSecretKey(invocation, problems);
@@ -53,12 +57,12 @@ export async function encryptSecret(invocation: Invocation, { isPrompt }: Comman
   return 0;
 }
 
-function printToken({ flags }: Invocation, token: string): Promise<void> {
+function printToken({ flags }: SecretsInvocation, token: string): Promise<void> {
   return print(flags.json ? JSON.stringify({ token }) : token);
 }
 
 async function writeToken(
-  invocation: Invocation,
+  invocation: SecretsInvocation,
   { key, layer: { file }, path }: SecretKey,
   token: string,
 ): Promise<void> {

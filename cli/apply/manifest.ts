@@ -16,20 +16,20 @@ import { parseJson } from '../../src/wire/json.ts';
 import { type ListedPolicy, POLICY_OPS } from '../../src/wire/policy-ops.ts';
 import { SettingsError } from '../files/formats/tree.ts';
 import { containsName, directoryPrefix } from '../keys/prefix.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import type { Problems } from './problems.ts';
 import { describeFileError, locate, readSourceFile, type SourceFile } from './source-file.ts';
 
 const DEFAULT_MANIFEST = 'raftline.yaml';
 const DEFAULT_KEPT_VERSIONS = 50;
 
-export const MANIFEST_FLAG: Readonly<Record<string, Flag>> = {
+export const MANIFEST_FLAG = {
   file: {
     type: 'string',
     value: 'FILE',
     about: `the file that lists the layers (default: ${DEFAULT_MANIFEST})`,
   },
-};
+} satisfies Flags;
 
 const { encrypt, keepVersions, partial, recipients } = POLICY_OPS['set-policy'].optional;
 /** The settings at the top, which a layer may override. */
@@ -70,8 +70,11 @@ export interface Manifest {
   readonly layers: readonly Layer[];
 }
 
-export async function readManifest({ flags }: Invocation, problems: Problems): Promise<Manifest> {
-  const path = String(flags.file ?? DEFAULT_MANIFEST);
+export async function readManifest(
+  { flags }: Invocation<typeof MANIFEST_FLAG>,
+  problems: Problems,
+): Promise<Manifest> {
+  const path = flags.file ?? DEFAULT_MANIFEST;
   const source = await readSourceFile(path, 'yaml').catch(error => {
     throw new UsageError(`${problems.command}: ${describeFileError(error, path)}`);
   });

@@ -4,8 +4,9 @@ import { outdatedTokensOf, rotateToken } from '../../client/config/apply/tokens.
 import { hasCode } from '../../client/errors.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { identityOptionOf } from '../keys/identity.ts';
+import type { SecretsInvocation } from '../keys/secrets-flags.ts';
 import { printConfirmation } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { formatCount, print } from '../program/output.ts';
 import { describeFault, locateKey, readSourceOf } from './layer-files.ts';
 import { type Layer, readManifest } from './manifest.ts';
@@ -18,7 +19,7 @@ interface RotatedFile {
   readonly count: number;
 }
 
-export async function rotateFiles(invocation: Invocation): Promise<number> {
+export async function rotateFiles(invocation: SecretsInvocation): Promise<number> {
   const { identity } = identityOptionOf(invocation);
   if (invocation.args.length > 1) throw new UsageError('secrets rotate: give either a PREFIX or --file');
   if (identity === undefined)

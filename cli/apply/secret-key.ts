@@ -1,5 +1,7 @@
 /* The KEY argument of `secrets encrypt` and `secrets decrypt`. */
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+
+import type { SecretsInvocation } from '../keys/secrets-flags.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { type Layer, readManifest } from './manifest.ts';
 import type { Problems } from './problems.ts';
 import { formatOf } from './source-file.ts';
@@ -11,7 +13,10 @@ export interface SecretKey {
   readonly path: string;
 }
 
-export async function resolveSecretKey(invocation: Invocation, problems: Problems): Promise<SecretKey> {
+export async function resolveSecretKey(
+  invocation: SecretsInvocation,
+  problems: Problems,
+): Promise<SecretKey> {
   const [, key] = invocation.args;
   if (key === undefined) throw new UsageError(`${problems.command}: missing argument KEY`);
   const { layers } = await readManifest(invocation, problems);

@@ -3,8 +3,9 @@ import type { Client } from '../../client/client.ts';
 import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
 import { findRemovedLayers, type RemovedLayer } from '../../client/config/apply/removed-layers.ts';
 import { directoryPrefix } from '../keys/prefix.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
+import type { ApplyInvocation } from './flags.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 import type { Layer, Manifest } from './manifest.ts';
 import { warn } from './problems.ts';
@@ -21,7 +22,7 @@ export function locateIn(layer: SelectedLayer, key: string): string {
   return 'file' in layer ? locateKey(layer, key) : layer.location;
 }
 
-export function selectDeclaredLayers(invocation: Invocation, { path, name, layers }: Manifest): Layer[] {
+export function selectDeclaredLayers(invocation: ApplyInvocation, { path, name, layers }: Manifest): Layer[] {
   // With --prune, a PREFIX may also be a layer that only the store knows.
   if (!invocation.flags.prune) checkPrefixes(invocation, layers);
   else if (name === undefined)
@@ -33,7 +34,7 @@ export function selectDeclaredLayers(invocation: Invocation, { path, name, layer
 
 /** Warns of each removed layer that stays. */
 export async function selectRemovedLayers(
-  invocation: Invocation,
+  invocation: ApplyInvocation,
   client: Client,
   { path, name, layers }: Manifest,
 ): Promise<SelectedLayer[]> {
@@ -55,11 +56,11 @@ export async function selectRemovedLayers(
   return pruned.map(layer => ({ ...layer, location: path }));
 }
 
-function isSelected({ args }: Invocation, prefix: string): boolean {
+function isSelected({ args }: ApplyInvocation, prefix: string): boolean {
   return args.length === 0 || args.map(directoryPrefix).includes(prefix);
 }
 
-function checkPrefixes({ args }: Invocation, layers: readonly Pick<Layer, 'prefix'>[]): void {
+function checkPrefixes({ args }: ApplyInvocation, layers: readonly Pick<Layer, 'prefix'>[]): void {
   const known = layers.map(({ prefix }) => prefix);
   const unknown = args.map(directoryPrefix).find(prefix => !known.includes(prefix));
   if (unknown !== undefined)

@@ -12,7 +12,7 @@ import {
   printNote,
   reportNoResult,
 } from '../program/command-context.ts';
-import { type Flag, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { isInteractive, promptYesNo } from '../program/confirm.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
@@ -22,7 +22,7 @@ import type { ClusterPolicy } from './policies.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, plannedWritesOf, rejectViolations } from './violations.ts';
 
-export const REVIEW_FLAGS: Readonly<Record<string, Flag>> = {
+export const REVIEW_FLAGS = {
   ...MESSAGE_FLAG,
   'dry-run': { type: 'boolean', about: 'show the diff and its id, and write nothing' },
   'diff-id': {
@@ -31,9 +31,9 @@ export const REVIEW_FLAGS: Readonly<Record<string, Flag>> = {
     about: 'apply the diff without asking, but only if it has this id from --dry-run',
   },
   yes: { type: 'boolean', about: 'do not ask for confirmation' },
-};
+} satisfies Flags;
 
-export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
+export const PLAN_FLAGS = {
   exclude: {
     type: 'string',
     value: 'PATTERN[,…]',
@@ -48,7 +48,7 @@ export const PLAN_FLAGS: Readonly<Record<string, Flag>> = {
   ...REVIEW_FLAGS,
   ...REVEAL_FLAG,
   json: { type: 'boolean', about: 'print a JSON object for each difference, and one with the new revision' },
-};
+} satisfies Flags;
 
 export const PLAN_HELP = `The command shows the diff, asks for confirmation at a terminal, and commits all keys in one revision. If the target has
 changed since the diff, nothing is written and the exit status is 1. A change of more than about 1 MB is rejected. Keys with a
@@ -67,13 +67,13 @@ exit status is 1 unless the diff still has that id. The id does not reveal sensi
 
 export function planOptionsOf(
   command: string,
-  invocation: Invocation,
+  invocation: Invocation<typeof PLAN_FLAGS>,
   { signal }: CommandContext,
 ): PlanOptions {
   const { args, flags } = invocation;
   checkDiffId(command, flags['diff-id']);
   const exclude =
-    flags.exclude === undefined ? [] : parsePatterns(`${command}: --exclude`, String(flags.exclude), args);
+    flags.exclude === undefined ? [] : parsePatterns(`${command}: --exclude`, flags.exclude, args);
   const encryption = {
     includeEncrypted: flags['include-encrypted'] === true,
     ...identityOptionOf(invocation),
@@ -84,7 +84,7 @@ export function planOptionsOf(
 /** Shows a plan, asks for confirmation and applies it. Resolves with the exit status. */
 export async function applyPlan(
   command: string,
-  invocation: Invocation,
+  invocation: Invocation<typeof PLAN_FLAGS>,
   context: CommandContext,
   { plan, findings }: PlanWithFindings,
   policies: readonly ClusterPolicy[],
@@ -130,7 +130,7 @@ export async function applyPlan(
   else {
     if (!yes && approvedId === undefined && !(await confirm(command, target, summary, context)))
       return reportNoResult(invocation, `${command}: nothing was written`);
-    const { rev } = await plan.apply({ message: String(message), ...options });
+    const { rev } = await plan.apply({ message, ...options });
     if (json) await print(JSON.stringify({ rev }));
     await printConfirmation(invocation, `${summary} in revision ${rev}`);
   }
@@ -139,13 +139,13 @@ export async function applyPlan(
 }
 
 /** Rejects a malformed id, so that a script can tell a mistake, such as an unset variable, from a changed diff. */
-export function checkDiffId(command: string, id: unknown): void {
-  if (id === undefined || new RegExp(`^[0-9a-f]{${DIFF_ID_LENGTH}}$`).test(String(id))) return;
+export function checkDiffId(command: string, id: string | undefined): void {
+  if (id === undefined || new RegExp(`^[0-9a-f]{${DIFF_ID_LENGTH}}$`).test(id)) return;
   const rule = `the ${DIFF_ID_LENGTH} hex digits that --dry-run prints`;
-  throw new UsageError(`${command}: --diff-id must be ${rule}, not ${quoteIfNeeded(String(id))}`);
+  throw new UsageError(`${command}: --diff-id must be ${rule}, not ${quoteIfNeeded(id)}`);
 }
 
-export function reportChangedDiff(command: string, invocation: Invocation): number {
+export function reportChangedDiff(command: string, invocation: Invocation<typeof REVIEW_FLAGS>): number {
   const problem = `the diff no longer has the id ${invocation.flags['diff-id']}, so nothing was written`;
   return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
 }

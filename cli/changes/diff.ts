@@ -1,5 +1,5 @@
 import { type CommandContext, clientCommand } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, printError, quoteIfNeeded, reportError } from '../program/output.ts';
 import { printDiff } from './diff-output.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
@@ -9,6 +9,13 @@ import { REVEAL_FLAG } from './sensitive.ts';
 
 /** diff(1) reserves 1 for "different", so every error needs another status. */
 const EXIT_TROUBLE = 2;
+
+const DIFF_FLAGS = {
+  ...PAST_FLAGS,
+  ...REVEAL_FLAG,
+  json: { type: 'boolean', about: 'print a JSON object for each difference' },
+  quiet: { type: 'boolean', about: 'print no differences, and only set the exit status' },
+} satisfies Flags;
 
 export const diff = clientCommand({
   name: 'diff',
@@ -22,12 +29,7 @@ As with diff(1), the exit status is 0 if there is no difference, 1 if there is o
 
   raftline diff /staging/ /production/
   raftline diff /production/ --at yesterday`,
-  flags: {
-    ...PAST_FLAGS,
-    ...REVEAL_FLAG,
-    json: { type: 'boolean', about: 'print a JSON object for each difference' },
-    quiet: { type: 'boolean', about: 'print no differences, and only set the exit status' },
-  },
+  flags: DIFF_FLAGS,
   arity: [1, 2],
   async perform(invocation, context): Promise<number> {
     try {
@@ -39,7 +41,10 @@ As with diff(1), the exit status is 0 if there is no difference, 1 if there is o
   },
 });
 
-async function compare(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
+async function compare(
+  invocation: Invocation<typeof DIFF_FLAGS>,
+  { client, signal }: CommandContext,
+): Promise<number> {
   const when = await resolvePast('diff', invocation, client, invocation.args[0] ?? '');
   if ((when === undefined) === (invocation.args.length === 1))
     throw new UsageError(`diff: give either a second prefix, or --rev or --at. Usage: ${diff.usage}`);

@@ -4,14 +4,14 @@ import { hasCode } from '../../client/errors.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { printNote } from '../program/command-context.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 import { formatLocalTime, parseTimeSpans, type TimeSpan } from '../program/times.ts';
 
-export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
+export const PAST_FLAGS = {
   rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },
   at: { type: 'time', about: 'the earlier time, such as 18:00, yesterday, or 2h for two hours ago' },
-};
+} satisfies Flags;
 
 /**
  * Resolves `--rev` or `--at`. A time in whole seconds means the start of that second, since scripts record it just
@@ -20,15 +20,15 @@ export const PAST_FLAGS: Readonly<Record<string, Flag>> = {
  */
 export async function resolvePast(
   command: string,
-  invocation: Invocation,
+  invocation: Invocation<typeof PAST_FLAGS>,
   client: Client,
   name: string,
 ): Promise<number | Date | undefined> {
   const { rev, at } = invocation.flags;
   if (rev !== undefined && at !== undefined)
     throw new UsageError(`${command}: --rev and --at are mutually exclusive`);
-  if (at === undefined) return rev === undefined ? undefined : Number(rev);
-  const spans = parseTimeSpans(String(at));
+  if (at === undefined) return rev;
+  const spans = parseTimeSpans(at);
   const revisions = await Promise.all(spans.map(span => revisionsIn(client, name, span)));
   const index = Math.max(
     0,

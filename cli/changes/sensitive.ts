@@ -1,14 +1,14 @@
 import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
-import type { Flag, Invocation } from '../program/command-spec.ts';
+import type { Flags, Invocation } from '../program/command-spec.ts';
 import { policiesOf } from './policies.ts';
 
 export const MASK = '(sensitive)';
 
-export const REVEAL_FLAG: Readonly<Record<string, Flag>> = {
+export const REVEAL_FLAG = {
   reveal: { type: 'boolean', about: 'show the values that a policy marks as sensitive' },
-};
+} satisfies Flags;
 
 /** Says whether these values of a key must be masked. */
 export type Masking = (key: string, ...values: (string | null | undefined)[]) => boolean;
@@ -26,7 +26,10 @@ export function documentMaskingOf(policies: readonly Policy[], reveals: boolean,
   return maskingOf(decrypts ? policies.map(({ encrypt: _, ...policy }) => policy) : policies);
 }
 
-export async function loadMasking({ flags }: Invocation, client: Client): Promise<Masking> {
+export async function loadMasking(
+  { flags }: Invocation<typeof REVEAL_FLAG>,
+  client: Client,
+): Promise<Masking> {
   return maskingOf(flags.reveal ? [] : await policiesOf(client));
 }
 

@@ -54,7 +54,7 @@ With access control, this needs a role with --cluster. Exits with 3 if a member 
 async function fetchClientsAt(address: string, { flags }: Invocation, context: CommandContext) {
   await using client = connect(address, {
     failFast: true,
-    timeout: Number(flags.timeout ?? MEMBER_TIMEOUT_MS),
+    timeout: flags.timeout ?? MEMBER_TIMEOUT_MS,
   });
   return await fetchClients({ ...context, client });
 }

@@ -36,7 +36,7 @@ that you want to keep.`,
   async perform(invocation, context) {
     if (invocation.flags.nodes === undefined)
       throw new UsageError('init: missing option --nodes: list all nodes of the cluster');
-    const listed = readInput('init: --nodes: ', String(invocation.flags.nodes), parseNodes);
+    const listed = readInput('init: --nodes: ', invocation.flags.nodes, parseNodes);
     const nodes = Object.fromEntries(listed.map(({ id, address }) => [id, address]));
     return requestMembers(context, 'init', { nodes, ...forceField(invocation) });
   },
@@ -78,10 +78,10 @@ over. If that takes longer than an election timeout, the transfer is aborted and
 /** This timeout is long because a new voter must catch up with the log first. */
 const MEMBERSHIP_CHANGE_TIMEOUT_MS = 60_000;
 
-const FORCE_FLAG: Flag = {
+const FORCE_FLAG = {
   type: 'boolean',
   about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
-};
+} satisfies Flag;
 
 /** Sends a request, and prints the member list from its reply. */
 async function requestMembers(
@@ -109,7 +109,7 @@ export const addLearner = clientCommand({
   async perform(invocation, context) {
     if (invocation.flags.node === undefined)
       throw new UsageError('add-learner: missing option --node, such as --node n4=HOST:PORT');
-    const [node, ...extra] = readInput('add-learner: --node: ', String(invocation.flags.node), parseNodes);
+    const [node, ...extra] = readInput('add-learner: --node: ', invocation.flags.node, parseNodes);
     if (node === undefined || extra.length > 0)
       throw new UsageError('add-learner: --node takes exactly one node, such as n4=HOST:PORT');
     return requestMembers(context, 'add-learner', { node });
@@ -154,13 +154,13 @@ not listed remain learners.
   },
 });
 
-function parseIds(text: unknown): string[] {
-  const ids = String(text ?? '').split(ADDRESS_SEPARATORS);
+function parseIds(text = ''): string[] {
+  const ids = text.split(ADDRESS_SEPARATORS);
   return ids.filter(id => id !== '');
 }
 
-function forceField({ flags }: Invocation): { force?: true } {
-  return flags.force === true ? { force: true } : {};
+function forceField({ flags }: Invocation<{ force: typeof FORCE_FLAG }>): { force?: true } {
+  return flags.force ? { force: true } : {};
 }
 
 export const removeNode = clientCommand({

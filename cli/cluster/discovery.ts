@@ -7,14 +7,14 @@ import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../src/wire/address
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { sleep } from '../program/clock.ts';
-import { CONNECTION_FLAGS, type Command, type Invocation } from '../program/command-spec.ts';
+import { CONNECTION_FLAGS, defineCommand } from '../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { type JoinOptions, joinCluster, retry } from './join.ts';
 
 /** Omits --address, because the registry's address is the first positional argument. */
 const { address: _address, ...REGISTRY_FLAGS } = CONNECTION_FLAGS;
 
-export const discover: Command = {
+export const discover = defineCommand({
   name: 'discover',
   about: 'lists the nodes that have registered with a discovery token',
   usage: 'discover A[,B…]/TOKEN [--json]',
@@ -24,17 +24,17 @@ is an initial voter (founder) or joined later (latecomer), and whether it is up 
   raftline discover 10.0.0.1:7001/orders`,
   flags: { ...REGISTRY_FLAGS, json: { type: 'boolean', about: 'print a JSON object for each node' } },
   arity: [1, 1],
-  async run({ args: [name = ''], flags }: Invocation): Promise<number> {
+  async run({ args: [name = ''], flags }) {
     exitOnOutputError();
     const discoveryTarget = parseDiscoveryTarget(name);
-    const options = typeof flags.timeout === 'number' ? { timeout: flags.timeout } : {};
+    const options = flags.timeout !== undefined ? { timeout: flags.timeout } : {};
     await using registry = new Registry(discoveryTarget, options);
     const discovered = await registry.listWithStatus();
-    for (const node of discovered) await print(flags.json === true ? JSON.stringify(node) : formatNode(node));
+    for (const node of discovered) await print(flags.json ? JSON.stringify(node) : formatNode(node));
     if (discovered.length === 0) printError(`discover: no node has registered as ${discoveryTarget.token}`);
     return discovered.length === 0 ? 1 : 0;
   },
-};
+});
 
 function formatNode({ id, address, isFounder, isUp }: DiscoveredNode): string {
   return [id, address, isFounder ? 'founder' : 'latecomer', isUp ? 'up' : 'down'].join('\t');

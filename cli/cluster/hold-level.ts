@@ -80,7 +80,7 @@ async function sendToOtherNodes(
   context: CommandContext,
 ): Promise<{ level: number } | undefined> {
   const { timeout } = invocation.flags;
-  const options = { failFast: true, session: false, ...(typeof timeout === 'number' && { timeout }) };
+  const options = { failFast: true, session: false, ...(timeout !== undefined && { timeout }) };
   const status = await context.client.status();
   const unreachable: string[] = [];
   for (const address of otherAddresses(status, invocation, context)) {

@@ -20,18 +20,18 @@ import { DEFAULT_HISTORY } from '../../src/state/history.ts';
 import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
 import { Store } from '../../src/state/store.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
-import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { defineCommand, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print, printError } from '../program/output.ts';
 import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from './above-rev.ts';
 
 interface RecoveryOptions {
   /** The value of `--id`, if any. */
-  readonly id: unknown;
+  readonly id: string | undefined;
   readonly aboveRev: number | undefined;
   readonly isConfirmed: boolean;
 }
 
-export const recover: Command = {
+export const recover = defineCommand({
   name: 'recover',
   about: 'creates a new cluster from one surviving node, after quorum loss or corruption',
   usage: 'recover --data DIR --survivor [--above-rev REV] [--yes]',
@@ -70,10 +70,10 @@ ${ABOVE_REV_HELP}`,
     },
   },
   arity: [0, 0],
-  async run(invocation: Invocation): Promise<number> {
+  async run(invocation) {
     exitOnOutputError();
     const { flags } = invocation;
-    if (typeof flags.data !== 'string' || flags.data === '' || flags.survivor !== true)
+    if (!flags.data || !flags.survivor)
       throw new UsageError('recover: --data DIR and --survivor are required; see raftline recover --help');
     const aboveRev = parseAboveRev('recover', invocation);
     try {
@@ -84,7 +84,7 @@ ${ABOVE_REV_HELP}`,
       return 2;
     }
   },
-};
+});
 
 function describeError(error: unknown, path: string): string {
   if (isSystemError(error)) return describeSystemError(error, path);
@@ -126,11 +126,11 @@ function tryReadIdentity(directory: DataDirectory): DirectoryIdentity | string {
 }
 
 /** Reconstructs `node.json` from the membership in the log. With several members, the operator must give the id. */
-function inferIdentity({ nodes, voters }: Configuration, id: unknown): DirectoryIdentity {
+function inferIdentity({ nodes, voters }: Configuration, id: string | undefined): DirectoryIdentity {
   const ids = Object.keys(nodes);
   if (ids.length === 0) return { node: String(id), cluster: null };
   const node = id ?? (ids.length === 1 ? ids[0] : undefined);
-  if (typeof node !== 'string' || !ids.includes(node))
+  if (node === undefined || !ids.includes(node))
     throw new UsageError(
       `recover: node.json cannot be read: specify with --id which of ${ids.join(', ')} this node is`,
     );

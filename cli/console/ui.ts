@@ -26,12 +26,12 @@ addresses of several nodes, so that the console can fail over.
   hasSession: true,
   staysConnected: true,
   async perform({ flags }, context) {
-    const port = Number(flags.port ?? 0);
+    const port = flags.port ?? 0;
     if (port > MAX_PORT) throw new UsageError(`ui: invalid --port ${port}: expected 0 to ${MAX_PORT}`);
     const { client } = context;
     // Report a wrong address or login here, and not in the browser. Neither request needs a quorum.
     await Promise.all([client.status(), readPermissions(client)]);
-    const server = new ConsoleServer(() => client, flags['cluster-name']?.toString());
+    const server = new ConsoleServer(() => client, flags['cluster-name']);
     const url = await server.open(port).catch(({ code }: NodeJS.ErrnoException) => {
       throw new UsageError(`ui: cannot listen on port ${port} (${code}): choose another with --port`);
     });

@@ -13,14 +13,14 @@ import {
   runUntilStopped,
   whenAborted,
 } from '../program/command-context.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flag, type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../program/output.ts';
 
-export const TTL_FLAG: Flag = {
+export const TTL_FLAG = {
   type: 'seconds',
   about: 'the TTL of the lease, which expires if this process dies (default: 10)',
   min: 1,
-};
+} satisfies Flag;
 
 const DEFAULT_TTL_SECONDS = 10;
 /** The time from SIGTERM to SIGKILL after a loss. A lock counts as lost a tenth of its TTL before it can expire. */
@@ -35,6 +35,24 @@ const EXIT_LOCK_LOST = 3;
 const EXIT_NO_REPLY = 3;
 /** EX_TEMPFAIL in sysexits.h, which child commands rarely use. */
 const EXIT_LOCK_HELD = 75;
+
+const LOCK_FLAGS = {
+  ttl: TTL_FLAG,
+  json: { type: 'boolean', about: 'has no effect' },
+  wait: { type: 'seconds', about: 'give up after this time; 0 means do not wait' },
+  once: {
+    type: 'string',
+    value: 'RUN',
+    about: 'run COMMAND only if no machine has completed it for this id, such as a date',
+  },
+  'conflict-exit-code': {
+    type: 'integer',
+    value: 'N',
+    about: `the exit status if the lock is still held after --wait (default: ${EXIT_LOCK_HELD})`,
+  },
+} satisfies Flags;
+
+type LockInvocation = Invocation<typeof LOCK_FLAGS>;
 
 export const lock = clientCommand({
   name: 'lock',
@@ -59,21 +77,7 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it
   raftline lock report --once "$(date +\\%F)" -- ./make-report     in a crontab, on several machines`,
-  flags: {
-    ttl: TTL_FLAG,
-    json: { type: 'boolean', about: 'has no effect' },
-    wait: { type: 'seconds', about: 'give up after this time; 0 means do not wait' },
-    once: {
-      type: 'string',
-      value: 'RUN',
-      about: 'run COMMAND only if no machine has completed it for this id, such as a date',
-    },
-    'conflict-exit-code': {
-      type: 'integer',
-      value: 'N',
-      about: `the exit status if the lock is still held after --wait (default: ${EXIT_LOCK_HELD})`,
-    },
-  },
+  flags: LOCK_FLAGS,
   arity: [1, 1],
   takesCommand: true,
   async perform(invocation, context) {
@@ -81,11 +85,12 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
     if (invocation.childArgv.length === 0)
       throw new UsageError('lock: missing COMMAND: put it after --, as in lock a -- ls');
     rejectAtPrompt('lock', context);
-    if (invocation.flags.once !== undefined && invocation.flags.wait !== undefined)
+    const { once, wait } = invocation.flags;
+    if (once !== undefined && wait !== undefined)
       throw new UsageError('lock: --once and --wait are mutually exclusive');
     const labels = { commandName: 'lock', subject: `lock ${quoteIfNeeded(name)}` };
     return runUntilStopped(context, async stopSignal => {
-      if (invocation.flags.once !== undefined) return runOnce(name, invocation, context, stopSignal, labels);
+      if (once !== undefined) return runOnce(name, once, invocation, context, stopSignal, labels);
       const handle = await acquireLock(name, invocation, context, stopSignal);
       if (typeof handle === 'number') return handle;
       return runWhileHeld(invocation, handle, stopSignal, labels).finally(() =>
@@ -106,14 +111,14 @@ export function rejectAtPrompt(commandName: string, { isPrompt }: CommandContext
 /** Waits for the lock. Resolves with an exit status instead if the wait times out or is cancelled. */
 async function acquireLock(
   name: string,
-  invocation: Invocation,
+  invocation: LockInvocation,
   { client }: CommandContext,
   stopSignal: AbortSignal,
 ): Promise<Lock | number> {
   const { wait, ttl } = invocation.flags;
-  const waitOption = typeof wait === 'number' ? { wait } : {};
+  const waitOption = wait !== undefined ? { wait } : {};
   try {
-    return await client.lock(name, { ttl: ttlOrDefault(ttl), signal: stopSignal, ...waitOption });
+    return await client.lock(name, { ttl: ttl ?? DEFAULT_TTL_SECONDS, signal: stopSignal, ...waitOption });
   } catch (error) {
     if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
     // The error has a `holder` field only if the wait timed out. The field is undefined if no node responded.
@@ -125,7 +130,7 @@ async function acquireLock(
         : `no response within ${wait} s; check the cluster (raftline status)`;
     printError(`lock ${quoteIfNeeded(name)} at ${client.address}: ${message}`);
     return typeof holder === 'string'
-      ? Number(invocation.flags['conflict-exit-code'] ?? EXIT_LOCK_HELD)
+      ? (invocation.flags['conflict-exit-code'] ?? EXIT_LOCK_HELD)
       : EXIT_NO_REPLY;
   }
 }
@@ -133,7 +138,8 @@ async function acquireLock(
 /** Runs the command unless another client has completed this run. Resolves with 0 in either case. */
 async function runOnce(
   name: string,
-  invocation: Invocation,
+  runId: string,
+  invocation: LockInvocation,
   { client }: CommandContext,
   stopSignal: AbortSignal,
   labels: MessageLabels,
@@ -161,8 +167,8 @@ async function runOnce(
     throw new Error(`exit status ${status}`);
   };
   try {
-    const options = { ttl: ttlOrDefault(invocation.flags.ttl), signal: waitController.signal };
-    await client.once(name, String(invocation.flags.once), work, options);
+    const options = { ttl: invocation.flags.ttl ?? DEFAULT_TTL_SECONDS, signal: waitController.signal };
+    await client.once(name, runId, work, options);
     return 0;
   } catch (error) {
     if (status !== 0) return status;
@@ -171,10 +177,6 @@ async function runOnce(
   } finally {
     warningTimer?.stop();
   }
-}
-
-function ttlOrDefault(ttl: unknown): number {
-  return typeof ttl === 'number' ? ttl : DEFAULT_TTL_SECONDS;
 }
 
 interface MessageLabels {
@@ -187,14 +189,14 @@ interface MessageLabels {
  * status or `EXIT_LOCK_LOST`.
  */
 async function runWhileHeld(
-  { childArgv, flags }: Invocation,
+  { childArgv, flags }: Invocation<{ ttl: typeof TTL_FLAG }>,
   handle: Pick<Lock, 'key' | 'fence' | 'lost'>,
   stopSignal: AbortSignal,
   { commandName, subject }: MessageLabels,
 ): Promise<number> {
   // A stop signal arrived before the child was started.
   if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
-  const ttl = ttlOrDefault(flags.ttl);
+  const ttl = flags.ttl ?? DEFAULT_TTL_SECONDS;
   const env = { RAFTLINE_FENCE: String(handle.fence), RAFTLINE_LOCK_KEY: handle.key };
   const child = new ChildCommand(childArgv, {
     commandName,
@@ -245,7 +247,7 @@ The exit status is 3 if leadership is lost because the lease could not be renewe
       let leadership: Leadership;
       try {
         leadership = await context.client.elect(name, value, {
-          ttl: ttlOrDefault(invocation.flags.ttl),
+          ttl: invocation.flags.ttl ?? DEFAULT_TTL_SECONDS,
           signal: stopSignal,
         });
       } catch (error) {

@@ -13,7 +13,7 @@ import {
   runUntilStopped,
   whenAborted,
 } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { killProcessTree, strippedQuotesHint } from '../program/windows.ts';
 import { warnWhenStale } from '../watching/stale-warning.ts';
@@ -23,6 +23,20 @@ const DEFAULT_CHECK_INTERVAL_MS = 10_000;
 const MIN_CHECK_TIMEOUT_MS = 10_000;
 /** How long a shutdown waits for deregistration before it signals the child. */
 const DEREGISTER_TIMEOUT_MS = 1_000;
+
+const REGISTER_FLAGS = {
+  meta: { type: 'string', value: 'JSON', about: 'metadata that clients receive with the instance' },
+  check: {
+    type: 'string',
+    value: 'COMMAND',
+    about: 'a health check; the instance is deregistered while this command fails',
+  },
+  every: { type: 'duration', about: 'the health check interval (default: 10s)' },
+  ttl: TTL_FLAG,
+  json: { type: 'boolean', about: 'print the instance as a JSON object' },
+} satisfies Flags;
+
+type RegisterInvocation = Invocation<typeof REGISTER_FLAGS>;
 
 export const register = clientCommand({
   name: 'register',
@@ -43,17 +57,7 @@ instance; this process reports that, and registers again when the other one is g
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
   raftline register web web-1 10.0.0.5:8080 -- ./web-server`,
-  flags: {
-    meta: { type: 'string', value: 'JSON', about: 'metadata that clients receive with the instance' },
-    check: {
-      type: 'string',
-      value: 'COMMAND',
-      about: 'a health check; the instance is deregistered while this command fails',
-    },
-    every: { type: 'duration', about: 'the health check interval (default: 10s)' },
-    ttl: TTL_FLAG,
-    json: { type: 'boolean', about: 'print the instance as a JSON object' },
-  },
+  flags: REGISTER_FLAGS,
   arity: [3, 3],
   takesCommand: true,
   async perform(invocation, context) {
@@ -111,15 +115,15 @@ class ManagedRegistration {
   readonly #client: Client;
   readonly #service: string;
   readonly #instance: Instance;
-  readonly #flags: Invocation['flags'];
+  readonly #flags: RegisterInvocation['flags'];
   #registration: Registration | undefined;
   #lastProblem = '';
 
-  constructor({ args: [service = '', id = '', address = ''], flags }: Invocation, client: Client) {
+  constructor({ args: [service = '', id = '', address = ''], flags }: RegisterInvocation, client: Client) {
     const { meta } = flags;
     this.#client = client;
     this.#service = service;
-    this.#instance = { id, address, ...(meta !== undefined && { meta: parseMeta(String(meta)) }) };
+    this.#instance = { id, address, ...(meta !== undefined && { meta: parseMeta(meta) }) };
     this.#flags = flags;
   }
 
@@ -129,7 +133,7 @@ class ManagedRegistration {
 
   async register(signal: AbortSignal): Promise<void> {
     const { ttl, json, quiet } = this.#flags;
-    const options = { signal, ...(typeof ttl === 'number' && { ttl }) };
+    const options = { signal, ...(ttl !== undefined && { ttl }) };
     const registration = await this.#client.register(this.#service, this.#instance, options);
     this.#registration = registration;
     const confirmation = json
@@ -145,11 +149,10 @@ class ManagedRegistration {
 
   /** Keeps the instance registered while its check passes, until the signal is aborted. */
   async maintain(signal: AbortSignal): Promise<void> {
-    const { check, every = DEFAULT_CHECK_INTERVAL_MS } = this.#flags;
+    const { check, every: intervalMs = DEFAULT_CHECK_INTERVAL_MS } = this.#flags;
     if (check === undefined) return whenAborted(signal);
-    const intervalMs = Number(every);
     while (!signal.aborted) {
-      const problem = await runHealthCheck(String(check), Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
+      const problem = await runHealthCheck(check, Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
       if (signal.aborted) return;
       if (problem === undefined) await this.#tryRegister(signal);
       else {

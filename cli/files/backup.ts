@@ -15,7 +15,7 @@ import { OPS } from '../../src/wire/ops.ts';
 import { clientFor, targetsOf } from '../program/command-context.ts';
 import {
   CONNECTION_FLAGS,
-  type Command,
+  defineCommand,
   type Invocation,
   QUIET_FLAG,
   UsageError,
@@ -38,7 +38,7 @@ const PING_TIMEOUT_MS = 5_000;
 /** The shorter timeout used when there are other nodes to try. */
 const FAILOVER_PING_TIMEOUT_MS = 2_000;
 
-export const backup: Command = {
+export const backup = defineCommand({
   name: 'backup',
   about: 'saves a consistent snapshot of the whole store to a file',
   usage: 'backup FILE | backup --check FILE',
@@ -65,12 +65,11 @@ position, and the exit status is 2. The check loads the data, and needs about as
     ...PROGRESS_FLAG,
   },
   arity: [1, 1],
-  contactsNode: ({ flags }) => flags.check !== true,
+  contactsNode: ({ flags }) => !flags.check,
   async run(invocation) {
     const [file = ''] = invocation.args;
     if (invocation.flags.check) return verifyBackupFile(file, invocation);
-    const timeout =
-      typeof invocation.flags.timeout === 'number' ? invocation.flags.timeout : DEFAULT_BACKUP_TIMEOUT_MS;
+    const timeout = invocation.flags.timeout ?? DEFAULT_BACKUP_TIMEOUT_MS;
     /** Prints messages. They must not go to standard output when the backup is written there. */
     let printMessage = print;
     try {
@@ -80,7 +79,7 @@ position, and the exit status is 2. The check loads the data, and needs about as
       else exitOnOutputError();
       // At a terminal, the progress would be printed in the middle of the backup.
       const hidesProgress = output.isStandardOutput && process.stdout.isTTY === true;
-      const progress = hidesProgress ? undefined : new ProgressReporter(invocation.flags.progress === true);
+      const progress = hidesProgress ? undefined : new ProgressReporter(invocation.flags.progress);
       const { reply, bytes } = await writeOrDiscard(output, () =>
         fetchFromAnyNode(targetsOf(invocation), timeout, output, progress),
       ).finally(() => progress?.end()); // clears the progress line for the result
@@ -98,7 +97,7 @@ position, and the exit status is 2. The check loads the data, and needs about as
       return 2;
     }
   },
-};
+});
 
 /** Records the backup in the cluster, for monitoring. A failure does not affect the backup. */
 async function recordBackup(invocation: Invocation): Promise<void> {

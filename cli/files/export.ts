@@ -21,7 +21,7 @@ import { documentMaskingOf, REVEAL_FLAG } from '../changes/sensitive.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
-import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Command, type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import {
   exitOnOutputError,
   formatCount,
@@ -47,6 +47,28 @@ import {
 } from './prefix-document.ts';
 import { findReadableFile, standardOutputCheck } from './readable-file.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS } from './settings.ts';
+
+const EXPORT_FLAGS = {
+  ...PROGRESS_FLAG,
+  as: { type: 'string', value: 'PREFIX', about: 'print the keys under this prefix instead of their own' },
+  format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
+  ...REVEAL_FLAG,
+  ...IDENTITY_FLAG,
+  rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
+  at: { type: 'time', about: 'export the keys as of this time' },
+  from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
+  to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
+  bytes: { type: 'boolean', about: 'with --to: write binary values as raw bytes' },
+  prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
+  leased: {
+    type: 'boolean',
+    about: 'also print keys that have a lease, with the lease id; import skips them',
+  },
+  base64: { type: 'boolean', about: 'print the bytes of each value in base64, for other stores' },
+  json: { type: 'boolean', about: 'has no effect: the default output is JSON lines' },
+} satisfies Flags;
+
+type ExportInvocation = Invocation<typeof EXPORT_FLAGS>;
 
 const exportFromCluster = clientCommand({
   name: 'export',
@@ -87,25 +109,7 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   raftline export /app/ --from yesterday.ndjson.gz | raftline import
   raftline export | jq -r .key
   raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,
-  flags: {
-    ...PROGRESS_FLAG,
-    as: { type: 'string', value: 'PREFIX', about: 'print the keys under this prefix instead of their own' },
-    format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
-    ...REVEAL_FLAG,
-    ...IDENTITY_FLAG,
-    rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
-    at: { type: 'time', about: 'export the keys as of this time' },
-    from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
-    to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
-    bytes: { type: 'boolean', about: 'with --to: write binary values as raw bytes' },
-    prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
-    leased: {
-      type: 'boolean',
-      about: 'also print keys that have a lease, with the lease id; import skips them',
-    },
-    base64: { type: 'boolean', about: 'print the bytes of each value in base64, for other stores' },
-    json: { type: 'boolean', about: 'has no effect: the default output is JSON lines' },
-  },
+  flags: EXPORT_FLAGS,
   arity: [0, 1],
   async perform(invocation, { client, signal }) {
     const options = signal === undefined ? {} : { signal };
@@ -130,18 +134,19 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   },
 });
 
-export const exportKeys: Command = {
+export const exportKeys: Command<typeof EXPORT_FLAGS> = {
   ...exportFromCluster,
   contactsNode: ({ flags }) => flags.from === undefined,
   run: invocation =>
-    invocation.flags.from === undefined ? exportFromCluster.run(invocation) : exportFromBackup(invocation),
+    invocation.flags.from === undefined
+      ? exportFromCluster.run(invocation)
+      : exportFromBackup(invocation.flags.from, invocation),
 };
 
-async function exportFromBackup(invocation: Invocation): Promise<number> {
+async function exportFromBackup(file: string, invocation: ExportInvocation): Promise<number> {
   if (invocation.flags.rev !== undefined || invocation.flags.at !== undefined)
     throw new UsageError('export: --from cannot be combined with --rev or --at');
   exitOnOutputError();
-  const file = String(invocation.flags.from);
   const { state } = await withFileErrors('export', file, () => loadBackup(file, 'Use another backup.'));
   async function* read(prefix: string): AsyncGenerator<StoredEntry> {
     for (const [key, entry] of state.entries(prefix)) {
@@ -158,7 +163,7 @@ type EntryReader = (prefix: string) => AsyncIterable<StoredEntry>;
 type PolicyReader = () => Promise<readonly ClusterPolicy[]>;
 
 async function exportAll(
-  invocation: Invocation,
+  invocation: ExportInvocation,
   readStored: EntryReader,
   readPolicies: PolicyReader,
 ): Promise<number> {
@@ -167,13 +172,13 @@ async function exportAll(
   const read: EntryReader =
     identity === undefined ? readStored : prefix => decryptEach(identity, readStored(prefix), decryptedKeys);
   const { to } = invocation.flags;
-  for (const name of ['bytes', 'prune'])
+  for (const name of ['bytes', 'prune'] as const)
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
-  for (const output of ['to', 'format'])
-    for (const name of ['as', 'leased', 'base64', 'format'])
+  for (const output of ['to', 'format'] as const)
+    for (const name of ['as', 'leased', 'base64', 'format'] as const)
       if (name !== output && invocation.flags[name] !== undefined && invocation.flags[output] !== undefined)
         throw new UsageError(`export: --${name} and --${output} are mutually exclusive`);
-  const format = parseDocumentFormat('export', invocation);
+  const format = parseDocumentFormat('export', invocation.flags.format);
   const checkOutput = standardOutputCheck();
   const warnOfOutput = (keys: readonly string[]) => findingPrinter('export')(checkOutput(keys));
   if (format !== undefined) {
@@ -183,10 +188,10 @@ async function exportAll(
     warnOfOutput(decryptedKeys.filter(key => !masked.has(key)));
     return 0;
   }
-  const progress = new ProgressReporter(invocation.flags.progress === true);
+  const progress = new ProgressReporter(invocation.flags.progress);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
-    : writeFiles(String(to), invocation, read, progress, decryptedKeys));
+    : writeFiles(to, invocation, read, progress, decryptedKeys));
   if (to === undefined) warnOfOutput(decryptedKeys);
   if (decryptedKeys.length > 0 && invocation.flags.identity === undefined)
     printNote(
@@ -202,7 +207,7 @@ async function exportAll(
 
 /** Prints the keys as one document. Resolves with those that it has masked. */
 async function exportDocument(
-  invocation: Invocation,
+  invocation: ExportInvocation,
   format: DocumentFormat,
   read: EntryReader,
   readPolicies: PolicyReader,
@@ -237,14 +242,13 @@ async function exportDocument(
 
 /** Prints the keys as JSON lines. Resolves with the number of skipped keys. */
 async function printLines(
-  { args: [prefix = ''], flags }: Invocation,
+  { args: [prefix = ''], flags }: ExportInvocation,
   read: EntryReader,
   progress: ProgressReporter,
 ): Promise<number> {
   const { as } = flags;
   const from = as === undefined ? prefix : keyPrefix(prefix);
-  const exportedKeyOf = (key: string) =>
-    as === undefined ? key : joinKey(String(as), key.slice(from.length));
+  const exportedKeyOf = (key: string) => (as === undefined ? key : joinKey(as, key.slice(from.length)));
   const lines = ndjson.stringify();
   // On Windows, the library ends lines with CRLF, and PowerShell corrupts non-ASCII characters.
   const windowsTransform = new Transform({
@@ -261,7 +265,7 @@ async function printLines(
   let leasedCount = 0;
   try {
     for await (const { key, value, lease } of read(from)) {
-      if (lease !== undefined && flags.leased !== true) {
+      if (lease !== undefined && !flags.leased) {
         leasedCount += 1;
         continue;
       }
@@ -269,7 +273,7 @@ async function printLines(
         ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
         : { value };
       const exportedKey = exportedKeyOf(key);
-      const needsKeyBytes = flags.base64 === true && isBinaryKey(exportedKey);
+      const needsKeyBytes = flags.base64 && isBinaryKey(exportedKey);
       const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(exportedKey)).toString('base64') : undefined;
       if (needsKeyBytes) binaryKeyCount += 1;
       if (!lines.write({ key: exportedKey, ...content, lease, keyBase64 })) await once(lines, 'drain');
@@ -292,7 +296,7 @@ async function printLines(
 /** Writes each key to a file. `read` adds to `decryptedKeys`. Resolves with the number of skipped keys. */
 async function writeFiles(
   directory: string,
-  invocation: Invocation,
+  invocation: ExportInvocation,
   read: EntryReader,
   progress: ProgressReporter,
   decryptedKeys: readonly string[],

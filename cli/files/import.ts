@@ -17,13 +17,8 @@ import { loadMasking, MASK, type Masking, REVEAL_FLAG } from '../changes/sensiti
 import { findViolations, rejectViolations } from '../changes/violations.ts';
 import { identityOptionOf } from '../keys/identity.ts';
 import { containsName, keyPrefix } from '../keys/prefix.ts';
-import {
-  type ClientCommand,
-  clientCommand,
-  printConfirmation,
-  printNote,
-} from '../program/command-context.ts';
-import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
+import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
+import { type Flags, type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { hasFeatureLevel } from '../program/feature-level.ts';
 import {
   formatCount,
@@ -43,7 +38,62 @@ const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff i
 /** Outlines are ordinary keys, but only from this level on is every leader certain to know them. */
 const OUTLINE_AWARE_LEVEL = 10;
 
-export const importKeys: ClientCommand = clientCommand({
+const IMPORT_FLAGS = {
+  prefix: {
+    type: 'string',
+    value: 'PREFIX',
+    about: 'a prefix for each key (default for configuration files: /)',
+  },
+  format: {
+    type: 'string',
+    value: 'FORMAT',
+    about: `${FORMATS.join(', ')}; needed if the format cannot be detected`,
+  },
+  document: {
+    type: 'string',
+    value: 'N[,M…]',
+    about: 'the documents to read from a file that has several; later ones override earlier ones',
+  },
+  exact: {
+    type: 'boolean',
+    about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
+  },
+  'keep-order': { type: 'boolean', about: 'import exactly, and also keep the order of the names' },
+  'keep-secrets': {
+    type: 'boolean',
+    about: 'leave a stored secret alone if its value is blank, null or missing',
+  },
+  'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
+  bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
+  prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
+  compare: {
+    type: 'boolean',
+    about: 'print what would change, write nothing, and exit with 1 if anything differs',
+  },
+  'dry-run': {
+    type: 'boolean',
+    about: 'print what would change and the id of that diff, and write nothing',
+  },
+  'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
+  ...REVEAL_FLAG,
+  identity: {
+    type: 'string',
+    value: 'FILE',
+    about: 'the age identity to compare encrypted values, which are otherwise written again',
+  },
+  yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
+  'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
+  ...MESSAGE_FLAG,
+  ...PROGRESS_FLAG,
+  json: {
+    type: 'boolean',
+    about: 'print the key counts as JSON; with --compare or --dry-run, print a JSON object for each key',
+  },
+} satisfies Flags;
+
+type ImportInvocation = Invocation<typeof IMPORT_FLAGS>;
+
+export const importKeys = clientCommand({
   name: 'import',
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
@@ -92,58 +142,7 @@ cluster, and its value in the source.
   raftline import config/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
   etcdctl get --prefix / -w json | raftline import`,
-  flags: {
-    prefix: {
-      type: 'string',
-      value: 'PREFIX',
-      about: 'a prefix for each key (default for configuration files: /)',
-    },
-    format: {
-      type: 'string',
-      value: 'FORMAT',
-      about: `${FORMATS.join(', ')}; needed if the format cannot be detected`,
-    },
-    document: {
-      type: 'string',
-      value: 'N[,M…]',
-      about: 'the documents to read from a file that has several; later ones override earlier ones',
-    },
-    exact: {
-      type: 'boolean',
-      about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
-    },
-    'keep-order': { type: 'boolean', about: 'import exactly, and also keep the order of the names' },
-    'keep-secrets': {
-      type: 'boolean',
-      about: 'leave a stored secret alone if its value is blank, null or missing',
-    },
-    'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
-    bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
-    prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
-    compare: {
-      type: 'boolean',
-      about: 'print what would change, write nothing, and exit with 1 if anything differs',
-    },
-    'dry-run': {
-      type: 'boolean',
-      about: 'print what would change and the id of that diff, and write nothing',
-    },
-    'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
-    ...REVEAL_FLAG,
-    identity: {
-      type: 'string',
-      value: 'FILE',
-      about: 'the age identity to compare encrypted values, which are otherwise written again',
-    },
-    yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
-    'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
-    ...MESSAGE_FLAG,
-    ...PROGRESS_FLAG,
-    json: {
-      type: 'boolean',
-      about: 'print the key counts as JSON; with --compare or --dry-run, print a JSON object for each key',
-    },
-  },
+  flags: IMPORT_FLAGS,
   arity: [0, 1],
   async perform(invocation, { client }) {
     const [from = '-'] = invocation.args;
@@ -157,7 +156,7 @@ cluster, and its value in the source.
     const isExact = flags.exact === true || flags['keep-order'] === true;
     const source = await withNothingWrittenNote(
       openSource(from, {
-        prefix: flags.prefix as string | undefined,
+        prefix: flags.prefix,
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
@@ -175,7 +174,7 @@ cluster, and its value in the source.
         readStored: (prefix, segments) => importer.readStored(prefix, segments, isExact),
       }),
     );
-    const progress = new ProgressReporter(flags.progress === true);
+    const progress = new ProgressReporter(flags.progress);
     const run = { invocation, client, importer, source, isExact, progress, report: findingPrinter('import') };
     try {
       for (let isFirst = true; ; isFirst = false) {
@@ -192,7 +191,7 @@ cluster, and its value in the source.
 
 /** What the attempts of an import share. */
 interface ImportRun {
-  readonly invocation: Invocation;
+  readonly invocation: ImportInvocation;
   readonly client: Client;
   readonly importer: Importer;
   readonly source: KeySource;
@@ -222,7 +221,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   if (isFirst && !flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
   const writer = await plan.openWriter();
   const approvedId = flags['diff-id'];
-  if (approvedId !== undefined && !(await hasDiffId(writer, String(approvedId)))) {
+  if (approvedId !== undefined && !(await hasDiffId(writer, approvedId))) {
     progress.end();
     return reportChangedDiff('import', invocation);
   }
@@ -294,7 +293,7 @@ async function planImport({
   return { plan, scan };
 }
 
-function isDryRun({ flags }: Invocation): boolean {
+function isDryRun({ flags }: ImportInvocation): boolean {
   return flags.compare === true || flags['dry-run'] === true;
 }
 
@@ -315,25 +314,23 @@ async function warnOfLowerRevision(
   );
 }
 
-function parseFormatFlag({ flags: { format } }: Invocation): Format | undefined {
+function parseFormatFlag({ flags: { format } }: ImportInvocation): Format | undefined {
   if (format === undefined) return undefined;
   const matched = FORMATS.find(name => name === format);
   if (matched !== undefined) return matched;
-  throw new UsageError(
-    `import: --format must be one of ${FORMATS.join(', ')}, not ${quoteIfNeeded(String(format))}`,
-  );
+  throw new UsageError(`import: --format must be one of ${FORMATS.join(', ')}, not ${quoteIfNeeded(format)}`);
 }
 
-function parseDocumentFlag({ flags: { document } }: Invocation): number[] | undefined {
+function parseDocumentFlag({ flags: { document } }: ImportInvocation): number[] | undefined {
   if (document === undefined) return undefined;
-  if (/^[1-9]\d*(?:,[1-9]\d*)*$/.test(String(document))) return String(document).split(',').map(Number);
+  if (/^[1-9]\d*(?:,[1-9]\d*)*$/.test(document)) return document.split(',').map(Number);
   throw new UsageError(
-    `import: --document must be numbers starting at 1, such as 2 or 1,2, not ${quoteIfNeeded(String(document))}`,
+    `import: --document must be numbers starting at 1, such as 2 or 1,2, not ${quoteIfNeeded(document)}`,
   );
 }
 
 /** The prefix below which other keys are removed; undefined without --prune. */
-function prunedPrefix({ prefix }: KeySource, { flags }: Invocation): string | undefined {
+function prunedPrefix({ prefix }: KeySource, { flags }: ImportInvocation): string | undefined {
   if (!flags.prune) return undefined;
   if (prefix === undefined) throw new UsageError('import: --prune needs a DIRECTORY or a configuration file');
   if (containsName(prefix) || flags.yes || flags.compare || flags['dry-run']) return keyPrefix(prefix);
@@ -385,7 +382,7 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
 function rejectedMisfits(
   misfits: readonly Violation[] = [],
   policies: readonly ClusterPolicy[],
-  invocation: Invocation,
+  invocation: ImportInvocation,
 ): Violation[] {
   if (misfits.length === 0) return [];
   const isRejected = rejectsEmptyValues(policies);
@@ -405,7 +402,7 @@ async function hasDiffId(plan: ImportWriter, id: string): Promise<boolean> {
 /** Prints what an import would change, for --compare or --dry-run, and resolves with the exit status. */
 async function previewPlan(
   plan: ImportWriter,
-  invocation: Invocation,
+  invocation: ImportInvocation,
   client: Client,
   total: number,
 ): Promise<number> {

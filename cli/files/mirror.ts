@@ -17,7 +17,7 @@ import {
   reportNoResult,
   runUntilStopped,
 } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitStatus, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { compareWithSource } from './mirror-compare.ts';
 import { canResume, MirrorConfigError, readPosition } from './mirror-position.ts';
@@ -25,6 +25,41 @@ import { countChangesSince, Mirror } from './mirroring.ts';
 import { PrefixMapping } from './prefix-mapping.ts';
 
 const REPORT_INTERVAL_MS = 60_000;
+
+const MIRROR_FLAGS = {
+  to: { type: 'string', value: 'A[,B…]', about: 'nodes of the target cluster (RAFTLINE_TO_ADDRESS)' },
+  as: { type: 'string', value: 'PREFIX', about: 'the target prefix (default: PREFIX)' },
+  status: { type: 'boolean', about: 'print the replication lag and exit' },
+  compare: { type: 'boolean', about: 'list the keys that differ and exit' },
+  overwrite: {
+    type: 'boolean',
+    about: 'replace existing keys under the target prefix, even if they were mirrored from another source',
+  },
+  'to-user': {
+    type: 'string',
+    value: 'NAME',
+    about: 'log in to the target as this user (RAFTLINE_TO_USER), with RAFTLINE_TO_PASSWORD(_FILE)',
+  },
+  'to-tls-ca': {
+    type: 'string',
+    value: 'FILE',
+    about: 'use TLS for the target, with this CA certificate (RAFTLINE_TO_TLS_CA)',
+  },
+  'to-tls-cert': {
+    type: 'string',
+    value: 'FILE',
+    about: 'client certificate for the target (RAFTLINE_TO_TLS_CERT)',
+  },
+  'to-tls-key': {
+    type: 'string',
+    value: 'FILE',
+    about: 'private key of the --to-tls-cert certificate (RAFTLINE_TO_TLS_KEY)',
+  },
+  json: { type: 'boolean', about: 'print each report as a JSON object' },
+} satisfies Flags;
+
+type MirrorInvocation = Invocation<typeof MIRROR_FLAGS>;
+type TargetFlag = Extract<keyof typeof MIRROR_FLAGS, `to-${string}`>;
 
 export const mirror = clientCommand({
   name: 'mirror',
@@ -50,37 +85,7 @@ prefix are replaced only with --overwrite.
 
   raftline mirror /app/ --to 10.1.0.1:7001,10.1.0.2:7001
   raftline mirror /app/ --to raftline://copier@10.1.0.1:7001 --as /copy/app/`,
-  flags: {
-    to: { type: 'string', value: 'A[,B…]', about: 'nodes of the target cluster (RAFTLINE_TO_ADDRESS)' },
-    as: { type: 'string', value: 'PREFIX', about: 'the target prefix (default: PREFIX)' },
-    status: { type: 'boolean', about: 'print the replication lag and exit' },
-    compare: { type: 'boolean', about: 'list the keys that differ and exit' },
-    overwrite: {
-      type: 'boolean',
-      about: 'replace existing keys under the target prefix, even if they were mirrored from another source',
-    },
-    'to-user': {
-      type: 'string',
-      value: 'NAME',
-      about: 'log in to the target as this user (RAFTLINE_TO_USER), with RAFTLINE_TO_PASSWORD(_FILE)',
-    },
-    'to-tls-ca': {
-      type: 'string',
-      value: 'FILE',
-      about: 'use TLS for the target, with this CA certificate (RAFTLINE_TO_TLS_CA)',
-    },
-    'to-tls-cert': {
-      type: 'string',
-      value: 'FILE',
-      about: 'client certificate for the target (RAFTLINE_TO_TLS_CERT)',
-    },
-    'to-tls-key': {
-      type: 'string',
-      value: 'FILE',
-      about: 'private key of the --to-tls-cert certificate (RAFTLINE_TO_TLS_KEY)',
-    },
-    json: { type: 'boolean', about: 'print each report as a JSON object' },
-  },
+  flags: MIRROR_FLAGS,
   arity: [1, 1],
   async perform(invocation, context) {
     const [prefixArg = ''] = invocation.args;
@@ -90,7 +95,7 @@ prefix are replaced only with --overwrite.
       throw new UsageError(
         'mirror: --as needs a non-empty PREFIX: use / for all keys that start with a slash',
       );
-    const mapping = new PrefixMapping(keyPrefix(prefixArg), keyPrefix(String(as ?? prefixArg)));
+    const mapping = new PrefixMapping(keyPrefix(prefixArg), keyPrefix(as ?? prefixArg));
     await using target = await connectToTarget(invocation);
     try {
       if (status) return await printStatus(invocation, context, target, mapping);
@@ -112,7 +117,7 @@ prefix are replaced only with --overwrite.
 });
 
 async function runMirror(
-  invocation: Invocation,
+  invocation: MirrorInvocation,
   context: CommandContext,
   target: Client,
   mapping: PrefixMapping,
@@ -171,7 +176,7 @@ async function runMirror(
 
 /** Warns if the copy is less protected than the source. Resolves with false if a cluster does not answer. */
 async function comparePolicies(
-  invocation: Invocation,
+  invocation: MirrorInvocation,
   source: Client,
   target: Client,
   { from, to }: PrefixMapping,
@@ -202,7 +207,7 @@ function describeLag(lag: number | null | undefined): string {
 }
 
 async function printStatus(
-  invocation: Invocation,
+  invocation: MirrorInvocation,
   { client: source }: CommandContext,
   target: Client,
   mapping: PrefixMapping,
@@ -233,7 +238,7 @@ async function printStatus(
 }
 
 async function printDifferences(
-  invocation: Invocation,
+  invocation: MirrorInvocation,
   { client: source }: CommandContext,
   target: Client,
   mapping: PrefixMapping,
@@ -249,32 +254,30 @@ async function printDifferences(
 }
 
 /** Never uses the credentials of the source cluster. */
-async function connectToTarget({ flags }: Invocation): Promise<Client> {
-  const setting = (name: string) => {
+async function connectToTarget({ flags }: MirrorInvocation): Promise<Client> {
+  const setting = (name: TargetFlag) => {
     const value = flags[name] ?? process.env[`RAFTLINE_${name.toUpperCase().replaceAll('-', '_')}`];
-    return value === undefined || value === '' ? undefined : String(value);
+    return value || undefined;
   };
   const address = flags.to ?? process.env.RAFTLINE_TO_ADDRESS;
   if (!address) throw new UsageError('mirror: missing option --to: give the nodes of the target cluster');
-  const readSettingFile = (name: string) => {
+  const readSettingFile = (name: TargetFlag) => {
     const path = setting(name);
     return path === undefined ? undefined : readInput(`mirror: --${name}: `, path, readSmallFile);
   };
-  const [ca, cert, key] = ['to-tls-ca', 'to-tls-cert', 'to-tls-key'].map(readSettingFile);
-  const isEncrypted = /^\s*\w+s:\/\//i.test(String(address)) || ca !== undefined || cert !== undefined;
+  const [ca, cert, key] = (['to-tls-ca', 'to-tls-cert', 'to-tls-key'] as const).map(readSettingFile);
+  const isEncrypted = /^\s*\w+s:\/\//i.test(address) || ca !== undefined || cert !== undefined;
   try {
     const user =
-      setting('to-user') ??
-      String(address).split(ADDRESS_SEPARATORS).map(parseAddressUser).find(Boolean) ??
-      '';
+      setting('to-user') ?? address.split(ADDRESS_SEPARATORS).map(parseAddressUser).find(Boolean) ?? '';
     const options: ClientOptions = {
       user,
       ...(user !== '' && { password: await passwordFor(user) }),
       tls: isEncrypted && { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) },
       failFast: true,
-      ...(typeof flags.timeout === 'number' && { timeout: flags.timeout }),
+      ...(flags.timeout !== undefined && { timeout: flags.timeout }),
     };
-    return connect(String(address), options);
+    return connect(address, options);
   } catch (error) {
     if (error instanceof RaftlineError) throw new UsageError(`mirror: --to: ${error.message}`);
     throw error;

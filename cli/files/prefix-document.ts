@@ -12,7 +12,7 @@ import { policiesOf } from '../changes/policies.ts';
 import { shapeOfPrefix } from '../changes/schemas.ts';
 import { documentMaskingOf, type Masking } from '../changes/sensitive.ts';
 import { keyPrefix } from '../keys/prefix.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { UsageError } from '../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import type { Escaper } from './formats/printer.ts';
 import { KEPT_VALUE, loadJsonParser, MAX_SETTINGS_CHARS } from './settings.ts';
@@ -57,11 +57,11 @@ export interface DocumentOrigin {
   readonly version: string;
 }
 
-export function parseDocumentFormat(command: string, { flags }: Invocation): DocumentFormat | undefined {
-  const format = DOCUMENT_FORMATS.find(name => name === flags.format);
-  if (format !== undefined || flags.format === undefined) return format;
+export function parseDocumentFormat(command: string, text: string | undefined): DocumentFormat | undefined {
+  const format = DOCUMENT_FORMATS.find(name => name === text);
+  if (format !== undefined || text === undefined) return format;
   const names = DOCUMENT_FORMATS.join(' or ');
-  throw new UsageError(`${command}: --format must be ${names}, not ${quoteIfNeeded(String(flags.format))}`);
+  throw new UsageError(`${command}: --format must be ${names}, not ${quoteIfNeeded(text)}`);
 }
 
 /** The document of some keys with a prefix. Importing it into that prefix changes none of them. */

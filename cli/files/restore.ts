@@ -2,11 +2,30 @@ import { restore as restoreTo } from '../../src/disk/restore.ts';
 import { isNodeId, parseNodes } from '../../src/wire/address.ts';
 import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from '../cluster/above-rev.ts';
 import { readInput } from '../program/arguments.ts';
-import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { defineCommand, type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print } from '../program/output.ts';
 import { withFileErrors } from './atomic-file.ts';
 
-export const restore: Command = {
+const RESTORE_FLAGS = {
+  data: {
+    type: 'string',
+    value: 'DIR',
+    about: 'the directory to create; it must be empty, or must not exist',
+  },
+  id: {
+    type: 'string',
+    value: 'ID',
+    about: 'the id of this node in --nodes; not needed for a single node',
+  },
+  nodes: {
+    type: 'string',
+    value: 'n1=…,n2=…',
+    about: 'all nodes of the new cluster; use the same list for each',
+  },
+  'above-rev': ABOVE_REV_FLAG,
+} satisfies Flags;
+
+export const restore = defineCommand({
   name: 'restore',
   about: 'creates the data directory of a new cluster from a backup',
   usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [--above-rev REV]',
@@ -22,24 +41,7 @@ Use the same REV for each member.
 
   raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
   raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,
-  flags: {
-    data: {
-      type: 'string',
-      value: 'DIR',
-      about: 'the directory to create; it must be empty, or must not exist',
-    },
-    id: {
-      type: 'string',
-      value: 'ID',
-      about: 'the id of this node in --nodes; not needed for a single node',
-    },
-    nodes: {
-      type: 'string',
-      value: 'n1=…,n2=…',
-      about: 'all nodes of the new cluster; use the same list for each',
-    },
-    'above-rev': ABOVE_REV_FLAG,
-  },
+  flags: RESTORE_FLAGS,
   arity: [1, 1],
   async run(invocation) {
     exitOnOutputError();
@@ -55,17 +57,16 @@ Use the same REV for each member.
     );
     return 0;
   },
-};
+});
 
-function parseOptions({ flags }: Invocation) {
+function parseOptions({ flags }: Invocation<typeof RESTORE_FLAGS>) {
   const { data, nodes: nodesFlag } = flags;
-  if (typeof data !== 'string' || data === '')
-    throw new UsageError('restore: missing option --data: give the directory to create');
+  if (!data) throw new UsageError('restore: missing option --data: give the directory to create');
   if (nodesFlag === undefined)
     throw new UsageError('restore: missing option --nodes: list every node of the new cluster');
-  const nodes = readInput('restore: --nodes: ', String(nodesFlag), parseNodes);
-  const id = String(flags.id ?? (nodes.length === 1 ? nodes[0]?.id : ''));
-  if (!isNodeId(id) || !nodes.some(node => node.id === id)) {
+  const nodes = readInput('restore: --nodes: ', nodesFlag, parseNodes);
+  const id = flags.id ?? (nodes.length === 1 ? nodes[0]?.id : undefined);
+  if (id === undefined || !isNodeId(id) || !nodes.some(node => node.id === id)) {
     const knownIds = nodes.map(node => node.id).join(', ');
     throw new UsageError(`restore: --id must say which of ${knownIds} this directory is for`);
   }

@@ -17,11 +17,26 @@ import {
 } from '../files/prefix-document.ts';
 import { KEPT_VALUE } from '../files/settings.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
-import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { editFile } from './editor.ts';
 import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
+
+const EDIT_FLAGS = {
+  bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
+  'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
+  format: {
+    type: 'string',
+    value: 'FORMAT',
+    about: 'edit all keys of PREFIX as one document, in yaml or json',
+  },
+  ...REVEAL_FLAG,
+  ...IDENTITY_FLAG,
+  ...MESSAGE_FLAG,
+} satisfies Flags;
+
+type EditInvocation = Invocation<typeof EDIT_FLAGS>;
 
 export const edit = clientCommand({
   name: 'edit',
@@ -49,26 +64,15 @@ every copy. A closed terminal removes that file, with your edits.
 
   raftline edit /nginx/site.conf
   raftline edit /app/ --format yaml -m 'move to the new database'`,
-  flags: {
-    bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
-    'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
-    format: {
-      type: 'string',
-      value: 'FORMAT',
-      about: 'edit all keys of PREFIX as one document, in yaml or json',
-    },
-    ...REVEAL_FLAG,
-    ...IDENTITY_FLAG,
-    ...MESSAGE_FLAG,
-  },
+  flags: EDIT_FLAGS,
   arity: [1, 1],
   perform(invocation, { client }) {
-    const format = parseDocumentFormat('edit', invocation);
+    const format = parseDocumentFormat('edit', invocation.flags.format);
     return format === undefined ? editKey(invocation, client) : editDocument(invocation, client, format);
   },
 });
 
-async function editKey(invocation: Invocation, client: Client): Promise<number> {
+async function editKey(invocation: EditInvocation, client: Client): Promise<number> {
   const [key = ''] = invocation.args;
   const { entry, text: original, review } = await loadValue(client, key, identityOptionOf(invocation));
   const { value, mod, lease } = entry;
@@ -110,9 +114,13 @@ async function editKey(invocation: Invocation, client: Client): Promise<number> 
   });
 }
 
-async function editDocument(invocation: Invocation, client: Client, format: DocumentFormat): Promise<number> {
+async function editDocument(
+  invocation: EditInvocation,
+  client: Client,
+  format: DocumentFormat,
+): Promise<number> {
   const { args, flags } = invocation;
-  for (const name of ['bytes', 'keep-lease'])
+  for (const name of ['bytes', 'keep-lease'] as const)
     if (flags[name]) throw new UsageError(`edit: --${name} and --format are mutually exclusive`);
   const options = { format, reveal: flags.reveal === true, ...identityOptionOf(invocation) };
   const document = await readDocument(client, args[0] ?? '', options);

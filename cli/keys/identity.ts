@@ -1,22 +1,24 @@
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { readInput } from '../program/arguments.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 
 const VARIABLE = 'RAFTLINE_IDENTITY';
 
-export const IDENTITY_FLAG: Readonly<Record<string, Flag>> = {
+export const IDENTITY_FLAG = {
   identity: {
     type: 'string',
     value: 'FILE',
     about: `decrypt values with the secret keys in this age file (${VARIABLE})`,
   },
-};
+} satisfies Flags;
 
 /** The identity is the text of the file, which may be a pipe, and so can be read only once. */
-export function identityOptionOf({ flags }: Invocation): { readonly identity?: string } {
-  if (flags.identity !== undefined) return { identity: readIdentity('--identity', String(flags.identity)) };
+export function identityOptionOf({ flags }: Invocation<typeof IDENTITY_FLAG>): {
+  readonly identity?: string;
+} {
+  if (flags.identity !== undefined) return { identity: readIdentity('--identity', flags.identity) };
   const file = process.env[VARIABLE];
   return file ? { identity: readIdentity(VARIABLE, file) } : {};
 }

@@ -49,7 +49,7 @@ const STALE_FLAG = {
   about: 'read local state, which works without a leader but may be stale',
 } as const;
 
-function readMode(isStale: unknown): string | undefined {
+function readMode(isStale: boolean | undefined): string | undefined {
   return isStale ? 'stale' : undefined;
 }
 
@@ -88,7 +88,7 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
       throw new UsageError('get: --json and --default are mutually exclusive');
     const { identity } = identityOptionOf(invocation);
     const printsReply = context.isJson && rev === undefined && identity === undefined;
-    const stored: Entry = await (typeof rev === 'number'
+    const stored: Entry = await (rev !== undefined
       ? client.getAt(key, rev, signal && { signal })
       : sendRequest({ ...context, isJson: printsReply }, 'get', { key, read: readMode(stale) }));
     const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
@@ -105,8 +105,8 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     if (json) return 0;
     if (identity === undefined && !invocation.flags.quiet)
       findingPrinter('get')(findingsOfKey(key, entry.value));
-    if (bytes) await write(decodeBinaryValue(String(value)));
-    else await (raw ? write(String(value)) : print(String(value)));
+    if (bytes) await write(decodeBinaryValue(value));
+    else await (raw ? write(value) : print(value));
     return 0;
   },
 });
@@ -176,7 +176,7 @@ With --ttl, the key expires after that time unless it is set again.
   async perform(invocation, context) {
     const [key = '', arg] = invocation.args;
     const { 'if-mod': mod, 'if-absent': absent, 'if-changed': ifChanged, ttl, json } = invocation.flags;
-    const lease = parseLeaseFlag(invocation);
+    const lease = parseLeaseFlag(invocation.flags.lease);
     if ([mod !== undefined, absent, ifChanged].filter(Boolean).length > 1)
       throw new UsageError('set: --if-changed, --if-mod and --if-absent are mutually exclusive');
     if (ttl !== undefined && lease !== undefined)
@@ -213,9 +213,7 @@ With --ttl, the key expires after that time unless it is set again.
     const replaced = mayHoldCiphertext(value)
       ? await context.client.get(key).catch(() => undefined)
       : undefined;
-    const written = await (typeof ttl === 'number'
-      ? writeWithTtl(context.client, ttl, write)
-      : write({ lease }));
+    const written = await (ttl !== undefined ? writeWithTtl(context.client, ttl, write) : write({ lease }));
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
     findingPrinter('set')(await reviewRequest(context.client, 'set', { key, value }, replaced?.value));
@@ -490,11 +488,11 @@ function parseTxn(text: string): Readonly<Record<string, unknown>> {
   return fields;
 }
 
-function parseLeaseFlag({ flags: { lease } }: Invocation): LeaseId | undefined {
+function parseLeaseFlag(lease: string | undefined): LeaseId | undefined {
   if (lease === undefined) return undefined;
-  const id = parseLeaseId(String(lease).replace(/^\+?0*(?=\d)/, ''));
+  const id = parseLeaseId(lease.replace(/^\+?0*(?=\d)/, ''));
   if (id !== undefined) return id;
   throw new UsageError(
-    `set: --lease must be a non-zero 64-bit integer, not ${JSON.stringify(escapeInvisible(String(lease)))}`,
+    `set: --lease must be a non-zero 64-bit integer, not ${JSON.stringify(escapeInvisible(lease))}`,
   );
 }

@@ -48,7 +48,7 @@ are never touched. If an application keeps writing the old names, those keys are
     const [from = '', to = ''] = invocation.args;
     checkNames(from, to);
     const mover = new KeyMover(client, from, to, flags.overwrite === true);
-    const progress = new ProgressReporter(flags.progress === true);
+    const progress = new ProgressReporter(flags.progress);
     const { keys, taken } = await mover.scan();
     if (keys === 0) {
       const suffix = endsWithName(from) ? ', and none below it' : '…';

@@ -25,12 +25,12 @@ import {
   printNote,
   sendRequest,
 } from '../program/command-context.ts';
-import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, namesOf, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { containsName, keyPrefix } from './prefix.ts';
 
-const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
+const SETTING_FLAGS = {
   'keep-versions': {
     type: 'string',
     value: 'N',
@@ -76,7 +76,9 @@ const SETTING_FLAGS: Readonly<Record<string, Flag>> = {
     isRepeatable: true,
     about: 'promote never overwrites the keys that match these globs; the word none clears the list',
   },
-};
+} satisfies Flags;
+
+type SettingFlag = keyof typeof SETTING_FLAGS;
 
 const PURGE_NOTE =
   'policy purge: this does not erase the values. The current ones stay, and the recent history shows old ones, also in new backups, until later writes or a "compact" request displace them. Earlier backups and the files of the nodes may keep them, so replace a secret that has leaked';
@@ -256,9 +258,9 @@ async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client:
   return (await client.policies()).some(policy => policy.prefix === prefix) ? prefix : keyPrefix(prefix);
 }
 
-function parseSettings(invocation: Invocation): PolicyChange {
+function parseSettings(invocation: Invocation<typeof SETTING_FLAGS>): PolicyChange {
   const { args, flags } = invocation;
-  const names = Object.keys(SETTING_FLAGS);
+  const names = namesOf(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
     throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
   const { 'keep-versions': count, recipient, schema } = flags;
@@ -267,22 +269,20 @@ function parseSettings(invocation: Invocation): PolicyChange {
   const globs = (name: 'sensitive' | 'encrypt' | 'pinned') =>
     flags[name] !== undefined && {
       [name]:
-        flags[name] === 'none'
-          ? null
-          : parsePatterns(`policy set: --${name}`, String(flags[name]), args.slice(1)),
+        flags[name] === 'none' ? null : parsePatterns(`policy set: --${name}`, flags[name], args.slice(1)),
     };
   return {
     ...(partial !== undefined && { partial }),
     ...(keepLeased !== undefined && { keepLeased }),
     ...(schema !== undefined && {
-      schema: schema === 'none' ? null : readSchema(invocation, String(schema)),
+      schema: schema === 'none' ? null : readSchema(invocation, schema),
     }),
-    ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(String(count)) }),
+    ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(count) }),
     ...globs('sensitive'),
     ...globs('encrypt'),
     ...globs('pinned'),
     ...(recipient !== undefined && {
-      recipients: recipient === 'none' ? null : parseRecipients(String(recipient)),
+      recipients: recipient === 'none' ? null : parseRecipients(recipient),
     }),
   };
 }
@@ -298,7 +298,11 @@ function parseRecipients(text: string): string[] {
 }
 
 /** The setting that two opposite flags choose; undefined if neither is given. */
-function parseSwitch({ flags }: Invocation, on: string, off: string): boolean | undefined {
+function parseSwitch(
+  { flags }: Invocation<typeof SETTING_FLAGS>,
+  on: SettingFlag,
+  off: SettingFlag,
+): boolean | undefined {
   if (flags[on] && flags[off]) throw new UsageError(`policy set: give either --${on} or --${off}`);
   return flags[on] || flags[off] ? Boolean(flags[on]) : undefined;
 }
@@ -331,7 +335,7 @@ function parseVersionCount(text: string): number {
   );
 }
 
-function rejectSettings({ args: [subcommand], flags }: Invocation): void {
-  const name = Object.keys(SETTING_FLAGS).find(name => flags[name] !== undefined);
+function rejectSettings({ args: [subcommand], flags }: Invocation<typeof SETTING_FLAGS>): void {
+  const name = namesOf(SETTING_FLAGS).find(name => flags[name] !== undefined);
   if (name !== undefined) throw new UsageError(`policy ${subcommand}: --${name} applies only to policy set`);
 }

@@ -9,10 +9,11 @@ import {
   printNote,
   reportNoResult,
 } from '../program/command-context.ts';
-import { type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
+import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
-import { IDENTITY_FLAG, identityOptionOf } from './identity.ts';
+import { identityOptionOf } from './identity.ts';
+import { SECRETS_FLAGS, type SecretsInvocation } from './secrets-flags.ts';
 
 export const secrets = commandGroup(
   {
@@ -47,17 +48,7 @@ readable with the old key.
   raftline secrets decrypt /production/db/password --identity production.key
   raftline secrets rotate --file raftline.yaml --identity old.key
   raftline secrets rotate /production/ --identity old.key`,
-    flags: {
-      file: {
-        type: 'string',
-        value: 'FILE',
-        about: 'the file that lists the layers (default for encrypt and decrypt: raftline.yaml)',
-      },
-      write: { type: 'boolean', about: "with encrypt: put the token into the layer's file" },
-      ...IDENTITY_FLAG,
-      ...MESSAGE_FLAG,
-      json: { type: 'boolean', about: 'print the result as a JSON object' },
-    },
+    flags: SECRETS_FLAGS,
     arity: [1, 2],
     surplusArgumentError: 'unexpected argument; a secret is read only from the prompt or standard input',
     contactsNode: ({ args, flags }) => args[0] === 'rotate' && flags.file === undefined,
@@ -86,7 +77,7 @@ async function keygen({ args: [, file], flags }: Invocation): Promise<number> {
   return 0;
 }
 
-async function rotate(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
+async function rotate(invocation: SecretsInvocation, { client, signal }: CommandContext): Promise<number> {
   const [, name] = invocation.args;
   if (name === undefined) throw new UsageError('secrets rotate: missing argument PREFIX, or --file');
   const { json, message = 'encrypted for the current recipients' } = invocation.flags;
@@ -98,7 +89,7 @@ async function rotate(invocation: Invocation, { client, signal }: CommandContext
       invocation,
       `secrets rotate: no policy encrypts a key under ${quoteIfNeeded(name)}`,
     );
-  const { rev } = await plan.apply({ message: String(message), ...options });
+  const { rev } = await plan.apply({ message, ...options });
   if (json) await print(JSON.stringify({ rev, encrypted: plan.count }));
   await printConfirmation(invocation, `${formatCount(plan.count, 'key')} encrypted in revision ${rev}`);
   printNote(

@@ -18,8 +18,7 @@ import { describeSystemError, isSystemError } from '../../src/files/system-error
 import type { SnapshotHeader } from '../../src/ports/storage.ts';
 import type { Vote } from '../../src/raft/log.ts';
 import { parseJson } from '../../src/wire/json.ts';
-import type { Command, Invocation } from '../program/command-spec.ts';
-import { UsageError } from '../program/command-spec.ts';
+import { defineCommand, UsageError } from '../program/command-spec.ts';
 import { exitOnOutputError, printError } from '../program/output.ts';
 
 const FLUSH_THRESHOLD_CHARS = 65_536;
@@ -251,7 +250,7 @@ async function newestSnapshotHeader({ snapshots }: DataDirectory): Promise<Snaps
   return undefined;
 }
 
-export const log: Command = {
+export const log = defineCommand({
   name: 'log',
   about: "prints a node's log, terms and commit points, running or stopped",
   usage: 'log --data DIR [--from N] [--json]',
@@ -271,13 +270,12 @@ term]} where the log restarts after a snapshot from another node.
     json: { type: 'boolean', about: 'print the JSON text of each record' },
   },
   arity: [0, 0],
-  async run({ flags }: Invocation): Promise<number> {
+  async run({ flags }) {
     exitOnOutputError();
     const { data, from, json = false } = flags;
-    if (typeof data !== 'string' || data === '')
-      throw new UsageError('log: missing option --data: give the data directory of a node');
+    if (!data) throw new UsageError('log: missing option --data: give the data directory of a node');
     try {
-      return await printLog(data, from === undefined ? undefined : Number(from), json === true);
+      return await printLog(data, from, json);
     } catch (error) {
       printError(
         `log: ${isSystemError(error) ? describeSystemError(error, data) : (error as Error).message}`,
@@ -285,4 +283,4 @@ term]} where the log restarts after a snapshot from another node.
       return error instanceof DataDirectoryError ? 1 : 2;
     }
   },
-};
+});

@@ -2,10 +2,10 @@ import { Security } from '../../src/net/security.ts';
 import type { TlsOptions } from '../../src/net/tls.ts';
 import { type Address, formatAddress, isLoopback } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import type { Flag, Invocation } from '../program/command-spec.ts';
+import type { Flags, FlagValues, Invocation } from '../program/command-spec.ts';
 
 /** Authentication of nodes, and encryption of connections. */
-export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
+export const SECURITY_FLAGS = {
   'tls-cert': {
     type: 'string',
     value: 'FILE',
@@ -27,7 +27,7 @@ export const SECURITY_FLAGS: Readonly<Record<string, Flag>> = {
     about: 'a shared secret with which nodes authenticate each other; ignored once TLS is mandatory',
   },
   insecure: { type: 'boolean', about: 'let other machines connect without a certificate or secret' },
-};
+} satisfies Flags;
 
 export function rejectOption(message: string): never {
   rejectRequest('BAD_REQUEST', message);
@@ -43,10 +43,13 @@ interface ListenConfig {
  * Loads the certificates and the secret. Throws BAD_REQUEST if they are unusable, if an option would have no effect, or
  * if the node is exposed to other machines without peer authentication.
  */
-export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: ListenConfig): Security {
+export function readSecurity(
+  { flags }: Invocation<typeof SECURITY_FLAGS>,
+  { id, listen, hasPeers }: ListenConfig,
+): Security {
   const isInsecure = flags.insecure === true;
   const tls = readTls(flags);
-  const secretFile = flags['secret-file'] === undefined ? undefined : String(flags['secret-file']);
+  const secretFile = flags['secret-file'];
   if (secretFile !== undefined && !hasPeers)
     rejectOption('--secret-file has no effect at this stage, which runs a single node: remove it');
   if (isInsecure && tls?.clientAuth) rejectOption('--insecure and --tls-client-auth are mutually exclusive');
@@ -60,10 +63,10 @@ export function readSecurity({ flags }: Invocation, { id, listen, hasPeers }: Li
   });
 }
 
-function readTls(flags: Invocation['flags']): TlsOptions | undefined {
+function readTls(flags: FlagValues<typeof SECURITY_FLAGS>): TlsOptions | undefined {
   const names = ['tls-cert', 'tls-key', 'tls-ca'] as const;
   const [cert, key, ca] = names.map(name => flags[name]);
-  const dependentFlags = ['tls-client-auth', 'tls-optional'].filter(name => flags[name]);
+  const dependentFlags = (['tls-client-auth', 'tls-optional'] as const).filter(name => flags[name]);
   if (cert === undefined && key === undefined && ca === undefined && dependentFlags.length === 0)
     return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
@@ -73,9 +76,9 @@ function readTls(flags: Invocation['flags']): TlsOptions | undefined {
     );
   }
   return {
-    cert: String(cert),
-    key: String(key),
-    ca: String(ca),
+    cert,
+    key,
+    ca,
     clientAuth: flags['tls-client-auth'] === true,
     isOptional: flags['tls-optional'] === true,
   };

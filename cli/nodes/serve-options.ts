@@ -31,14 +31,14 @@ import { RaftlineError } from '../../src/wire/errors.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../src/wire/limits.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../stages/stages.ts';
-import type { Flag, Invocation } from '../program/command-spec.ts';
+import { type Flags, type Invocation, namesOf } from '../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';
 import { readSecurity, rejectOption, SECURITY_FLAGS } from './security-options.ts';
 
 const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
 
 /** These must be the same on every node. */
-const TIMING_FLAGS: Readonly<Record<string, Flag>> = {
+const TIMING_FLAGS = {
   tick: { type: 'milliseconds', about: `tick interval in milliseconds, from stage 5 (default: ${tick})` },
   heartbeat: {
     type: 'milliseconds',
@@ -48,14 +48,14 @@ const TIMING_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'milliseconds',
     about: `election timeout in milliseconds, randomised to between 1 and 2 times this value; use at least four round trips (default: ${electionTicks * tick})`,
   },
-};
+} satisfies Flags;
 
-export function readTiming({ flags }: Invocation): Timing | undefined {
-  const names = Object.keys(TIMING_FLAGS).filter(name => flags[name] !== undefined);
+export function readTiming({ flags }: ServeInvocation): Timing | undefined {
+  const names = namesOf(TIMING_FLAGS).filter(name => flags[name] !== undefined);
   if (names.length === 0) return undefined;
-  const tickMs = Number(flags.tick ?? tick);
-  const toTicks = (name: string, defaultTicks: number) =>
-    Math.max(1, Math.round(Number(flags[name] ?? defaultTicks * tick) / tickMs));
+  const tickMs = flags.tick ?? tick;
+  const toTicks = (name: keyof typeof TIMING_FLAGS, defaultTicks: number) =>
+    Math.max(1, Math.round((flags[name] ?? defaultTicks * tick) / tickMs));
   const timing = {
     tick: tickMs,
     heartbeatTicks: toTicks('heartbeat', heartbeatTicks),
@@ -81,7 +81,7 @@ function assertDistinctAddresses(addresses: Readonly<Record<string, Address | un
   }
 }
 
-const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
+const COMPACTION_FLAGS = {
   'compact-entries': {
     type: 'integer',
     value: 'N',
@@ -111,9 +111,9 @@ const COMPACTION_FLAGS: Readonly<Record<string, Flag>> = {
     about: `size at which a new log file is started; compaction deletes only whole files (default: ${DEFAULT_SEGMENT_BYTES})`,
     min: 4_096,
   },
-};
+} satisfies Flags;
 
-function readLimits({ flags }: Invocation): CompactionLimits | undefined {
+function readLimits({ flags }: ServeInvocation): CompactionLimits | undefined {
   const {
     'compact-entries': entries,
     'compact-bytes': bytes,
@@ -122,17 +122,17 @@ function readLimits({ flags }: Invocation): CompactionLimits | undefined {
   } = flags;
   if ([entries, bytes, catchUp, tail].every(value => value === undefined)) return undefined;
   return {
-    entries: Number(entries ?? DEFAULT_COMPACTION_LIMITS.entries),
-    ...(bytes !== undefined && { bytes: Number(bytes) }),
-    ...(catchUp !== undefined && { catchUp: Number(catchUp) }),
-    ...(tail !== undefined && { tail: Number(tail) }),
+    entries: entries ?? DEFAULT_COMPACTION_LIMITS.entries,
+    ...(bytes !== undefined && { bytes }),
+    ...(catchUp !== undefined && { catchUp }),
+    ...(tail !== undefined && { tail }),
   };
 }
 
 const { revisions, characters } = DEFAULT_HISTORY;
 
 /** How much history a node keeps for watches. */
-const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
+const HISTORY_FLAGS = {
   'history-revisions': {
     type: 'integer',
     value: 'N',
@@ -150,23 +150,23 @@ const HISTORY_FLAGS: Readonly<Record<string, Flag>> = {
     about: `maximum size of the history, in characters of keys and values (default: ${characters})`,
     min: 1,
   },
-};
+} satisfies Flags;
 
-export function readHistory({ flags }: Invocation): HistoryBounds | undefined {
+export function readHistory({ flags }: ServeInvocation): HistoryBounds | undefined {
   const { 'history-revisions': maxRevisions, 'history-time': time, 'history-size': size } = flags;
   if (maxRevisions === undefined && size === undefined && time === undefined) return undefined;
   return {
-    revisions: Number(maxRevisions ?? revisions),
-    characters: Number(size ?? characters),
-    ...(time !== undefined && { time: Number(time) }),
+    revisions: maxRevisions ?? revisions,
+    characters: size ?? characters,
+    ...(time !== undefined && { time }),
     // With `--etcd` and no explicit limit, the node keeps additional history while it has spare memory.
-    ...(flags.etcd !== undefined && (maxRevisions ?? size) === undefined && { extendedTime: Number(time) }),
+    ...(flags.etcd !== undefined && (maxRevisions ?? size) === undefined && { extendedTime: time }),
   };
 }
 
 const lastStage = STAGES.at(-1)?.number ?? 0;
 
-export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
+export const SERVE_FLAGS = {
   config: {
     type: 'string',
     value: 'FILE',
@@ -250,44 +250,48 @@ export const SERVE_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'boolean',
     about: 'stop when standard input ends, so that the node exits with the process that started it',
   },
-};
+} satisfies Flags;
 
-export function readLogFormat({ flags }: Invocation): LogFormat {
+export type ServeInvocation = Invocation<typeof SERVE_FLAGS>;
+
+export function readLogFormat({ flags }: ServeInvocation): LogFormat {
   const name = flags['log-format'] ?? 'text';
   const format = LOG_FORMATS.find(candidate => candidate === name);
   if (format !== undefined) return format;
   rejectOption(`--log-format ${name}: unknown format; use ${LOG_FORMATS.join(' or ')}`);
 }
 
-export function readStage({ flags }: Invocation): Stage {
-  const number = flags.stage === undefined ? lastStage : Number(flags.stage);
+export function readStage({ flags }: ServeInvocation): Stage {
+  const number = flags.stage ?? lastStage;
   const stage = STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
   const stageNumbers = STAGES.map(candidate => candidate.number).join(', ');
   rejectOption(`--stage ${flags.stage}: unknown stage; the stages are ${stageNumbers}`);
 }
 
-function parseFlag<T>(flags: Invocation['flags'], name: string, read: (value: string) => T): T | undefined {
+function parseFlag<Name extends keyof typeof SERVE_FLAGS, T>(
+  flags: Partial<Record<NoInfer<Name>, string>>,
+  name: Name,
+  read: (value: string) => T,
+): T | undefined {
   try {
-    return flags[name] === undefined ? undefined : read(String(flags[name]));
+    return flags[name] === undefined ? undefined : read(flags[name]);
   } catch (error) {
     if (error instanceof RaftlineError) rejectOption(`--${name}: ${error.message}`);
     throw error;
   }
 }
 
-export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
+export function readOptions(invocation: ServeInvocation, stage: Stage): NodeOptions {
   const { flags } = invocation;
-  const flagText = (name: string) => (flags[name] === undefined ? undefined : String(flags[name]));
   const nodes = parseFlag(flags, 'nodes', parseNodes);
-  const id = readId(flagText('id'), nodes);
+  const id = readId(flags.id, nodes);
   const ownAddress = nodes?.find(node => node.id === id)?.address ?? '127.0.0.1:7001';
   const listen = parseFlag(flags, 'listen', parseAddress) ?? parseAddress(ownAddress);
   const peerProxy = parseFlag(flags, 'peer-proxy', readProxy);
-  if (flags.temporary === true && flagText('data') !== undefined)
+  if (flags.temporary && flags.data !== undefined)
     rejectOption('--data and --temporary are mutually exclusive');
-  const data =
-    flags.temporary === true ? joinPath(tmpdir(), `raftline-temporary-${randomUUID()}`) : flagText('data');
+  const data = flags.temporary ? joinPath(tmpdir(), `raftline-temporary-${randomUUID()}`) : flags.data;
   const timing = readTiming(invocation);
   const envTransport = process.env.RAFTLINE_TRANSPORT || undefined;
   const transport =
@@ -328,10 +332,10 @@ export function readOptions(invocation: Invocation, stage: Stage): NodeOptions {
     ...(peerProxy && { peerProxy }),
     ...(timing && { timing }),
     ...(limits && { limits }),
-    ...(flags['segment-bytes'] !== undefined && { segmentBytes: Number(flags['segment-bytes']) }),
+    ...(flags['segment-bytes'] !== undefined && { segmentBytes: flags['segment-bytes'] }),
     ...(history && { history }),
-    ...(flags['token-ttl'] !== undefined && { tokenTtlMs: Number(flags['token-ttl']) }),
-    ...(flags['hold-level'] === true && { holdsLevel: true }),
+    ...(flags['token-ttl'] !== undefined && { tokenTtlMs: flags['token-ttl'] }),
+    ...(flags['hold-level'] && { holdsLevel: true }),
     ...(data && stage.number >= FIRST_STAGE_WITH_DATA && { data }),
   };
 }
@@ -344,7 +348,7 @@ export type ClusterBootstrap = (
 ) => Promise<void>;
 
 export async function readClusterBootstrap(
-  { flags }: Invocation,
+  { flags }: ServeInvocation,
   stage: Stage,
   { data, nodes, security, peerProxy: proxy }: NodeOptions,
 ): Promise<ClusterBootstrap | undefined> {
@@ -359,7 +363,8 @@ export async function readClusterBootstrap(
   if (temporary && stage.number < OPS.init.stage)
     rejectOption(`--temporary needs stage ${OPS.init.stage} or later; this is ${stage.number}`);
   if (temporary) return self => bootstrapSingleNode(self, security);
-  if (join === undefined && discovery === undefined) return undefined;
+  const target = join ?? discovery;
+  if (target === undefined) return undefined;
   const minStage = OPS['add-learner'].stage;
   if (stage.number < minStage || data === undefined) {
     rejectOption(`${names[0]}: members are fixed before stage ${minStage}; this is ${stage.number}`);
@@ -367,7 +372,7 @@ export async function readClusterBootstrap(
   const { advertisedAddress, joinCluster } = await import('../cluster/join.ts');
   const advertised = parseFlag(flags, 'advertise', parseAddress);
   if (join !== undefined) {
-    const seeds = String(join);
+    const seeds = join;
     return async (node, log, signal) => {
       const self = await advertisedAddress(advertised, { self: node, seeds, log, signal });
       const cluster = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity()?.cluster;
@@ -376,7 +381,7 @@ export async function readClusterBootstrap(
   }
   if (size === undefined) rejectOption('missing option --size: give the number of initial voters');
   const { formCluster, parseDiscoveryTarget } = await import('../cluster/discovery.ts');
-  const discoveryTarget = parseDiscoveryTarget(String(discovery));
+  const discoveryTarget = parseDiscoveryTarget(target);
   return async (node, log, signal) => {
     const self = await advertisedAddress(advertised, {
       self: node,
@@ -384,7 +389,7 @@ export async function readClusterBootstrap(
       log,
       signal,
     });
-    await formCluster({ discoveryTarget, size: Number(size), self, data, log, signal, security, proxy });
+    await formCluster({ discoveryTarget, size, self, data, log, signal, security, proxy });
   };
 }
 

@@ -20,7 +20,7 @@ import { formatAddress, isLoopback } from '../../src/wire/address.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, type Stage } from '../../stages/stages.ts';
-import type { Command } from '../program/command-spec.ts';
+import { defineCommand } from '../program/command-spec.ts';
 import { endWithNpm } from '../program/npm.ts';
 import { formatCount, ignoreWriteErrors, printError } from '../program/output.ts';
 import { NodeLog } from './node-log.ts';
@@ -43,7 +43,7 @@ const STOP_DURING_START_TIMEOUT_MS = 2_000;
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 
 /** `raftline serve`: runs one node in this process until it has to stop. */
-export const serve: Command = {
+export const serve = defineCommand({
   name: 'serve',
   about: 'runs one node',
   usage:
@@ -82,7 +82,7 @@ Each option can also be set by an environment variable, such as RAFTLINE_ELECTIO
     try {
       const stage = readStage(invocation);
       const options = readOptions(invocation, stage);
-      if (invocation.flags.temporary === true) removeOnExit(options.data);
+      if (invocation.flags.temporary) removeOnExit(options.data);
       log = new NodeLog(options.id, readLogFormat(invocation));
       for (const message of invocation.notices) log.write({ event: 'attention', level: 'warn', message });
       try {
@@ -104,7 +104,7 @@ Each option can also be set by an environment variable, such as RAFTLINE_ELECTIO
       log?.close();
     }
   },
-};
+});
 
 /**
  * Removes a directory when this process exits, unless it is killed by SIGKILL. On Windows, the directory remains if the

@@ -3,8 +3,9 @@ import { join } from 'node:path';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { parseInvocation, readInput } from '../program/arguments.ts';
-import { type Command, type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Command, type FlagValue, UsageError } from '../program/command-spec.ts';
 import { readConfig } from './config-file.ts';
+import type { ServeInvocation } from './serve-options.ts';
 
 interface Setting {
   readonly value: string;
@@ -17,7 +18,7 @@ interface Setting {
 type SettingSource = ReadonlyMap<string, Setting>;
 
 /** The flags from all sources. */
-interface ResolvedInvocation extends Invocation {
+interface ResolvedInvocation extends ServeInvocation {
   /** Configuration warnings for the operator, as complete sentences. */
   readonly notices: readonly string[];
 }
@@ -37,13 +38,13 @@ export function envVariableFor(flag: string): string {
  */
 export function withSettings(
   command: Command,
-  invocation: Invocation,
+  invocation: ServeInvocation,
   env: NodeJS.ProcessEnv = process.env,
 ): ResolvedInvocation {
   const fromEnvironment = readEnvSettings(command, env);
   const path = invocation.flags.config ?? fromEnvironment.get('config')?.value;
-  const sources = [fromEnvironment, ...(path === undefined ? [] : [readFileSettings(command, String(path))])];
-  const flags = { ...invocation.flags };
+  const sources = [fromEnvironment, ...(path === undefined ? [] : [readFileSettings(command, path)])];
+  const flags: Record<string, FlagValue | undefined> = { ...invocation.flags };
   const notices: string[] = [];
   for (const source of sources) {
     const hasBootstrapFlag = BOOTSTRAP_FLAGS.some(name => flags[name] !== undefined);
@@ -80,7 +81,7 @@ const BOOLEAN_WORDS: ReadonlyMap<string, boolean> = new Map([
   ...['false', 'no', 'off', '0'].map(word => [word, false] as const),
 ]);
 
-function parseSetting(command: Command, flag: string, { value, name }: Setting): Invocation['flags'][string] {
+function parseSetting(command: Command, flag: string, { value, name }: Setting): FlagValue | undefined {
   if (command.flags[flag]?.type === 'boolean') {
     const isOn = BOOLEAN_WORDS.get(value.toLowerCase());
     if (isOn !== undefined) return isOn;

@@ -4,7 +4,15 @@ import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { currentDate } from './clock.ts';
-import { type Command, type Flag, type Invocation, UsageError } from './command-spec.ts';
+import {
+  type Command,
+  type Flag,
+  type Flags,
+  type FlagValue,
+  type FlagValues,
+  type Invocation,
+  UsageError,
+} from './command-spec.ts';
 import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from './times.ts';
 
 /**
@@ -14,7 +22,10 @@ import { formatLocalTime, MS_PER_UNIT, parseSeconds, parseTime, TIME_RULE } from
  * `--json`. Values must be stored verbatim, so positional arguments are separated here and minimist gets only
  * `--name=value` (see docs/design/dependencies.md).
  */
-export function parseInvocation(command: Command, args: readonly string[]): Invocation {
+export function parseInvocation<Declared extends Flags>(
+  command: Command<Declared>,
+  args: readonly string[],
+): Invocation<Declared> {
   const separatorIndex = args.indexOf('--');
   const before = separatorIndex === -1 ? args : args.slice(0, separatorIndex);
   const after = separatorIndex === -1 ? [] : args.slice(separatorIndex + 1);
@@ -47,7 +58,7 @@ export function parseInvocation(command: Command, args: readonly string[]): Invo
   checkArity(command, positionals);
   return {
     args: positionals,
-    flags: parseFlags(command, flags),
+    flags: parseFlags(command, flags) as Invocation<Declared>['flags'],
     childArgv: command.takesCommand ? after : [],
   };
 }
@@ -137,13 +148,13 @@ function nameMissingArgument({ usage }: Command, index: number): string {
   return /^[A-Z]/.test(placeholder) ? `argument ${placeholder}` : 'argument';
 }
 
-function parseFlags(command: Command, flagArgs: string[]): Invocation['flags'] {
+function parseFlags(command: Command, flagArgs: string[]): FlagValues<Flags> {
   const names = Object.keys(command.flags);
   const parsed: Record<string, unknown> = minimist(flagArgs, {
     boolean: names.filter(name => command.flags[name]?.type === 'boolean'),
     string: names.filter(name => command.flags[name]?.type !== 'boolean'),
   });
-  const flags: Record<string, string | number | boolean | undefined> = {};
+  const flags: Record<string, FlagValue> = {};
   for (const [name, flag] of Object.entries(command.flags)) {
     const value = flag.isRepeatable && Array.isArray(parsed[name]) ? parsed[name].join(',') : parsed[name];
     if (Array.isArray(value)) {

@@ -6,7 +6,14 @@ import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import type { OpName } from '../../src/wire/ops.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { CLIENT_FLAGS, type Command, type Invocation, UsageError } from './command-spec.ts';
+import {
+  CLIENT_FLAGS,
+  type Command,
+  type CommonFlags,
+  type Flags,
+  type Invocation,
+  UsageError,
+} from './command-spec.ts';
 import { defaultAddresses } from './lab-addresses.ts';
 import { endWithNpm } from './npm.ts';
 import { exitOnOutputError, print, printError } from './output.ts';
@@ -26,7 +33,7 @@ export interface CommandContext {
 type RequestContext = Pick<CommandContext, 'client'> & Partial<Pick<CommandContext, 'signal' | 'isJson'>>;
 
 /** A command that sends requests to a node. At the prompt, all commands share one client. */
-export interface ClientCommand extends Command {
+export interface ClientCommand<Declared extends Flags = Flags> extends Command<Declared> {
   /**
    * Set if the command opens a session, so that writes are retried safely after a lost reply. Commands with a single
    * write open no session, because opening one costs as much as the write itself.
@@ -37,18 +44,23 @@ export interface ClientCommand extends Command {
    * addresses in order.
    */
   readonly staysConnected?: true;
-  perform(invocation: Invocation, context: CommandContext): Promise<number>;
+  perform(invocation: Invocation<Declared>, context: CommandContext): Promise<number>;
 }
 
 /** By default, a command takes no arguments and only the common options. */
-type CommandSpec = Omit<ClientCommand, 'run' | 'flags' | 'arity'> & Partial<Pick<Command, 'flags' | 'arity'>>;
+type CommandSpec<Declared extends Flags> = Omit<ClientCommand<Declared>, 'run' | 'flags' | 'arity'> & {
+  readonly flags?: Declared;
+  readonly arity?: Command['arity'];
+};
 
-export function clientCommand(command: CommandSpec): ClientCommand {
+export function clientCommand<Declared extends Flags = CommonFlags>(
+  command: CommandSpec<Declared>,
+): ClientCommand<Declared> {
   return {
     arity: [0, 0],
     ...command,
     // The command's own flags come first in help, and take precedence over common flags of the same name.
-    flags: { ...command.flags, ...CLIENT_FLAGS, ...command.flags },
+    flags: { ...command.flags, ...CLIENT_FLAGS, ...command.flags } as Declared & CommonFlags,
     async run(invocation) {
       exitOnOutputError();
       endWithNpm();
@@ -83,9 +95,12 @@ export function targetsOf(invocation: Invocation): Targets {
 }
 
 /** Creates a client that fails fast instead of waiting for nodes to come back, because a user is waiting. */
-export function clientFor(invocation: Invocation, command: Partial<ClientCommand> = {}): Client {
+export function clientFor(
+  invocation: Invocation,
+  command: Pick<ClientCommand, 'hasSession' | 'staysConnected'> = {},
+): Client {
   const { timeout } = invocation.flags;
-  const timeoutOption = typeof timeout === 'number' ? { timeout } : {};
+  const timeoutOption = timeout !== undefined ? { timeout } : {};
   const session = command.hasSession === true && { ttl: SESSION_TTL_SECONDS };
   const shuffle = command.staysConnected === true;
   const options = { failFast: true, session, shuffle, ...timeoutOption };
@@ -96,7 +111,7 @@ export function clientFor(invocation: Invocation, command: Partial<ClientCommand
 function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: string) => T): T {
   const envAddress = process.env.RAFTLINE_ADDRESS || undefined;
   try {
-    return use(String(address ?? envAddress ?? defaultAddresses()));
+    return use(address ?? envAddress ?? defaultAddresses());
   } catch (error) {
     const field = error instanceof RaftlineError ? error.failure.field : undefined;
     const source = field ?? (address === undefined ? 'RAFTLINE_ADDRESS' : '--address');
@@ -187,13 +202,16 @@ export function whenAborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Handlers by subcommand name, such as `set` in `user set`. */
-export type Subcommands = Readonly<
-  Record<string, (invocation: Invocation, context: CommandContext) => Promise<number>>
+export type Subcommands<Declared extends Flags = CommonFlags> = Readonly<
+  Record<string, (invocation: Invocation<Declared>, context: CommandContext) => Promise<number>>
 >;
 
 /** A command that dispatches on its first argument. */
-export function commandGroup(command: Omit<CommandSpec, 'perform'>, subcommands: Subcommands): ClientCommand {
-  return clientCommand({
+export function commandGroup<Declared extends Flags = CommonFlags>(
+  command: Omit<CommandSpec<Declared>, 'perform'>,
+  subcommands: Subcommands<NoInfer<Declared>>,
+): ClientCommand<Declared> {
+  return clientCommand<Declared>({
     ...command,
     perform(invocation, context) {
       const [subcommand = ''] = invocation.args;

@@ -18,14 +18,41 @@ export interface Flag {
   readonly isRepeatable?: true;
 }
 
-export interface Invocation {
+/** Flags by name. Declare a constant with `satisfies Flags`, which keeps the names and types for `FlagValues`. */
+export type Flags = Readonly<Record<string, Flag>>;
+
+interface ValueByType {
+  boolean: boolean;
+  string: string;
+  integer: number;
+  duration: number;
+  milliseconds: number;
+  seconds: number;
+  time: string;
+}
+
+export type FlagValue = ValueByType[Flag['type']];
+
+/** The parsed values of the declared flags. A flag that was not given is undefined, even a boolean one. */
+export type FlagValues<Declared extends Flags> = {
+  readonly [Name in keyof Declared]?: ValueByType[Declared[Name]['type']];
+};
+
+export function namesOf<Declared extends Flags>(flags: Declared): (keyof Declared & string)[] {
+  return Object.keys(flags);
+}
+
+export type CommonFlags = typeof CLIENT_FLAGS;
+
+/** A parsed command line. A function that reads more than the common flags takes `Invocation<typeof ITS_FLAGS>`. */
+export interface Invocation<Declared extends Flags = CommonFlags> {
   readonly args: readonly string[];
-  readonly flags: Readonly<Record<string, string | number | boolean | undefined>>;
+  readonly flags: FlagValues<Declared> & FlagValues<CommonFlags>;
   /** The arguments after `--`, if the command runs a child process. Otherwise they are part of `args`. */
   readonly childArgv: readonly string[];
 }
 
-export interface Command {
+export interface Command<Declared extends Flags = Flags> {
   readonly name: string;
   /** One line for the list of commands. */
   readonly about: string;
@@ -33,7 +60,7 @@ export interface Command {
   readonly usage: string;
   /** Paragraphs and examples for its own `--help`. */
   readonly details?: string;
-  readonly flags: Readonly<Record<string, Flag>>;
+  readonly flags: Declared;
   /** The number of positional arguments. */
   readonly arity: readonly [min: number, max: number];
   /** Set if options can also come from the environment or a config file. `--flag=false` is then kept as an override. */
@@ -43,9 +70,14 @@ export interface Command {
   /** Replaces the error that quotes a surplus argument, if that argument is likely to be a secret. */
   readonly surplusArgumentError?: string;
   /** False if the invocation touches only files and so needs no login. Default: true. */
-  contactsNode?(invocation: Invocation): boolean;
+  contactsNode?(invocation: Invocation<Declared>): boolean;
   /** Resolves with the exit status (see `EXIT_STATUS_HELP`). */
-  run(invocation: Invocation): Promise<number>;
+  run(invocation: Invocation<Declared>): Promise<number>;
+}
+
+/** Infers the types of the flags that `run` receives. A command that needs a client uses `clientCommand` instead. */
+export function defineCommand<Declared extends Flags>(command: Command<Declared>): Command<Declared> {
+  return command;
 }
 
 /** Command names that users know from other tools. */
@@ -57,7 +89,7 @@ export function resolveAlias(name: string): string {
 
 export const DEFAULT_ADDRESS = '127.0.0.1:7001';
 
-export const CONNECTION_FLAGS: Readonly<Record<string, Flag>> = {
+export const CONNECTION_FLAGS = {
   address: {
     type: 'string',
     value: 'A[,B…]',
@@ -84,25 +116,30 @@ export const CONNECTION_FLAGS: Readonly<Record<string, Flag>> = {
     type: 'milliseconds',
     about: 'request timeout in milliseconds, or a duration such as 30s (default: 5000)',
   },
-};
+} satisfies Flags;
 
-export const QUIET_FLAG: Flag = { type: 'boolean', about: 'print only results and errors, no confirmations' };
+export const QUIET_FLAG = {
+  type: 'boolean',
+  about: 'print only results and errors, no confirmations',
+} satisfies Flag;
 
 /** For commands that write keys. `-m` is short for `--message`. */
-export const MESSAGE_FLAG: Readonly<Record<string, Flag>> = {
+export const MESSAGE_FLAG = {
   message: { type: 'string', value: 'TEXT', about: 'record this reason in the history (short: -m)' },
-};
+} satisfies Flags;
 
 /** The `message` field of a write, or the option of a client method. */
-export function messageOf({ flags: { message } }: Invocation): { readonly message?: string } {
-  return message === undefined ? {} : { message: String(message) };
+export function messageOf({ flags: { message } }: Invocation<typeof MESSAGE_FLAG>): {
+  readonly message?: string;
+} {
+  return message === undefined ? {} : { message };
 }
 
-export const CLIENT_FLAGS: Readonly<Record<string, Flag>> = {
+export const CLIENT_FLAGS = {
   ...CONNECTION_FLAGS,
   json: { type: 'boolean', about: 'print the raw JSON reply' },
   quiet: QUIET_FLAG,
-};
+} satisfies Flags;
 
 /** An invalid command line. The exit status is 2. */
 export class UsageError extends Error {

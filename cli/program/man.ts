@@ -1,3 +1,4 @@
+import { getOwn } from '../../src/collections/get-own.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { flagPlaceholder } from './arguments.ts';
 import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from './command-spec.ts';
@@ -53,7 +54,7 @@ function commandSection({ name, about, usage, details = '', flags }: Command): s
     ),
     ...(details === '' ? [] : formatParagraphs(details)),
     // Shared options are described only once.
-    ...formatFlags(Object.entries(flags).filter(([flag, spec]) => CLIENT_FLAGS[flag] !== spec)),
+    ...formatFlags(Object.entries(flags).filter(([flag, spec]) => getOwn<Flag>(CLIENT_FLAGS, flag) !== spec)),
   ];
 }
 

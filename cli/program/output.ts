@@ -206,7 +206,7 @@ export class ProgressReporter {
   #lastPrintedAt = monotonicNow();
   #hasPrinted = false;
 
-  constructor(isRequested: boolean) {
+  constructor(isRequested = false) {
     this.#isEnabled = isRequested || this.#isTerminal;
   }
 

@@ -8,6 +8,7 @@ import {
   CLIENT_FLAGS,
   CONNECTION_FLAGS,
   type Command,
+  type Flags,
   type Invocation,
   resolveAlias,
 } from './command-spec.ts';
@@ -108,7 +109,7 @@ function splitCommandName(args: readonly string[]): { name: string | undefined; 
   for (; index < args.length; index += 1) {
     const arg = args[index] ?? '';
     if (!arg.startsWith('-') || arg === '--') break;
-    const flag = CLIENT_FLAGS[arg.slice(2)];
+    const flag = (CLIENT_FLAGS as Flags)[arg.slice(2)];
     if (flag !== undefined && flag.type !== 'boolean') index += 1;
   }
   return { name: args[index], rest: [...args.slice(0, index), ...args.slice(index + 1)] };
@@ -141,18 +142,18 @@ async function runCommand(command: Command, args: readonly string[]): Promise<nu
 
 /** Applies the TLS options process-wide, because a command may also connect to nodes that it discovers. */
 function applyTlsFlags({ flags }: Invocation): void {
-  for (const name of ['ca', 'cert', 'key'])
-    if (flags[`tls-${name}`] !== undefined)
-      process.env[`RAFTLINE_TLS_${name.toUpperCase()}`] = String(flags[`tls-${name}`]);
-  const address = flags.address ?? process.env.RAFTLINE_ADDRESS;
-  useTlsEverywhere(/(?:raftline|grpc)s:\/\//i.test(String(address)));
+  for (const name of ['ca', 'cert', 'key'] as const) {
+    const file = flags[`tls-${name}`];
+    if (file !== undefined) process.env[`RAFTLINE_TLS_${name.toUpperCase()}`] = file;
+  }
+  const address = flags.address ?? process.env.RAFTLINE_ADDRESS ?? '';
+  useTlsEverywhere(/(?:raftline|grpc)s:\/\//i.test(address));
 }
 
 /** Whether the command line or the environment names a user to log in as. */
 function hasLoginUser(command: Command, { flags }: Invocation): boolean {
   const { RAFTLINE_USER, RAFTLINE_ADDRESS } = process.env;
-  const isUserSpecified =
-    flags.user ?? (RAFTLINE_USER || String(flags.address ?? RAFTLINE_ADDRESS).includes('@'));
+  const isUserSpecified = flags.user ?? (RAFTLINE_USER || (flags.address ?? RAFTLINE_ADDRESS)?.includes('@'));
   // Commands that do not log in, such as `certs`, may have an unrelated `--user`.
   return command.flags.user === CLIENT_FLAGS.user && Boolean(isUserSpecified);
 }

@@ -4,7 +4,7 @@ import { VERSION } from '../../src/wire/version.ts';
 import { LEASE_SUBCOMMANDS } from '../coordination/lease.ts';
 import { loadClientCommands } from '../program/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
-import { CONNECTION_FLAGS, type Command, resolveAlias } from '../program/command-spec.ts';
+import { CONNECTION_FLAGS, defineCommand, resolveAlias } from '../program/command-spec.ts';
 import { exitOnOutputError, print, reportError } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
 import { History, hasSecret } from './history.ts';
@@ -13,7 +13,7 @@ import { type Completion, Terminal } from './terminal.ts';
 
 const RAW_LINE_TIMEOUT_MS = 5_000;
 
-export const repl: Command = {
+export const repl = defineCommand({
   name: 'repl',
   about: 'opens an interactive prompt',
   usage: 'repl',
@@ -29,7 +29,7 @@ executes each line and exits with the status of the last one.
     const client = clientFor(invocation);
     const { timeout } = invocation.flags;
     const commands = await loadClientCommands();
-    const prompt = new Prompt(client, commands, typeof timeout === 'number' ? timeout : RAW_LINE_TIMEOUT_MS);
+    const prompt = new Prompt(client, commands, timeout ?? RAW_LINE_TIMEOUT_MS);
     try {
       if (process.stdin.isTTY) await runInteractive(prompt, commands);
       else await runPiped(prompt);
@@ -39,7 +39,7 @@ executes each line and exits with the status of the last one.
       await closeClient(client, 'repl');
     }
   },
-};
+});
 
 async function runPiped(prompt: Prompt): Promise<void> {
   for await (const line of textLines(process.stdin, 'standard input')) {

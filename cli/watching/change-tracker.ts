@@ -38,10 +38,10 @@ export type SettlePolicy = (changes: readonly CacheChange[]) => number;
 
 /** The policy that `--settle` selects. Without the flag, `fallback` applies, which by default never waits. */
 export function settlePolicyOf(
-  { flags }: Pick<Invocation, 'flags'>,
+  { flags: { settle } }: Pick<Invocation<typeof SETTLE_FLAG>, 'flags'>,
   fallback: SettlePolicy = () => 0,
 ): SettlePolicy {
-  return flags.settle === undefined ? fallback : changes => quietPeriodMs(changes, Number(flags.settle));
+  return settle === undefined ? fallback : changes => quietPeriodMs(changes, settle);
 }
 
 /**

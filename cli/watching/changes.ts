@@ -38,7 +38,7 @@ no changes.
     const { since, from, json, quiet } = invocation.flags;
     if (since !== undefined && from !== undefined)
       throw new UsageError('changes: --since and --from are mutually exclusive');
-    const time = since === undefined ? undefined : new Date(parseTime(String(since)) as number);
+    const time = since === undefined ? undefined : new Date(parseTime(since) as number);
     const fields = { prefix, since: time?.toISOString(), from };
     const isMasked = await loadMasking(invocation, client);
     let changeCount = 0;
@@ -83,11 +83,15 @@ no changes.
   },
 });
 
-function warnIfCompacted({ before, oldest }: ChangesReply, since: Date | undefined, from: unknown): void {
+function warnIfCompacted(
+  { before, oldest }: ChangesReply,
+  since: Date | undefined,
+  from: number | undefined,
+): void {
   const isComplete =
     isInitialRevision(oldest.rev) ||
     before.rev > oldest.rev ||
-    (typeof from === 'number' && from > oldest.rev) ||
+    (from !== undefined && from > oldest.rev) ||
     (since !== undefined && oldest.time !== undefined && Date.parse(oldest.time) < since.getTime());
   if (isComplete) return;
   const time = oldest.time === undefined ? '' : `, of ${formatLocalTime(oldest.time)}`;

@@ -9,7 +9,7 @@ import { CHILD_COMMAND_HINT } from '../program/arguments.ts';
 import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../program/child-command.ts';
 import { sleep } from '../program/clock.ts';
 import { clientCommand, reportNoResult } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf, waitForBulkWrites } from './change-tracker.ts';
@@ -31,6 +31,19 @@ interface WatchedKeys {
   readonly name: string;
   readonly report: FindingPrinter;
 }
+
+const ENV_FLAGS = {
+  watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
+  ...SETTLE_FLAG,
+  splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
+  format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
+  'keep-case': { type: 'boolean', about: 'do not change the names to upper case' },
+  sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
+  ...VIEW_FLAGS,
+  json: { type: 'boolean', about: 'print the variables as one JSON object' },
+} satisfies Flags;
+
+type EnvInvocation = Invocation<typeof ENV_FLAGS>;
 
 export const env = clientCommand({
   name: 'env',
@@ -68,16 +81,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
   raftline env /common/ /production/ --cache-file /var/cache/app/env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
   raftline env /app/ --format dotenv > .env`,
-  flags: {
-    watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
-    ...SETTLE_FLAG,
-    splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
-    format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
-    'keep-case': { type: 'boolean', about: 'do not change the names to upper case' },
-    sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
-    ...VIEW_FLAGS,
-    json: { type: 'boolean', about: 'print the variables as one JSON object' },
-  },
+  flags: ENV_FLAGS,
   arity: [1, Number.POSITIVE_INFINITY],
   takesCommand: true,
   async perform(invocation, { client }) {
@@ -123,16 +127,16 @@ so that several machines do not restart at once. Without --settle, a restart wai
   },
 });
 
-function validateFlags({ flags, childArgv }: Invocation): void {
+function validateFlags({ flags, childArgv }: EnvInvocation): void {
   if (flags.watch && childArgv.length === 0)
     throw new UsageError('env: --watch needs a command to restart: put it after --');
-  for (const name of ['settle', 'splay'])
+  for (const name of ['settle', 'splay'] as const)
     if (flags[name] !== undefined && !flags.watch) throw new UsageError(`env: --${name} requires --watch`);
   if (flags.sources && (flags.format !== undefined || childArgv.length > 0))
     throw new UsageError('env: --sources cannot be combined with --format or a command');
   if (flags.format === undefined) return;
   if (flags.format !== 'shell' && flags.format !== 'dotenv')
-    throw new UsageError(`env: --format must be shell or dotenv, not ${quoteIfNeeded(String(flags.format))}`);
+    throw new UsageError(`env: --format must be shell or dotenv, not ${quoteIfNeeded(flags.format)}`);
   if (flags.json || childArgv.length > 0)
     throw new UsageError('env: --format cannot be combined with --json or a command');
 }
@@ -156,7 +160,7 @@ function isEmpty(layers: readonly Layer[]): boolean {
 async function runWithRestarts(
   keys: WatchedKeys,
   initial: Variables,
-  invocation: Invocation,
+  invocation: EnvInvocation,
 ): Promise<number> {
   // Wait for the end of a `move`. A restart halfway would leave the command with half of its variables for good,
   // since an empty prefix causes no further restart.
@@ -170,7 +174,7 @@ async function runWithRestarts(
     void child.status.then(() => exitController.abort());
     let next = variables;
     while (changedNames(variables, next).length === 0) {
-      const splayMs = currentPlatform().random() * Number(invocation.flags.splay ?? 0);
+      const splayMs = currentPlatform().random() * (invocation.flags.splay ?? 0);
       await changeTracker.waitForChange(exitController.signal, splayMs);
       if (exitController.signal.aborted) return child.waitForExit();
       next = latestVariables(keys, invocation.childArgv) ?? variables;
@@ -230,17 +234,17 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
   const onSignal = () => {
     gotSignal = true;
   };
-  for (const name of ['SIGINT', 'SIGTERM']) process.on(name, onSignal);
+  for (const name of ['SIGINT', 'SIGTERM'] as const) process.on(name, onSignal);
   await child.terminate(STOP_TIMEOUT_MS);
   // An unkillable process never reports an exit status, so limit the wait.
   const timerController = new AbortController();
   const status = await Promise.race([child.status, sleep(EXIT_STATUS_TIMEOUT_MS, timerController.signal)]);
   timerController.abort();
-  for (const name of ['SIGINT', 'SIGTERM']) process.off(name, onSignal);
+  for (const name of ['SIGINT', 'SIGTERM'] as const) process.off(name, onSignal);
   return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
 }
 
-async function printSources(sources: Environment['sources'], { flags }: Invocation): Promise<number> {
+async function printSources(sources: Environment['sources'], { flags }: EnvInvocation): Promise<number> {
   const rows = [...sources].map(([name, { prefix, key }]) => ({ name, layer: prefix, key }));
   if (flags.json)
     await print(JSON.stringify(Object.fromEntries(rows.map(({ name, ...source }) => [name, source]))));
@@ -264,7 +268,7 @@ function checkDotenvQuoting(variables: Variables): void {
     );
 }
 
-async function printVariables(variables: Variables, { flags }: Invocation): Promise<number> {
+async function printVariables(variables: Variables, { flags }: EnvInvocation): Promise<number> {
   if (flags.json) {
     await print(JSON.stringify(variables));
     return 0;

@@ -3,7 +3,7 @@ import { openView } from '../../client/config/reader.ts';
 import type { SecretFinder } from '../../client/config/view-secrets.ts';
 import type { View } from '../../client/recipes/view.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 
 export const VIEW_FLAGS = {
@@ -19,12 +19,12 @@ export const VIEW_FLAGS = {
 export function openCommandView(
   commandName: string,
   subject: string,
-  invocation: Invocation,
+  invocation: Invocation<typeof VIEW_FLAGS & { watch: Flag & { type: 'boolean' } }>,
   client: Client,
   findSecrets?: SecretFinder,
 ): View {
   const { flags } = invocation;
-  const cacheFile = flags['cache-file'] as string | undefined;
+  const cacheFile = flags['cache-file'];
   if (cacheFile === '') throw new UsageError(`${commandName}: --cache-file needs the path of a file`);
   return openView(client, {
     subject,

@@ -12,7 +12,7 @@ import {
   runUntilStopped,
   whenAborted,
 } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded, write } from '../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
@@ -23,6 +23,24 @@ import { TemplateRenderer } from './template-renderer.ts';
 
 /** Changes that follow each other within this time cause one rendering. */
 const DEBOUNCE_MS = 50;
+
+const RENDER_FLAGS = {
+  format: {
+    type: 'string',
+    value: 'FORMAT',
+    about: 'write prefixes without a template: yaml, json or properties',
+  },
+  out: { type: 'string', value: 'FILE', about: 'the file to write' },
+  watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
+  ...SETTLE_FLAG,
+  bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
+  check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
+  then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
+  ...VIEW_FLAGS,
+  json: { type: 'boolean', about: 'has no effect' },
+} satisfies Flags;
+
+type RenderInvocation = Invocation<typeof RENDER_FLAGS>;
 
 export const render = clientCommand({
   name: 'render',
@@ -68,21 +86,7 @@ permission is still an error.
   raftline render site.liquid
   raftline render site.liquid --out /etc/nginx/site.conf --watch --then 'nginx -s reload'
   raftline render ha.liquid --out ha.cfg --check 'haproxy -c -f "$RAFTLINE_FILE"'`,
-  flags: {
-    format: {
-      type: 'string',
-      value: 'FORMAT',
-      about: 'write prefixes without a template: yaml, json or properties',
-    },
-    out: { type: 'string', value: 'FILE', about: 'the file to write' },
-    watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
-    ...SETTLE_FLAG,
-    bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
-    check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
-    then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
-    ...VIEW_FLAGS,
-    json: { type: 'boolean', about: 'has no effect' },
-  },
+  flags: RENDER_FLAGS,
   arity: [1, Number.POSITIVE_INFINITY],
   async perform(invocation, context) {
     const { out, watch, check, then } = invocation.flags;
@@ -94,10 +98,7 @@ permission is still an error.
     const format = renderedFormatOf(invocation);
     const template = format === undefined ? args[0] : undefined;
     const cacheFile = flags['cache-file'];
-    if (
-      cacheFile &&
-      [template, out].some(other => other && resolve(String(other)) === resolve(String(cacheFile)))
-    )
+    if (cacheFile && [template, out].some(other => other && resolve(other) === resolve(cacheFile)))
       throw new UsageError('render: --cache-file must be another file than the template and --out');
     const subject = args.map(arg => quoteIfNeeded(arg)).join(' ');
     const prefixes = args.map(keyPrefix);
@@ -122,13 +123,18 @@ permission is still an error.
 });
 
 /** The format in which the arguments are to be written as layers; undefined if the argument is a template. */
-function renderedFormatOf({ args, flags }: Invocation): Format | undefined {
+function renderedFormatOf({ args, flags }: RenderInvocation): Format | undefined {
   // No template ends with a slash.
   if (flags.format === undefined && !args.every(arg => arg.endsWith('/'))) {
     if (args.length === 1) return undefined;
     throw new UsageError('render: give one template, or prefixes and --format yaml, json or properties');
   }
-  const name = flags.format ?? extname(String(flags.out)).slice(1).toLowerCase().replace(/^yml$/, 'yaml');
+  const name =
+    flags.format ??
+    extname(flags.out ?? '')
+      .slice(1)
+      .toLowerCase()
+      .replace(/^yml$/, 'yaml');
   const format = FORMATS.find(known => known === name);
   if (format === undefined) throw new UsageError('render: prefixes need --format yaml, json or properties');
   if (flags.bytes) throw new UsageError('render: --bytes requires a template');
@@ -145,7 +151,7 @@ interface WatchedKeys {
 
 async function renderOnce(
   renderer: Renderer,
-  invocation: Invocation,
+  invocation: RenderInvocation,
   report: FindingPrinter,
 ): Promise<number> {
   try {
@@ -162,7 +168,7 @@ async function renderOnce(
 async function renderOnChanges(
   renderer: Renderer,
   { view, changeTracker, subject, report }: WatchedKeys,
-  invocation: Invocation,
+  invocation: RenderInvocation,
   stopSignal: AbortSignal,
 ): Promise<number> {
   for (let isFirst = true; !stopSignal.aborted; isFirst = false) {
@@ -186,45 +192,48 @@ async function renderOnChanges(
 /** Writes the result to the file or to standard output, and resolves with the exit status. */
 async function writeOutput(
   { content, findings, decryptedKeys, saveCache }: Rendering,
-  invocation: Invocation,
+  invocation: RenderInvocation,
   report: FindingPrinter,
 ): Promise<number> {
   report(findings);
   const { out, check, then, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
-  const isFile = out !== undefined && (statSync(String(out), { throwIfNoEntry: false })?.isFile() ?? true);
+  const isFile = out !== undefined && (statSync(out, { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
     saveCache();
     if (out === undefined) report(standardOutputCheck()(decryptedKeys));
     if (out === undefined) await write(content);
-    else writeFileSync(String(out), content);
+    else writeFileSync(out, content);
     return 0;
   }
-  const name = quoteIfNeeded(String(out));
-  const atomicFile = stageIfChanged(String(out), content, { mayOverwrite: true });
+  const name = quoteIfNeeded(out);
+  const atomicFile = stageIfChanged(out, content, { mayOverwrite: true });
   if (atomicFile === undefined) {
     saveCache();
     if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
     return 0;
   }
-  const checkStatus = check === undefined ? 0 : await runShell(check, { RAFTLINE_FILE: atomicFile.tempPath });
-  if (checkStatus !== 0) {
-    atomicFile.discard();
-    printError(`render: ${name} was not changed: ${quoteIfNeeded(String(check))} exited with ${checkStatus}`);
-    return checkStatus;
+  if (check !== undefined) {
+    const checkStatus = await runShell(check, { RAFTLINE_FILE: atomicFile.tempPath });
+    if (checkStatus !== 0) {
+      atomicFile.discard();
+      printError(`render: ${name} was not changed: ${quoteIfNeeded(check)} exited with ${checkStatus}`);
+      return checkStatus;
+    }
   }
-  const isNew = !existsSync(String(out));
+  const isNew = !existsSync(out);
   atomicFile.commit();
-  if (isNew) report(findReadableFile(String(out), decryptedKeys));
+  if (isNew) report(findReadableFile(out, decryptedKeys));
   saveCache();
   await printConfirmation(invocation, `${name} is written`);
-  const status = then === undefined ? 0 : await runShell(then);
+  if (then === undefined) return 0;
+  const status = await runShell(then);
   if (status !== 0)
-    printError(`render: ${name} is written, but ${quoteIfNeeded(String(then))} exited with ${status}`);
+    printError(`render: ${name} is written, but ${quoteIfNeeded(then)} exited with ${status}`);
   return status;
 }
 
 /** Runs a command line, and resolves with its exit status. */
-function runShell(line: unknown, env: Readonly<Record<string, string>> = {}): Promise<number> {
-  return new ChildCommand([String(line)], { commandName: 'render', env, isShellLine: true }).waitForExit();
+function runShell(line: string, env: Readonly<Record<string, string>> = {}): Promise<number> {
+  return new ChildCommand([line], { commandName: 'render', env, isShellLine: true }).waitForExit();
 }

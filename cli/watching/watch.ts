@@ -10,11 +10,21 @@ import {
   runUntilStopped,
   whenAborted,
 } from '../program/command-context.ts';
-import { type Invocation, UsageError } from '../program/command-spec.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { formatVersionTime } from '../program/times.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from './change-tracker.ts';
 import { warnWhenStale } from './stale-warning.ts';
+
+const WATCH_FLAGS = {
+  from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
+  who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
+  ...SETTLE_FLAG,
+  cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
+  json: { type: 'boolean', about: 'print a JSON object for each event' },
+} satisfies Flags;
+
+type WatchInvocation = Invocation<typeof WATCH_FLAGS>;
 
 export const watch = clientCommand({
   name: 'watch',
@@ -34,13 +44,7 @@ several revisions counts as one change.
   raftline watch /app/ --from 42     replays changes from revision 42
   raftline watch /nginx/ -- ./write-config-and-reload
   raftline watch --cluster           leader and membership changes`,
-  flags: {
-    from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
-    who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
-    ...SETTLE_FLAG,
-    cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
-    json: { type: 'boolean', about: 'print a JSON object for each event' },
-  },
+  flags: WATCH_FLAGS,
   arity: [0, 1],
   takesCommand: true,
   async perform(invocation, context) {
@@ -74,7 +78,7 @@ several revisions counts as one change.
 /** Runs a command now, and again after each change of the keys, until the signal is aborted. */
 async function runOnChanges(
   prefix: string,
-  invocation: Invocation,
+  invocation: WatchInvocation,
   { client }: CommandContext,
   signal: AbortSignal,
 ): Promise<number> {
@@ -125,7 +129,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
   async perform(invocation, { client, signal }) {
     const [key = ''] = invocation.args;
     const { from = 1, who, json } = invocation.flags;
-    const keyHistory = await client.history(key, { from: Number(from), ...(signal && { signal }) });
+    const keyHistory = await client.history(key, { from, ...(signal && { signal }) });
     const isMasked = await loadMasking(invocation, client);
     const events = keyHistory.events.map(event => maskChange(event, isMasked));
     if (json) for (const event of events) await print(JSON.stringify(event));
@@ -138,7 +142,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
         `${errorPrefix}: no ${keyHistory.omitsLeased ? 'kept ' : ''}changes since revision ${keyHistory.from}${hint}`,
       );
     }
-    const isComplete = keyHistory.from <= Number(from) || keyHistory.events[0]?.prev === null;
+    const isComplete = keyHistory.from <= from || keyHistory.events[0]?.prev === null;
     if (!isComplete && !invocation.flags.quiet)
       printError(`${errorPrefix}: history before revision ${keyHistory.from} has been compacted`);
     return 0;
@@ -176,12 +180,12 @@ function quotedName(name: string): string {
 
 async function watchKeys(
   prefix: string,
-  invocation: Invocation,
+  invocation: WatchInvocation,
   { client }: CommandContext,
   signal: AbortSignal,
 ): Promise<void> {
   const { from, who } = invocation.flags;
-  const options = { signal, ...(typeof from === 'number' && { from }), ...(who === true && { who }) };
+  const options = { signal, ...(from !== undefined && { from }), ...(who && { who }) };
   for await (const update of client.watch(prefix, options)) {
     const lines = invocation.flags.json ? jsonLines(update) : eventLines(update, who === true);
     await print(lines.join('\n'));
@@ -228,7 +232,7 @@ function jsonLines(update: WatchUpdate): string[] {
 }
 
 async function watchCluster(
-  invocation: Invocation,
+  invocation: WatchInvocation,
   { client }: CommandContext,
   signal: AbortSignal,
 ): Promise<void> {

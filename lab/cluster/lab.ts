@@ -1,4 +1,4 @@
-import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
+import { defineCommand, type Flags, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, STAGES } from '../../stages/stages.ts';
 import { defaultClusterSize } from './cluster.ts';
@@ -6,8 +6,26 @@ import { checkSettings, DEFAULT_FIRST_PORT, type LabSettings } from './lab-setti
 import { ProductionServers } from './production-servers.ts';
 import { type LabKind, runLab } from './run-lab.ts';
 
+const LAB_FLAGS = {
+  nodes: { type: 'integer', value: 'N', about: 'the number of nodes; the default depends on the stage' },
+  port: {
+    type: 'integer',
+    value: 'PORT',
+    about: `the first port to try (default: ${DEFAULT_FIRST_PORT})`,
+  },
+  data: {
+    type: 'string',
+    value: 'DIR',
+    about: `the data directory, from stage ${FIRST_STAGE_WITH_DATA} on (default: a temporary directory, removed on exit)`,
+  },
+  secure: {
+    type: 'boolean',
+    about: `enable TLS with client certificates, and access control from stage ${OPS.access.stage} on`,
+  },
+} satisfies Flags;
+
 /** `raftline lab`: runs a local cluster, with a prompt for requests and fault injection. */
-export const lab: Command = {
+export const lab = defineCommand({
   name: 'lab',
   about: 'runs a local cluster of real processes, with a prompt for requests and faults',
   usage: 'lab [STAGE] [--nodes N] [--data DIR] [--secure]',
@@ -21,26 +39,10 @@ running afterwards. At a terminal, it also narrates each election and each write
   printf 'set /a 1\\nget /a\\nquit\\n' | raftline lab 0
 
 Stages: ${STAGES.map(stage => `${stage.number} ${stage.title}`).join(', ')}.`,
-  flags: {
-    nodes: { type: 'integer', value: 'N', about: 'the number of nodes; the default depends on the stage' },
-    port: {
-      type: 'integer',
-      value: 'PORT',
-      about: `the first port to try (default: ${DEFAULT_FIRST_PORT})`,
-    },
-    data: {
-      type: 'string',
-      value: 'DIR',
-      about: `the data directory, from stage ${FIRST_STAGE_WITH_DATA} on (default: a temporary directory, removed on exit)`,
-    },
-    secure: {
-      type: 'boolean',
-      about: `enable TLS with client certificates, and access control from stage ${OPS.access.stage} on`,
-    },
-  },
+  flags: LAB_FLAGS,
   arity: [0, 1],
   run,
-};
+});
 
 const PRODUCTION_LAB: LabKind = {
   servers: ProductionServers,
@@ -50,7 +52,7 @@ const PRODUCTION_LAB: LabKind = {
     `data: ${data === undefined ? 'in memory only, at this stage' : data}${isTemporary ? ' (removed at the end)' : ''}`,
 };
 
-async function run({ args, flags }: Invocation): Promise<number> {
+async function run({ args, flags }: Invocation<typeof LAB_FLAGS>): Promise<number> {
   let settings: LabSettings;
   try {
     settings = checkSettings(args[0], flags, defaultClusterSize);

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { exitCodeForSignal, findSpawnProblem } from '../../cli/program/child-command.ts';
-import { type Command, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
+import { defineCommand, type Flags, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { endWithNpm, IS_UNDER_NPX, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
@@ -33,8 +33,39 @@ interface Outcome extends Plan {
   readonly milliseconds: number;
 }
 
+const JUDGE_FLAGS = {
+  check: { type: 'string', value: 'NAME[,…]', isRepeatable: true, about: 'run only these checks' },
+  list: { type: 'boolean', about: 'list the checks up to STAGE, or of all stages, and run nothing' },
+  'elections-only': { type: 'boolean', about: 'run only the checks of stage 6 that need no log' },
+  'exactly-once': { type: 'boolean', about: 'also check that a retried write is applied only once' },
+  repeat: {
+    type: 'integer',
+    value: 'N',
+    min: 1,
+    about: 'run up to N times with consecutive seeds, until a run fails',
+  },
+  soak: {
+    type: 'duration',
+    value: 'DURATION',
+    about: 'let the check random-faults last this long, such as 10m',
+  },
+  seed: {
+    type: 'integer',
+    value: 'N',
+    about: 'the seed for the choice of faults and requests (default: random)',
+  },
+  json: { type: 'boolean', about: 'print the result as one JSON object' },
+  starter: {
+    type: 'string',
+    value: 'LANGUAGE',
+    about: `copy a starter program into the directory given in place of STAGE: ${Object.keys(STARTERS).join(', ')}`,
+  },
+} satisfies Flags;
+
+type JudgeInvocation = Invocation<typeof JUDGE_FLAGS>;
+
 /** `raftline judge`: tests any program against the contract of a stage. */
-export const judge: Command = {
+export const judge = defineCommand({
   name: 'judge',
   about: 'tests your own Raft, in any language, against the checks of a stage',
   usage: USAGE,
@@ -48,48 +79,24 @@ checks pass, and 1 if one fails. ${GUIDE} in the package specifies what PROGRAM 
   raftline judge 6 --check figure-8 --seed 7 -- ./my-server
   raftline judge 8 --repeat 10 --soak 1m -- ./my-server
   raftline judge 6 -- raftline serve --stage 5`,
-  flags: {
-    check: { type: 'string', value: 'NAME[,…]', isRepeatable: true, about: 'run only these checks' },
-    list: { type: 'boolean', about: 'list the checks up to STAGE, or of all stages, and run nothing' },
-    'elections-only': { type: 'boolean', about: 'run only the checks of stage 6 that need no log' },
-    'exactly-once': { type: 'boolean', about: 'also check that a retried write is applied only once' },
-    repeat: {
-      type: 'integer',
-      value: 'N',
-      min: 1,
-      about: 'run up to N times with consecutive seeds, until a run fails',
-    },
-    soak: {
-      type: 'duration',
-      value: 'DURATION',
-      about: 'let the check random-faults last this long, such as 10m',
-    },
-    seed: {
-      type: 'integer',
-      value: 'N',
-      about: 'the seed for the choice of faults and requests (default: random)',
-    },
-    json: { type: 'boolean', about: 'print the result as one JSON object' },
-    starter: {
-      type: 'string',
-      value: 'LANGUAGE',
-      about: `copy a starter program into the directory given in place of STAGE: ${Object.keys(STARTERS).join(', ')}`,
-    },
-  },
+  flags: JUDGE_FLAGS,
   arity: [0, 1],
   takesCommand: true,
   run(invocation) {
-    if (invocation.flags.starter !== undefined) return createProject(invocation);
-    return invocation.flags.list === true ? listChecks(invocation) : judgeProgram(invocation);
+    if (invocation.flags.starter !== undefined) return createProject(invocation.flags.starter, invocation);
+    return invocation.flags.list ? listChecks(invocation) : judgeProgram(invocation);
   },
-};
+});
 
-async function createProject({ args: [directory], flags, childArgv }: Invocation): Promise<number> {
+async function createProject(
+  language: string,
+  { args: [directory], childArgv }: JudgeInvocation,
+): Promise<number> {
   if (directory === undefined || childArgv.length > 0)
     throw new UsageError(
       'judge: --starter needs a directory, and no program. Usage: judge --starter LANGUAGE DIR',
     );
-  const { build, run } = copyStarter(String(flags.starter), directory);
+  const { build, run } = copyStarter(language, directory);
   const commands = [
     `cd ${quoteForShell(directory)}`,
     ...(build ? [build] : []),
@@ -110,22 +117,22 @@ function commandFromAnywhere(): string {
 }
 
 /** Prints the checks in the order in which they are reported. Optional ones are included, unless flags select others. */
-async function listChecks({ args: [stageArg], flags }: Invocation): Promise<number> {
+async function listChecks({ args: [stageArg], flags }: JudgeInvocation): Promise<number> {
   const stage = readStage(stageArg ?? String(STAGES.at(-1)?.number));
   const selected = selectChecks(flags, stage);
   const isSelection = flags.check !== undefined || flags['elections-only'] === true;
   const checks = isSelection ? selected : CHECKS.filter(check => check.stage <= stage);
   for (const { name, stage, title, isOptional = false } of [{ ...PING, isOptional: false }, ...checks]) {
     const text = `${stage} ${name.padEnd(18)}  ${title}${isOptional ? ' (optional)' : ''}`;
-    await print(flags.json === true ? JSON.stringify({ name, stage, title, optional: isOptional }) : text);
+    await print(flags.json ? JSON.stringify({ name, stage, title, optional: isOptional }) : text);
   }
   return 0;
 }
 
-async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invocation): Promise<number> {
+async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: JudgeInvocation): Promise<number> {
   const stage = readStage(stageArg);
   const checks = selectChecks(flags, stage);
-  const soakMs = flags.soak === undefined ? undefined : Number(flags.soak);
+  const soakMs = flags.soak;
   if (argv.length === 0) throw new UsageError(`judge: missing PROGRAM after --. Usage: ${USAGE}`);
   const [program = ''] = argv;
   // Windows also tries extensions such as .exe.
@@ -135,16 +142,16 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
     );
   const spawnProblem = findSpawnProblem(argv, {});
   if (spawnProblem !== undefined) throw new UsageError(`judge: ${spawnProblem}`);
-  const firstSeed = Number(flags.seed ?? randomInt(1_000_000));
-  const repeat = Number(flags.repeat ?? 1);
+  const firstSeed = flags.seed ?? randomInt(1_000_000);
+  const repeat = flags.repeat ?? 1;
   // If the reader closes the pipe, the run still ends in order.
   ignoreWriteErrors(process.stdout);
-  const printText = (text: string) => flags.json !== true && process.stdout.write(`${text}\n`);
+  const printText = (text: string) => !flags.json && process.stdout.write(`${text}\n`);
   for (let run = 1; ; run += 1) {
     const seed = firstSeed + run - 1;
     const heading = `Judging stage ${stage} with seed ${seed}${repeat > 1 ? ` (run ${run} of ${repeat})` : ''}.`;
     printText(`${run > 1 ? '\n' : ''}${heading} ${STAGES_WITHOUT_CHECKS[stage] ?? ''}`.trimEnd());
-    const outcome = await judgeOnce({ argv, stage, seed, checks, soakMs }, flags.json !== true);
+    const outcome = await judgeOnce({ argv, stage, seed, checks, soakMs }, !flags.json);
     if (typeof outcome === 'string') {
       printError(`judge: stopped by ${outcome}`);
       return exitCodeForSignal(outcome);
@@ -152,7 +159,7 @@ async function judgeProgram({ args: [stageArg], flags, childArgv: argv }: Invoca
     const { report } = outcome;
     printText(report ? formatReport(report).trimEnd() : formatSuccess(outcome));
     if (report === undefined && run < repeat) continue;
-    if (flags.json === true) await print(formatJson(outcome, flags.repeat === undefined ? undefined : run));
+    if (flags.json) await print(formatJson(outcome, flags.repeat === undefined ? undefined : run));
     return report === undefined ? 0 : 1;
   }
 }
@@ -250,12 +257,12 @@ function readStage(arg: string | undefined): number {
   throw new UsageError(`judge: invalid stage ${JSON.stringify(arg)}: expected 0 to ${STAGES.at(-1)?.number}`);
 }
 
-function selectChecks(flags: Invocation['flags'], stage: number): Check[] {
+function selectChecks(flags: JudgeInvocation['flags'], stage: number): Check[] {
   const available = CHECKS.filter(check => check.stage <= stage);
-  for (const flag of ['elections-only', 'exactly-once', 'soak'])
+  for (const flag of ['elections-only', 'exactly-once', 'soak'] as const)
     if (flags[flag] !== undefined && stage < RANDOM_FAULTS.stage)
       throw new UsageError(`judge: --${flag} needs stage ${RANDOM_FAULTS.stage} or later`);
-  const names = flags.check === undefined ? [] : String(flags.check).split(',');
+  const names = flags.check === undefined ? [] : flags.check.split(',');
   const unknown = names.find(name => ![PING.name, ...available.map(check => check.name)].includes(name));
   if (unknown !== undefined) {
     const choices = available.map(({ name }) => name).join(', ');
@@ -263,13 +270,13 @@ function selectChecks(flags: Invocation['flags'], stage: number): Check[] {
       `judge: stage ${stage} has no check ${JSON.stringify(unknown)}: choose from ${choices}`,
     );
   }
-  const runsAll = flags.check === undefined && flags['elections-only'] !== true;
+  const runsAll = flags.check === undefined && !flags['elections-only'];
   return available.filter(
     check =>
       (runsAll && !check.isOptional) ||
       names.includes(check.name) ||
-      (flags['elections-only'] === true && check.needsNoLog) ||
-      (flags['exactly-once'] === true && check === EXACTLY_ONCE) ||
+      (flags['elections-only'] && check.needsNoLog) ||
+      (flags['exactly-once'] && check === EXACTLY_ONCE) ||
       (flags.soak !== undefined && check === RANDOM_FAULTS),
   );
 }

@@ -3,12 +3,13 @@ import { envVariableFor } from '../../cli/nodes/settings.ts';
 import { flagPlaceholder } from '../../cli/program/arguments.ts';
 import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from '../../cli/program/command-spec.ts';
 import { EXIT_STATUS_HELP } from '../../cli/program/help.ts';
+import { getOwn } from '../../src/collections/get-own.ts';
 import { code, codeBlock, escapeText, helpBlocks, table } from './markdown.ts';
 
 type NamedFlag = readonly [name: string, flag: Flag];
 
 const flagSyntax = ([name, flag]: NamedFlag) => code(`--${name} ${flagPlaceholder(flag)}`.trimEnd());
-const isCommon = ([name, flag]: NamedFlag) => CLIENT_FLAGS[name] === flag;
+const isCommon = ([name, flag]: NamedFlag) => getOwn<Flag>(CLIENT_FLAGS, name) === flag;
 const synopsis = ({ usage }: Command) => codeBlock(`raftline ${usage}`);
 
 const flagTable = (flags: readonly NamedFlag[]) =>

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { get, list, set } from '../../../cli/keys/keys.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
-import { type Command, UsageError } from '../../../cli/program/command-spec.ts';
+import { type Command, type Flags, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';
 import { slow } from '../../shared/long.ts';
 
@@ -75,13 +75,21 @@ describe('parsing the arguments of a command', () => {
     [list, ['--depth', '0'], 'an integer of at least 1, not "0"'],
   ] as const) {
     it(`the error for ${command.name} ${args.join(' ')} says how to write it correctly`, () => {
-      expect(() => parseInvocation(command, args))
+      expect(() => parseInvocation<Flags>(command, args))
         .to.throw(UsageError)
         .with.property('message')
         .that.includes(positionals)
         .and.includes(`raftline ${command.name} --help`);
     });
   }
+
+  it('gives each flag the type that its command declares', () => {
+    const { flags } = parseInvocation(get, ['/a', '--rev', '7', '--default', '7', '--raw']);
+    const typed: { rev?: number; default?: string; raw?: boolean } = flags;
+    expect(typed).to.deep.equal({ rev: 7, default: '7', raw: true });
+    // @ts-expect-error: `get` declares no such flag
+    expect(flags.revision).to.equal(undefined);
+  });
 
   it('the unknown-option error does not suggest -- if the command takes no positional arguments', () => {
     const status: Command = { ...get, name: 'status', arity: [0, 0] };
