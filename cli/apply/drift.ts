@@ -21,7 +21,7 @@ const REMEDIES = {
   unnamed: 'pull if a later commit gives this manifest that name',
   'other-name':
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
-  'missing-commit': 'pull or merge that commit to keep its changes',
+  'missing-commit': 'pull or merge those changes to keep them',
   drift: 'put these changes into the files to keep them',
 };
 
@@ -63,8 +63,9 @@ export async function reviewDrift(
 function describeConflict(conflict: ProvenanceConflict): string {
   if (conflict.code === 'other-name')
     return `was last applied by the manifest named ${JSON.stringify(conflict.name)}`;
-  const { id, time } = conflict.commit;
-  return `was last applied from commit ${id.slice(0, SHORT_COMMIT_CHARS)} of ${time}, which this checkout lacks`;
+  const { id, time, isDirty } = conflict.commit;
+  const source = isDirty ? 'uncommitted changes to commit' : 'commit';
+  return `was last applied from ${source} ${id.slice(0, SHORT_COMMIT_CHARS)} of ${time}, which this checkout lacks`;
 }
 
 /** With `advises`, the lines also say how a file can keep a change. */

@@ -53,7 +53,8 @@ export function conflictOf({ name, commit }: Provenance, source: RunSource): Pro
   const relation = checkout.compareWith(commit);
   // A shallow clone lacks most of its history, so there only the time counts.
   const isMissing = checkout.isShallow ? relation === 'older' : relation !== 'contains';
-  return isMissing ? { code: 'missing-commit', commit } : undefined;
+  const lacksChanges = commit.isDirty && commit.id === checkout.head.id && !checkout.head.isDirty;
+  return isMissing || lacksChanges ? { code: 'missing-commit', commit } : undefined;
 }
 
 /** Files outside git keep the recorded commit, which still stops the checkouts that are older. */

@@ -78,6 +78,7 @@ describe(
 
     describe('its commit', () => {
       const MISSING = 'raftline.yaml:2: /app/ was last applied from commit';
+      const UNCOMMITTED = 'raftline.yaml:2: /app/ was last applied from uncommitted changes to commit';
       let seconds = 1_700_000_000;
 
       /** Each command runs a minute after the previous one. */
@@ -205,6 +206,18 @@ describe(
           await repo.expectNoWrite(1, MISSING);
         });
 
+      long.it('stops a clean checkout of the commit on which uncommitted changes were applied', async () => {
+        for (const size of [2, 3]) {
+          writeSize(size);
+          await repo.apply();
+        }
+        commit(3);
+        git('checkout', 'old');
+        await repo.expectNoWrite(1, UNCOMMITTED);
+        git('checkout', 'main');
+        await deploy(4);
+      });
+
       long.it('is compared by time in a shallow clone', async () => {
         await deploy(2);
         commit(3);
@@ -228,7 +241,7 @@ describe(
         await repo.apply();
         git('add', 'raftline.yaml');
         writeSize(3);
-        await repo.expectNoWrite(1, MISSING);
+        await repo.expectNoWrite(1, UNCOMMITTED);
       });
 
       long.it('is not compared with a repository without commits', async () => {
