@@ -12,6 +12,7 @@ import { RECORD_PREFIX, recordDirectoryOf } from '../../client/config/apply/reco
 import { hasCode, ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { checkDiffId, reportChangedDiff } from '../changes/apply-plan.ts';
 import { toClusterPolicies } from '../changes/policies.ts';
 import { loadJsonParser } from '../files/settings.ts';
@@ -115,7 +116,7 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
       if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
         const directories = layers.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
         printError(
-          `apply: a role needs the same permission for the records of layers as for the layers; add ${directories} with raftline role set`,
+          `apply: a role needs the same permission for the records of layers as for the layers; add ${quoteForShell(directories)} with raftline role set`,
         );
       }
       throw error;
