@@ -2,6 +2,7 @@
 import type { Client } from '../../client/client.ts';
 import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
 import { findRemovedLayers, type RemovedLayer } from '../../client/config/apply/removed-layers.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { directoryPrefix } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
@@ -48,7 +49,7 @@ export async function selectRemovedLayers(
   const pruned = removed.filter(({ prefix }) => invocation.flags.prune && isSelected(invocation, prefix));
   for (const { prefix } of removed.filter(layer => !pruned.includes(layer)))
     warn(
-      `${prefix} has left ${path}, but is still in the store; remove it with --prune, unless this checkout is old or another manifest also has the name ${JSON.stringify(name)}`,
+      `${prefix} has left ${path}, but is still in the store; if it has moved to another manifest, run raftline apply ${quoteForShell(prefix)} --overwrite there; otherwise remove it with --prune, unless this checkout is old or another manifest also has the name ${JSON.stringify(name)}`,
     );
   for (const { prefix, removal } of pruned)
     for (const other of removal.except)

@@ -90,6 +90,17 @@ describe(
       },
     );
 
+    long.it('is not advised for a layer that has moved to another manifest', async () => {
+      await deploy('shop', ['/old/']);
+      await deploy('billing', ['/old/']);
+      declare('shop', []);
+      await repo.expectNoWrite(0, 'to another manifest, run raftline apply /old/ --overwrite there');
+      declare('billing', ['/old/']);
+      await repo.overwrite('/old/');
+      declare('shop', []);
+      expect(await repo.apply('--prune')).to.include('up to date');
+    });
+
     long.it('does not remove a layer that another manifest takes over during the run', async () => {
       await deploy('shop', ['/old/']);
       const removed = await findRemovedLayers(client, 'shop', []);
