@@ -1,5 +1,6 @@
 import type { Client } from '../../client/client.ts';
-import { Importer, type ImportPlan } from '../../client/config/import.ts';
+import { Importer } from '../../client/config/import.ts';
+import type { ImportPlan } from '../../client/config/import-planner.ts';
 import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
 import { ignoring } from '../../client/errors.ts';
 import type { TextChange } from '../../src/document/outline-changes.ts';
