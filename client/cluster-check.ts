@@ -11,7 +11,7 @@ import {
   verdictOn,
 } from './cluster-survey.ts';
 import type { Dial, Link, Reply } from './link.ts';
-import { warn } from './recipes/context.ts';
+import { warn } from './notifications.ts';
 
 /**
  * Why to abandon a connection. `return`: the cluster that the client has used so far still runs at `otherAddress`.

@@ -6,7 +6,7 @@ import { backoffMs } from './backoff.ts';
 import type { Call, Fields } from './call.ts';
 import type { ClusterConflict } from './cluster-check.ts';
 import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-identity.ts';
-import type { RequestEncrypter } from './encryption/request-encrypter.ts';
+import type { EncryptionGate } from './encryption-gate.ts';
 import {
   abortError,
   type ClientError,
@@ -86,7 +86,7 @@ export interface ExchangeOptions {
   readonly find?: Lookup;
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
-  readonly encrypter?: RequestEncrypter;
+  readonly encrypter?: EncryptionGate;
 }
 
 /**
@@ -107,7 +107,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   readonly #session: Session | undefined;
   readonly #streams: Streams;
   readonly #monitor: ConnectionMonitor;
-  readonly #encrypter: RequestEncrypter | undefined;
+  readonly #encrypter: EncryptionGate | undefined;
   readonly #cluster = new ClusterIdentity();
   readonly #verifier: NodeVerifier;
   readonly #outbox = new Outbox();

@@ -1,6 +1,6 @@
 import type { Clock } from '../src/ports/clock.ts';
 import { type CloseReason, describeCloseReason } from './errors.ts';
-import { notifyListeners } from './recipes/context.ts';
+import { notifyListeners } from './notifications.ts';
 import type { ClusterEvent } from './results.ts';
 
 /** The events of `client.on`. */

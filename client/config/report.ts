@@ -1,5 +1,5 @@
 import { describeFindings, type Finding } from '../../src/config/findings.ts';
-import { warn } from '../recipes/context.ts';
+import { warn } from '../notifications.ts';
 
 /** How the library reports findings: as process warnings. The CLI and the console pass their own function instead. */
 export function warnOfFindings(findings: Iterable<Finding>): void {

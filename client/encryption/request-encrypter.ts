@@ -1,6 +1,7 @@
 import { plainParts } from '../../src/document/encrypted.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Call, Fields } from '../call.ts';
+import type { EncryptionGate } from '../encryption-gate.ts';
 import { ClientError, errorForCall, hasCode, localError } from '../errors.ts';
 import type { Reply } from '../link.ts';
 import type { CallOptions } from '../options.ts';
@@ -32,7 +33,7 @@ interface Write {
  * were made, so no value is encrypted for a recipient that had been removed by then. One batch reads policies at a time,
  * but several may read outlines and encrypt, so that a large batch does not hold up the next.
  */
-export class RequestEncrypter {
+export class RequestEncrypter implements EncryptionGate {
   readonly prefixes: EncryptedPrefixes;
   readonly excusedTime: ExcusedTime;
   readonly #clock: ClientContext['awakeClock'];

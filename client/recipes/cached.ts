@@ -3,8 +3,9 @@ import { findingsOfKey } from '../../src/config/read.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warnOfFindings } from '../config/report.ts';
+import { notifyListeners } from '../notifications.ts';
 import type { Entry } from '../results.ts';
-import { type ClientContext, notifyListeners } from './context.ts';
+import type { ClientContext } from './context.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 

@@ -2,10 +2,10 @@ import { type Clock, sleep } from '../../src/ports/clock.ts';
 import { backoffMs } from '../backoff.ts';
 import type { Fields, ReplyTo } from '../call.ts';
 import type { Identity } from '../encryption/identity.ts';
-import { ClientError, localError, WARNING_NAME } from '../errors.ts';
+import { ClientError, localError } from '../errors.ts';
 import type { Stream, StreamListener } from '../link.ts';
+import { warn } from '../notifications.ts';
 import type { CallOptions } from '../options.ts';
-import { currentPlatform } from '../platform.ts';
 
 declare global {
   // For `await using`. Projects whose `lib` has no esnext.disposable need it to compile the types of the client.
@@ -135,27 +135,6 @@ export function startWithRetry<T>(
   if (context.failFast) return work();
   const warning = new SlowStartWarning(context, subject);
   return retryUntilAborted(context, signal, work, warning, ({ retry }) => retry && !failsOnTimeout());
-}
-
-/** Calls every listener. An exception is rethrown asynchronously, so that the other listeners still run. */
-export function notifyListeners<Payload>(
-  listeners: Iterable<(event: Payload) => void>,
-  event: Payload,
-): void {
-  for (const listener of listeners) {
-    try {
-      listener(event);
-    } catch (error) {
-      // Fake timers may replace `queueMicrotask` and `process.nextTick`, which would swallow the error.
-      currentPlatform().clock.soon(() => {
-        throw error;
-      });
-    }
-  }
-}
-
-export function warn(message: string): void {
-  process.emitWarning(message, WARNING_NAME);
 }
 
 /** The AbortError for a signal that was aborted while no write was in flight, so that the outcome is definite. */

@@ -4,9 +4,10 @@ import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { hasCode, localError } from '../errors.ts';
+import { warn } from '../notifications.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
-import { type ClientContext, warn } from './context.ts';
+import type { ClientContext } from './context.ts';
 import { entryOf, streamWatch, type WatchTarget } from './watch.ts';
 
 /** The largest page size that a node accepts. */

@@ -6,8 +6,9 @@
 import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { endsWithName, excerpt } from '../../src/wire/text.ts';
 import { ignoring } from '../errors.ts';
+import { warn } from '../notifications.ts';
 import type { CallOptions } from '../options.ts';
-import { type ClientContext, warn } from './context.ts';
+import type { ClientContext } from './context.ts';
 import { revisionAt } from './history.ts';
 import { type KeySelection, rangeOfPrefix, rangesOf, resolveScopes, type Scope } from './key-selection.ts';
 

@@ -4,10 +4,11 @@ import { backoffMs } from '../backoff.ts';
 import { type SecretUse, ViewSecrets } from '../config/view-secrets.ts';
 import type { Identity } from '../encryption/identity.ts';
 import { type ClientError, localError } from '../errors.ts';
+import { notifyListeners, warn } from '../notifications.ts';
 import type { Entry } from '../results.ts';
 import { onAbort } from '../signals.ts';
 import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
-import { type ClientContext, notifyListeners, SlowStartWarning, warn } from './context.ts';
+import { type ClientContext, SlowStartWarning } from './context.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
 

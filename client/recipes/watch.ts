@@ -2,6 +2,7 @@ import type { Success } from '../../src/wire/reply.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { ClientError, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
 import type { Push, StreamListener } from '../link.ts';
+import { notifyListeners, warn } from '../notifications.ts';
 import type { WatchOptions } from '../options.ts';
 import type {
   Attribution,
@@ -13,14 +14,7 @@ import type {
   WatchEvent,
   WatchUpdate,
 } from '../results.ts';
-import {
-  backOff,
-  type ClientContext,
-  interruptedError,
-  notifyListeners,
-  SlowStartWarning,
-  warn,
-} from './context.ts';
+import { backOff, type ClientContext, interruptedError, SlowStartWarning } from './context.ts';
 
 /** The backlog allowed for a slow reader. Beyond it, the stream is closed and resumed later. */
 const MAX_BUFFERED_CHARS = 4_194_304;

@@ -45,7 +45,7 @@ const ENGINE_AND_GATES =
 
 /** The client creates one encrypter and one identity, and these files hold them. */
 const ENCRYPTION_HOLDERS: Readonly<Record<string, readonly string[]>> = {
-  'client/encryption/request-encrypter.ts': ['client/root.ts', 'client/exchange.ts'],
+  'client/encryption/request-encrypter.ts': ['client/root.ts'],
   'client/encryption/identity.ts': ['client/root.ts', 'client/recipes/context.ts', 'client/recipes/view.ts'],
 };
 
