@@ -6,11 +6,11 @@ import { describeSystemError, isSystemError } from '../../src/files/system-error
 import { decodeTextFile, findBom } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { SettingsError, type Span } from '../files/formats/tree.ts';
-import { readIfLatin1 } from '../files/key-sources.ts';
 import {
   MAX_SETTINGS_CHARS,
   parseDocuments,
   parseSettings,
+  readIfLatin1,
   SETTING_FORMATS,
   type SettingFormat,
   settingFormatsOf,

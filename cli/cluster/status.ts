@@ -1,19 +1,16 @@
-import type { Client } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { StatusReply } from '../../client/results.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import type { Health } from '../console/api.ts';
 import { sleep } from '../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../program/command-context.ts';
 import { alignColumns } from '../program/layout.ts';
-import { colourise, formatCount, print, reportError } from '../program/output.ts';
-import { ClusterHealth, SINGLE_NODE_FINDING } from './cluster-health.ts';
-import { isSilent, type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
+import { colourise, print, reportError } from '../program/output.ts';
+import { SINGLE_NODE_FINDING } from './cluster-health.ts';
+import type { Health } from './health.ts';
+import { surveyCluster } from './health-report.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
-const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
 const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
-const EMPTY_CELL = '–';
 
 export const status = clientCommand({
   name: 'status',
@@ -91,48 +88,6 @@ async function watchStatus(context: CommandContext): Promise<number> {
   return signal.aborted ? 0 : exitCode;
 }
 
-/** What `status` prints, as data for the console. */
-export async function reportHealth(client: Client): Promise<Health> {
-  return surveyCluster(client, await client.status());
-}
-
-async function surveyCluster(client: Client, seedStatus: StatusReply, signal?: AbortSignal): Promise<Health> {
-  const probes = await probeMembers(seedStatus, signal);
-  if (!probes.some(isSilent)) return healthReportOf(seedStatus, probes);
-  // Only a new status shows whether the seed has heard from the members that have kept this machine waiting.
-  const latest = await client.status(signal && { signal }).catch(() => undefined);
-  const seed = latest?.node === seedStatus.node ? latest : seedStatus;
-  const withLatest = (probe: MemberProbe) =>
-    statusOf(probe) === seedStatus ? { ...probe, status: seed } : probe;
-  return healthReportOf(seed, probes.map(withLatest));
-}
-
-export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {
-  const { state, findings, leader } = new ClusterHealth(seedStatus, probes);
-  const rows = probes.map(probe => {
-    const { id, address, role } = probe.member;
-    const status = statusOf(probe);
-    const mismatch = mismatchOf(seedStatus, probe);
-    // A standalone node has no term or log indexes, and those of another cluster are not comparable.
-    const indexes =
-      status === undefined || status.role === 'single' || mismatch !== undefined
-        ? [EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
-        : [status.term, status.commit, status.applied];
-    const lag = leader?.members.find(member => member.id === id)?.lag ?? EMPTY_CELL;
-    const isReachable = probe.is !== 'unreachable';
-    const cells = [
-      id,
-      address,
-      mismatch ?? status?.role ?? role,
-      ...indexes,
-      lag,
-      isReachable ? 'yes' : 'NO',
-    ];
-    return { cells: cells.map(String), isReachable };
-  });
-  return { state, heading: formatHeading(seedStatus), columns: COLUMNS, rows, findings };
-}
-
 export function formatStatus({ state, heading, columns, rows, findings }: Health): string {
   const table = alignColumns([columns, ...rows.map(({ cells }) => cells)], NUMERIC_COLUMNS);
   const [head = '', ...members] = table.map(escapeInvisible);
@@ -153,21 +108,4 @@ export function formatMemory({ node, memory = {} }: Pick<StatusReply, 'node' | '
     .sort(([, a], [, b]) => b - a)
     .map(([account, bytes]) => `${account} ${Math.round(bytes / 1_000_000)} MB`);
   return accounts.length === 0 ? '' : `\n\n${escapeInvisible(`Memory of ${node}: ${accounts.join(', ')}`)}`;
-}
-
-function formatHeading(seedStatus: StatusReply): string {
-  const { node, address, version, stage, level, uptime, rev, keys, cluster } = seedStatus;
-  const clusterNote = cluster === null ? '' : ` of cluster ${cluster}`;
-  const dataSummary = `revision ${rev}, ${formatCount(keys, 'key')}`;
-  const versionSummary = `stage ${stage}, version ${version}${level === undefined ? '' : `, level ${level}`}`;
-  return `${node} at ${address}${clusterNote}: ${dataSummary}; ${versionSummary}, up ${formatUptime(uptime)}`;
-}
-
-function formatUptime(seconds: number): string {
-  const minutes = Math.floor(seconds / 60);
-  const hours = Math.floor(minutes / 60);
-  const days = Math.floor(hours / 24);
-  if (days > 0) return `${days} d ${hours % 24} h`;
-  if (hours > 0) return `${hours} h ${minutes % 60} min`;
-  return minutes > 0 ? `${minutes} min ${seconds % 60} s` : `${seconds} s`;
 }

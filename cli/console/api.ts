@@ -1,3 +1,5 @@
+import type { Health } from '../cluster/health.ts';
+
 /**
  * The contract between the console's page and its server. Each method is `POST /api/NAME` with a JSON body. The server
  * masks sensitive values: it sends one only in reply to a request that names its key and has `reveal`.
@@ -120,15 +122,6 @@ export interface KeyRules {
   readonly limits: readonly string[];
   /** The allowed values, if they are listed. */
   readonly choices: readonly string[];
-}
-
-/** The parts of the output of `raftline status`. */
-export interface Health {
-  readonly state: 'healthy' | 'degraded' | 'unavailable';
-  readonly heading: string;
-  readonly columns: readonly string[];
-  readonly rows: readonly { readonly cells: readonly string[]; readonly isReachable: boolean }[];
-  readonly findings: readonly string[];
 }
 
 export interface EntryView {

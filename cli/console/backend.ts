@@ -16,7 +16,7 @@ import { describeOutlines } from '../changes/outline-diff.ts';
 import { policiesOf } from '../changes/policies.ts';
 import type { Masking } from '../changes/sensitive.ts';
 import { findViolations } from '../changes/violations.ts';
-import { reportHealth } from '../cluster/status.ts';
+import { reportHealth } from '../cluster/health-report.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import { sendRequest } from '../program/command-context.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';

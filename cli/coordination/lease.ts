@@ -40,7 +40,7 @@ const SUBCOMMANDS: Subcommands = {
   },
 };
 
-export const LEASE_SUBCOMMANDS: readonly string[] = Object.keys(SUBCOMMANDS);
+const LEASE_SUBCOMMANDS: readonly string[] = Object.keys(SUBCOMMANDS);
 
 export const lease = clientCommand({
   name: 'lease',

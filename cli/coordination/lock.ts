@@ -9,6 +9,7 @@ import {
   type CommandContext,
   clientCommand,
   printConfirmation,
+  rejectAtPrompt,
   reportNoResult,
   runUntilStopped,
   whenAborted,
@@ -99,14 +100,6 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
     });
   },
 });
-
-/** Throws at the interactive prompt, because a child command needs exclusive use of the terminal. */
-export function rejectAtPrompt(commandName: string, { isPrompt }: CommandContext): void {
-  if (!isPrompt) return;
-  throw new UsageError(
-    `${commandName}: a command would share the terminal with this prompt; run it from a shell`,
-  );
-}
 
 /** Waits for the lock. Resolves with an exit status instead if the wait times out or is cancelled. */
 async function acquireLock(

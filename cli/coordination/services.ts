@@ -9,6 +9,7 @@ import { sleep } from '../program/clock.ts';
 import {
   type CommandContext,
   clientCommand,
+  rejectAtPrompt,
   reportNoResult,
   runUntilStopped,
   whenAborted,
@@ -17,7 +18,7 @@ import { type Flags, type Invocation, UsageError } from '../program/command-spec
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../program/output.ts';
 import { killProcessTree, strippedQuotesHint } from '../program/windows.ts';
 import { warnWhenStale } from '../watching/stale-warning.ts';
-import { rejectAtPrompt, TTL_FLAG } from './lock.ts';
+import { TTL_FLAG } from './lock.ts';
 
 const DEFAULT_CHECK_INTERVAL_MS = 10_000;
 const MIN_CHECK_TIMEOUT_MS = 10_000;

@@ -1,4 +1,3 @@
-import { isUtf8 } from 'node:buffer';
 import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { gunzipIfNeeded } from '../../src/disk/backup-file.ts';
@@ -22,6 +21,7 @@ import {
   KEPT_VALUE,
   MAX_SETTINGS_CHARS,
   parseSettings,
+  readIfLatin1,
   type SettingFormat,
   type SettingsOptions,
   settingFormatsOf,
@@ -235,20 +235,6 @@ async function readSettings(
     }
   }
   throw primaryError;
-}
-
-/** The text of a file that is not UTF-8, in the traditional encoding of properties files. */
-export async function readIfLatin1(
-  chunks: AsyncIterable<Buffer> | Iterable<Buffer>,
-): Promise<string | undefined> {
-  let text = '';
-  for await (const chunk of chunks) {
-    text += chunk.toString('latin1');
-    if (text.length > MAX_SETTINGS_CHARS) return undefined;
-  }
-  // These suggest UTF-16, a Windows code page, or UTF-8 with a few bad bytes.
-  const isOtherEncoding = /^\xef\xbb\xbf|[\0\x80-\x9f]|[\xc2\xc3][\xa0-\xbf]/.test(text);
-  return isOtherEncoding || isUtf8(Buffer.from(text, 'latin1')) ? undefined : text;
 }
 
 async function isEmpty(chunks: AsyncIterable<Buffer>): Promise<boolean> {

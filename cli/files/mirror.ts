@@ -4,7 +4,6 @@ import { parseAddressUser, readPasswordFile } from '../../client/login.ts';
 import { currentPlatform } from '../../client/platform.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { promptSecret } from '../access/access.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';
 import { policiesOf } from '../changes/policies.ts';
 import { keyPrefix } from '../keys/prefix.ts';
@@ -18,6 +17,7 @@ import {
   runUntilStopped,
 } from '../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
+import { promptSecret } from '../program/login.ts';
 import { exitStatus, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { compareWithSource } from './mirror-compare.ts';
 import { canResume, MirrorConfigError, readPosition } from './mirror-position.ts';

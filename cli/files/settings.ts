@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
 import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
 import type { Shape } from '../../src/document/shape.ts';
@@ -234,4 +235,18 @@ function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonl
     if (root instanceof Map) return root;
     throw new SettingsError('the top level is not a mapping, so its values have no names to use as keys');
   });
+}
+
+/** The text of a file that is not UTF-8, in the traditional encoding of properties files. */
+export async function readIfLatin1(
+  chunks: AsyncIterable<Buffer> | Iterable<Buffer>,
+): Promise<string | undefined> {
+  let text = '';
+  for await (const chunk of chunks) {
+    text += chunk.toString('latin1');
+    if (text.length > MAX_SETTINGS_CHARS) return undefined;
+  }
+  // These suggest UTF-16, a Windows code page, or UTF-8 with a few bad bytes.
+  const isOtherEncoding = /^\xef\xbb\xbf|[\0\x80-\x9f]|[\xc2\xc3][\xa0-\xbf]/.test(text);
+  return isOtherEncoding || isUtf8(Buffer.from(text, 'latin1')) ? undefined : text;
 }

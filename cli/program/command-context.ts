@@ -227,3 +227,11 @@ export function commandGroup<Declared extends Flags = CommonFlags>(
     },
   });
 }
+
+/** Throws at the interactive prompt, because a child command needs exclusive use of the terminal. */
+export function rejectAtPrompt(commandName: string, { isPrompt }: CommandContext): void {
+  if (!isPrompt) return;
+  throw new UsageError(
+    `${commandName}: a command would share the terminal with this prompt; run it from a shell`,
+  );
+}

@@ -80,6 +80,12 @@ export function defineCommand<Declared extends Flags>(command: Command<Declared>
   return command;
 }
 
+/** The subcommands that a usage line names, such as `grant` and `list` in `lease grant TTL | lease list`. */
+export function subcommandsIn(usage: string): string[] {
+  const secondWords = usage.split(' | ').map(form => form.split(' ')[1] ?? '');
+  return secondWords.flatMap(word => word.split('|')).filter(word => /^[a-z]+$/.test(word));
+}
+
 /** Command names that users know from other tools. */
 export const ALIASES: ReadonlyMap<string, string> = new Map<string, string>([...OP_ALIASES, ['mv', 'move']]);
 

@@ -1,5 +1,5 @@
 import { flagPlaceholder } from './arguments.ts';
-import { ALIASES, type Command, type Flag, UsageError } from './command-spec.ts';
+import { ALIASES, type Command, type Flag, subcommandsIn, UsageError } from './command-spec.ts';
 import { print } from './output.ts';
 
 interface CompletionSpec {
@@ -12,12 +12,11 @@ interface CompletionSpec {
 
 function completionsOf(commands: readonly Command[]): CompletionSpec[] {
   const specs = commands.map(({ name, about, usage, flags }): CompletionSpec => {
-    const usageForms = usage.split(' | ').map(form => form.split(' ')[1] ?? '');
     return {
       name,
       about,
       flags: Object.entries(flags),
-      subcommands: usageForms.flatMap(word => word.split('|')).filter(word => /^[a-z]+$/.test(word)),
+      subcommands: subcommandsIn(usage),
       takesKey: /^\S+ \[?(KEY|PREFIX)\b/.test(usage),
     };
   });

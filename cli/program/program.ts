@@ -131,7 +131,7 @@ async function runCommand(command: Command, args: readonly string[]): Promise<nu
     // For `serve`, the same options name the server's certificate.
     if (command.flags['tls-ca'] !== undefined && command.name !== 'serve') applyTlsFlags(invocation);
     if (hasLoginUser(command, invocation) && command.contactsNode?.(invocation) !== false)
-      await (await import('../access/access.ts')).applyLogin(invocation);
+      await (await import('./login.ts')).applyLogin(invocation);
     return await command.run(invocation);
   } catch (error) {
     return reportError(error, errorPrefix);

@@ -1,10 +1,9 @@
 import type { Client } from '../../client/client.ts';
 import { textLines } from '../../src/files/text-stream.ts';
 import { VERSION } from '../../src/wire/version.ts';
-import { LEASE_SUBCOMMANDS } from '../coordination/lease.ts';
 import { loadClientCommands } from '../program/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
-import { CONNECTION_FLAGS, defineCommand, resolveAlias } from '../program/command-spec.ts';
+import { CONNECTION_FLAGS, defineCommand, resolveAlias, subcommandsIn } from '../program/command-spec.ts';
 import { exitOnOutputError, print, reportError } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
 import { History, hasSecret } from './history.ts';
@@ -111,7 +110,7 @@ export async function complete(
     const flags = Object.keys(command.flags).map(flag => `--${flag}`);
     return [startingWith(last, flags), last];
   }
-  if (words.length === 2 && name === 'lease') return [startingWith(last, LEASE_SUBCOMMANDS), last];
+  if (words.length === 2 && name === 'lease') return [startingWith(last, subcommandsIn(command.usage)), last];
   if (words.length === 2 && KEY_COMMANDS.has(command.name)) return [await completeKeys(client, last), last];
   return [[], last];
 }

@@ -1,11 +1,11 @@
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../client/results.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { loadMasking, maskChange, REVEAL_FLAG } from '../changes/sensitive.ts';
-import { rejectAtPrompt } from '../coordination/lock.ts';
 import { ChildCommand, EXIT_NOT_FOUND } from '../program/child-command.ts';
 import {
   type CommandContext,
   clientCommand,
+  rejectAtPrompt,
   reportNoResult,
   runUntilStopped,
   whenAborted,

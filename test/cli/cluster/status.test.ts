@@ -1,7 +1,8 @@
 import { expect } from 'chai';
 import { ClusterHealth } from '../../../cli/cluster/cluster-health.ts';
+import { healthReportOf } from '../../../cli/cluster/health-report.ts';
 import type { MemberProbe } from '../../../cli/cluster/member-probes.ts';
-import { formatMemory, formatStatus, healthReportOf } from '../../../cli/cluster/status.ts';
+import { formatMemory, formatStatus } from '../../../cli/cluster/status.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import { notice as noticeOf } from '../../../src/wire/notice.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';

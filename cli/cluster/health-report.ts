@@ -1,0 +1,72 @@
+import type { Client } from '../../client/client.ts';
+import type { StatusReply } from '../../client/results.ts';
+import { formatCount } from '../program/output.ts';
+import { ClusterHealth } from './cluster-health.ts';
+import type { Health } from './health.ts';
+import { isSilent, type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
+
+const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
+const EMPTY_CELL = '–';
+
+/** What `status` prints, as data for the console. */
+export async function reportHealth(client: Client): Promise<Health> {
+  return surveyCluster(client, await client.status());
+}
+
+export async function surveyCluster(
+  client: Client,
+  seedStatus: StatusReply,
+  signal?: AbortSignal,
+): Promise<Health> {
+  const probes = await probeMembers(seedStatus, signal);
+  if (!probes.some(isSilent)) return healthReportOf(seedStatus, probes);
+  // Only a new status shows whether the seed has heard from the members that have kept this machine waiting.
+  const latest = await client.status(signal && { signal }).catch(() => undefined);
+  const seed = latest?.node === seedStatus.node ? latest : seedStatus;
+  const withLatest = (probe: MemberProbe) =>
+    statusOf(probe) === seedStatus ? { ...probe, status: seed } : probe;
+  return healthReportOf(seed, probes.map(withLatest));
+}
+
+export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {
+  const { state, findings, leader } = new ClusterHealth(seedStatus, probes);
+  const rows = probes.map(probe => {
+    const { id, address, role } = probe.member;
+    const status = statusOf(probe);
+    const mismatch = mismatchOf(seedStatus, probe);
+    // A standalone node has no term or log indexes, and those of another cluster are not comparable.
+    const indexes =
+      status === undefined || status.role === 'single' || mismatch !== undefined
+        ? [EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
+        : [status.term, status.commit, status.applied];
+    const lag = leader?.members.find(member => member.id === id)?.lag ?? EMPTY_CELL;
+    const isReachable = probe.is !== 'unreachable';
+    const cells = [
+      id,
+      address,
+      mismatch ?? status?.role ?? role,
+      ...indexes,
+      lag,
+      isReachable ? 'yes' : 'NO',
+    ];
+    return { cells: cells.map(String), isReachable };
+  });
+  return { state, heading: formatHeading(seedStatus), columns: COLUMNS, rows, findings };
+}
+
+function formatHeading(seedStatus: StatusReply): string {
+  const { node, address, version, stage, level, uptime, rev, keys, cluster } = seedStatus;
+  const clusterNote = cluster === null ? '' : ` of cluster ${cluster}`;
+  const dataSummary = `revision ${rev}, ${formatCount(keys, 'key')}`;
+  const versionSummary = `stage ${stage}, version ${version}${level === undefined ? '' : `, level ${level}`}`;
+  return `${node} at ${address}${clusterNote}: ${dataSummary}; ${versionSummary}, up ${formatUptime(uptime)}`;
+}
+
+function formatUptime(seconds: number): string {
+  const minutes = Math.floor(seconds / 60);
+  const hours = Math.floor(minutes / 60);
+  const days = Math.floor(hours / 24);
+  if (days > 0) return `${days} d ${hours % 24} h`;
+  if (hours > 0) return `${hours} h ${minutes % 60} min`;
+  return minutes > 0 ? `${minutes} min ${seconds % 60} s` : `${seconds} s`;
+}
