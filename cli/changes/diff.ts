@@ -1,6 +1,7 @@
 import { type CommandContext, clientCommand } from '../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
-import { errorPrefixOf, printError, quoteIfNeeded, reportError } from '../program/output.ts';
+import { errorPrefixOf, reportError } from '../program/error-report.ts';
+import { printError, quoteIfNeeded } from '../program/output.ts';
 import { printDiff } from './diff-output.ts';
 import { describePast, PAST_FLAGS, resolvePast } from './past.ts';
 import { policiesOf } from './policies.ts';

@@ -24,12 +24,11 @@ import {
   exitOnOutputError,
   formatCount,
   ignoreWriteErrors,
-  PROGRESS_FLAG,
-  ProgressReporter,
   print,
   printError,
   quoteIfNeeded,
 } from '../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../program/progress.ts';
 import { formatLocalTime } from '../program/times.ts';
 import { AtomicFile, withFileErrors } from './atomic-file.ts';
 

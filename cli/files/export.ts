@@ -22,15 +22,8 @@ import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Command, type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
-import {
-  exitOnOutputError,
-  formatCount,
-  PROGRESS_FLAG,
-  ProgressReporter,
-  printError,
-  quoteIfNeeded,
-  write,
-} from '../program/output.ts';
+import { exitOnOutputError, formatCount, printError, quoteIfNeeded, write } from '../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../program/progress.ts';
 import { formatLocalTime } from '../program/times.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { escapeNonAscii } from '../program/windows.ts';

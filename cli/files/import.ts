@@ -21,14 +21,8 @@ import { containsName, keyPrefix } from '../keys/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../program/command-context.ts';
 import { type Flags, type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
 import { hasFeatureLevel } from '../program/feature-level.ts';
-import {
-  formatCount,
-  PROGRESS_FLAG,
-  ProgressReporter,
-  print,
-  printError,
-  quoteIfNeeded,
-} from '../program/output.ts';
+import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../program/progress.ts';
 import { type FindingPrinter, findingPrinter } from '../program/warnings.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { type KeySource, openSource } from './key-sources.ts';

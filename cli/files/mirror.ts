@@ -17,8 +17,9 @@ import {
   runUntilStopped,
 } from '../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
+import { exitStatus } from '../program/exit-status.ts';
 import { promptSecret } from '../program/login.ts';
-import { exitStatus, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { compareWithSource } from './mirror-compare.ts';
 import { canResume, MirrorConfigError, readPosition } from './mirror-position.ts';
 import { countChangesSince, Mirror } from './mirroring.ts';

@@ -4,7 +4,8 @@ import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { UsageError } from '../program/command-spec.ts';
-import { formatCount, type ProgressReporter, quoteIfNeeded } from '../program/output.ts';
+import { formatCount, quoteIfNeeded } from '../program/output.ts';
+import type { ProgressReporter } from '../program/progress.ts';
 import { summariseProblems } from './key-directory.ts';
 import type { KeySource } from './key-sources.ts';
 

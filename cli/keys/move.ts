@@ -7,14 +7,8 @@ import { policiesOf } from '../changes/policies.ts';
 import { findViolations, type PlannedWrite, rejectViolations } from '../changes/violations.ts';
 import { clientCommand, printConfirmation, printNote, reportNoResult } from '../program/command-context.ts';
 import { MESSAGE_FLAG, messageOf, UsageError } from '../program/command-spec.ts';
-import {
-  formatCount,
-  PROGRESS_FLAG,
-  ProgressReporter,
-  print,
-  printError,
-  quoteIfNeeded,
-} from '../program/output.ts';
+import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../program/progress.ts';
 import { findingPrinter } from '../program/warnings.ts';
 import { keyPrefix } from './prefix.ts';
 

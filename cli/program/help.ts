@@ -1,6 +1,7 @@
 import { VERSION } from '../../src/wire/version.ts';
 import { flagPlaceholder } from './arguments.ts';
 import { ALIASES, type Command } from './command-spec.ts';
+import { EXIT_STATUS_HELP } from './exit-status.ts';
 import { formatColumns, hangingIndent, wrapParagraphs } from './layout.ts';
 import { colourise } from './output.ts';
 
@@ -47,17 +48,6 @@ function formatCommandGroups(commands: readonly Command[]): string {
     })
     .join('\n\n');
 }
-
-/** Shared by `--help` and the man page. */
-export const EXIT_STATUS_HELP: readonly (readonly [status: string, about: string])[] = [
-  ['0', 'success'],
-  ['1', 'key not found, condition failed, or status found the cluster unavailable'],
-  ['2', 'invalid command line, request or file'],
-  ['3', 'cluster unavailable, lock lost, or output not writable'],
-  ['4', 'access denied'],
-  ['75', 'the lock is held by another client'],
-  ['other', 'the exit status of the child COMMAND'],
-];
 
 export function programHelp(commands: readonly Command[]): string {
   return `raftline ${VERSION}, a replicated configuration store

@@ -2,7 +2,7 @@ import { getOwn } from '../../src/collections/get-own.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { flagPlaceholder } from './arguments.ts';
 import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from './command-spec.ts';
-import { EXIT_STATUS_HELP } from './help.ts';
+import { EXIT_STATUS_HELP } from './exit-status.ts';
 
 const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
   ['RAFTLINE_ADDRESS', 'Comma-separated node addresses.'],

@@ -12,8 +12,9 @@ import {
   type Invocation,
   resolveAlias,
 } from './command-spec.ts';
+import { errorPrefixOf, reportError } from './error-report.ts';
 import { commandHelp, programHelp } from './help.ts';
-import { errorPrefixOf, exitOnOutputError, print, printError, quoteIfNeeded, reportError } from './output.ts';
+import { exitOnOutputError, print, printError, quoteIfNeeded } from './output.ts';
 import { findGitBashMangledArg } from './windows.ts';
 
 export type CommandLoaders = Readonly<Record<string, () => Promise<Command>>>;

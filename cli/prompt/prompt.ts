@@ -11,8 +11,10 @@ import { parseJson } from '../../src/wire/json.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
 import { resolveAlias, UsageError } from '../program/command-spec.ts';
+import { errorPrefixOf, reportError } from '../program/error-report.ts';
+import { exitStatus } from '../program/exit-status.ts';
 import { commandHelp, promptHelp } from '../program/help.ts';
-import { errorPrefixOf, exitStatus, print, reportError } from '../program/output.ts';
+import { print } from '../program/output.ts';
 import { splitWords } from '../program/split-words.ts';
 
 export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;

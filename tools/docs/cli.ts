@@ -2,7 +2,7 @@
 import { envVariableFor } from '../../cli/nodes/settings.ts';
 import { flagPlaceholder } from '../../cli/program/arguments.ts';
 import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from '../../cli/program/command-spec.ts';
-import { EXIT_STATUS_HELP } from '../../cli/program/help.ts';
+import { EXIT_STATUS_HELP } from '../../cli/program/exit-status.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { code, codeBlock, escapeText, helpBlocks, table } from './markdown.ts';
 

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { unreachableAdvice } from '../../../cli/program/output.ts';
+import { unreachableAdvice } from '../../../cli/program/error-report.ts';
 import { runInProcess } from '../../shared/program.ts';
 
 describe('the standard streams', () => {
