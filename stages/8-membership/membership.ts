@@ -42,8 +42,8 @@ interface PendingChange {
  * set can decide alone, and the leader appends the new configuration. Committing that completes the change.
  *
  * This is correct only if there is one change at a time, and if the leader has first committed an entry of its own
- * term. Until then, its latest configuration may come from an earlier leader and still be lost (Ongaro, raft-dev
- * 2015).
+ * term. Until then, a node with an earlier leader's uncommitted configuration, which this leader has never seen, could
+ * still be elected (Ongaro, raft-dev 2015).
  *
  * New nodes start as learners, which receive the log but do not vote. They are promoted once they have caught up, so
  * that they do not stall commits (thesis §4.2.1). A leader that is being removed keeps leading, without counting

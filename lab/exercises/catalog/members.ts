@@ -123,7 +123,7 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
       'The change is complete once the second of its two entries can no longer be lost.',
     ],
     production:
-      'Another rule is checked first: the leader must have committed an entry of its current term. Otherwise, its latest configuration may be one that is about to be overwritten. The original single-server change algorithm lacked that rule, and the bug went unnoticed for a year (Ongaro, raft-dev 2015).',
+      'Another rule is checked first: the leader must have committed an entry of its current term. Otherwise, a node with an uncommitted configuration that this leader has never seen could still be elected. The original single-server change algorithm lacked that rule, and the bug went unnoticed for a year (Ongaro, raft-dev 2015).',
   },
   {
     name: '8/truncated-configuration',
