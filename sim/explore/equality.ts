@@ -2,7 +2,10 @@
 
 export const IDS: readonly string[] = ['n1', 'n2', 'n3'];
 
-/** Raft treats all nodes alike, so states that differ only in their names are equal. These are the six renamings. */
+/**
+ * States that differ only in the names of their nodes are equal. These are the six renamings. One rule in the search does
+ * depend on names: a removed leader hands over to the first of two equally good successors, so the search may try only one.
+ */
 export const RENAMINGS: readonly (readonly string[])[] = IDS.flatMap(first => {
   const others = IDS.filter(id => id !== first);
   return [others, others.toReversed()].map(rest => [first, ...rest]);
