@@ -26,7 +26,6 @@ const POLL_INTERVAL_MS = 10;
 const RELEASE_INTERVAL_MS = 50;
 /** The pause between two checks of the other nodes. It doubles, since each check costs them a connection too. */
 const FIRST_PEER_CHECK_INTERVAL_MS = 250;
-const PEER_CHECK_TIMEOUT_MS = 2_000;
 
 export interface StoppingNode {
   readonly replica: Replica;
@@ -118,7 +117,8 @@ async function canOthersServe({ replica, queryStatus }: StoppingNode): Promise<b
   const accepting = new Set<string>();
   const check = (peer: NodeAddress) =>
     new Promise<void>(resolve =>
-      queryStatus(peer, PEER_CHECK_TIMEOUT_MS, status => {
+      // A slow node may be busy admitting the released clients, so its silence must not send it all the others.
+      queryStatus(peer, CLIENT_RELEASE_TIMEOUT_MS, status => {
         if (status.ok || status.error.code === 'UNAUTHENTICATED') accepting.add(peer.id);
         resolve();
       }),

@@ -76,6 +76,17 @@ describe(
       expect(await timeToStop(id)).to.be.above(3_000);
     });
 
+    long.it('keeps releasing its clients gradually while another node is slow to respond', async () => {
+      await cluster.bootstrap();
+      const [, stopping = '', busy = ''] = await cluster.idsFromLeader();
+      await connectClients(stopping, MANY);
+      cluster.node(busy).pause();
+      const stopped = timeToStop(stopping);
+      await advance(2_500);
+      cluster.node(busy).resume();
+      expect(await stopped).to.be.above(3_000);
+    });
+
     long.it('hands over a leadership that it has gained while it released its clients', async () => {
       const id = await cluster.bootstrap();
       const [client] = await connectClients(id, MANY);
