@@ -108,7 +108,14 @@ function adviseOnKeeping(
     changes.settings.every(setting => setting.path !== 'recipients');
   // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
   const tokens = knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [];
-  return tokens.map(token => `the token of the stored ${token.key} is ${token.text}`);
+  const advice = tokens.map(token => `the token of the stored ${token.key} is ${token.text}`);
+  // The file's member has another key, so this one remains a difference even when their values are equal.
+  const nested = prefix + path.replaceAll('.', '/');
+  if (before?.key === key && !values.has(key) && values.has(nested))
+    advice.push(
+      `${key} is another spelling of ${nested}; put its value into ${locateIn(layer, nested)}, and add --overwrite`,
+    );
+  return advice;
 }
 
 function verbOf({ before }: MemberChange): string {

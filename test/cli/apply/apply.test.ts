@@ -355,6 +355,21 @@ describe(
         expect(await expectStop(1, '/canary/users is a list, which hides')).not.to.include('encrypted:');
       });
 
+      long.it('tells how to keep a property that was set under its dotted name', async () => {
+        repo.write({
+          'raftline.yaml': `layers: {/app/: {file: app.properties, encrypt: ['*password'], recipients: [${repo.recipient}]}}`,
+          'app.properties': `db.password=${await repo.token('old')}`,
+        });
+        await repo.apply();
+        await cluster.run('set', '/app/db.password', 'hunter2');
+        const advice =
+          'spelling of /app/db/password; put its value into app.properties:1, and add --overwrite';
+        const [token] = /encrypted:\S+/.exec(await expectStop(1, advice)) ?? [];
+        repo.write({ 'app.properties': `db.password=${token}` });
+        await repo.overwrite();
+        expect(await render('/app/')).to.deep.equal({ db: { password: 'hunter2' } });
+      });
+
       long.it('prints the token with which a file keeps a password that was set in the store', async () => {
         await repo.apply();
         await cluster.run('set', '/canary/password', 'hunter2');
