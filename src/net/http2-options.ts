@@ -26,3 +26,11 @@ export const DEFAULT_HTTP2_OPTIONS: Http2Options = {
   okTrailers: [['grpc-status', '0']],
   maxErrorChars: 1_024,
 };
+
+/**
+ * Whether to send a WINDOW_UPDATE. What is held back is missing from the client's next round trip. The quarter is rounded
+ * down, since the last of the four frames that fill a default window is one byte short.
+ */
+export function isRefillDue(receivedBytes: number, windowBytes: number): boolean {
+  return receivedBytes >= Math.floor(windowBytes / 4);
+}

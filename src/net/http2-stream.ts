@@ -1,6 +1,7 @@
 import type { TransientMap } from '../collections/transient-map.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
 import { type ErrorName, FLAG, FRAME, MAX_FRAME_BYTES, NO_PAYLOAD } from './http2-frames.ts';
+import { isRefillDue } from './http2-options.ts';
 import type { Http2Output } from './http2-output.ts';
 import { MessageQueue } from './message-queue.ts';
 
@@ -72,7 +73,8 @@ export class Stream extends Exchange {
   }
 
   override resumeInput(): void {
-    if (this.#bytesSinceWindowUpdate < this.#output.options.streamWindowBytes / 2 || this.isClosed) return;
+    const { streamWindowBytes } = this.#output.options;
+    if (!isRefillDue(this.#bytesSinceWindowUpdate, streamWindowBytes) || this.isClosed) return;
     this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, this.id, this.#bytesSinceWindowUpdate);
     this.#bytesSinceWindowUpdate = 0;
   }

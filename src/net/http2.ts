@@ -18,7 +18,7 @@ import {
   SETTING,
 } from './http2-frames.ts';
 import { type FrameHandler, Http2Input } from './http2-input.ts';
-import { DEFAULT_HTTP2_OPTIONS, type Http2Options } from './http2-options.ts';
+import { DEFAULT_HTTP2_OPTIONS, type Http2Options, isRefillDue } from './http2-options.ts';
 import { Http2Output, WRITE_BUFFER_BYTES } from './http2-output.ts';
 import { STREAM_BYTES, Stream } from './http2-stream.ts';
 
@@ -220,7 +220,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   onData(id: number, bytes: Buffer, frameBytes: number, isLast: boolean): void {
     const stream = this.#findStream(id);
     this.#bytesSinceWindowUpdate += frameBytes;
-    if (this.#bytesSinceWindowUpdate >= this.#options.connectionWindowBytes / 2) {
+    if (isRefillDue(this.#bytesSinceWindowUpdate, this.#options.connectionWindowBytes)) {
       this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, this.#bytesSinceWindowUpdate);
       this.#bytesSinceWindowUpdate = 0;
     }

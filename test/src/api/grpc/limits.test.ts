@@ -83,6 +83,13 @@ slow.describe(
       expect(session.state.remoteWindowSize).to.equal(65_535);
     });
 
+    it('a window that has arrived is refilled completely, so that each round trip carries 64 KiB', async () => {
+      call(SET, request('/k', 'v'.repeat(100_000)).subarray(0, 65_535), {}, 'write');
+      await settle(4);
+      expect(server.ledger.accounts.requests.bytes).to.equal(65_535);
+      expect(session.state.remoteWindowSize).to.equal(65_535);
+    });
+
     it('only 64 KiB of a request arrive while its password is checked', async () => {
       let accept = (_identity: object): void => {};
       Object.assign(server.service, { authenticate: () => new Promise(resolve => (accept = resolve)) });
