@@ -71,7 +71,7 @@ export abstract class GrpcCall<Endpoint extends CallEndpoint> extends ServerCall
     return this.decodeMessage(endpoint, flag === 0 ? payload : this.decompress(payload, flag));
   }
 
-  /** The decompressed size is charged to the memory ledger, and a failure counts as the largest message. */
+  /** The result replaces `payload` in the memory ledger. A failure counts as the largest message. */
   protected inflate(payload: Buffer, algorithm: typeof gunzipSync): Buffer {
     const { maxMessageBytes, inflatesTooLarge, cannotInflate, busy } = this.#rules;
     let message: Buffer | undefined;
@@ -87,7 +87,8 @@ export abstract class GrpcCall<Endpoint extends CallEndpoint> extends ServerCall
       this.connection.flow.control.decompression.spend(bytes);
       if (this.connection.isAnonymous) this.stream.addState(bytes);
     }
-    if (!this.admission.receive(message.length, this.endpoint?.guaranteedBytes)) throw busy;
+    const addedBytes = Math.max(0, message.length - payload.length);
+    if (!this.admission.receive(addedBytes, this.endpoint?.guaranteedBytes)) throw busy;
     return message;
   }
 

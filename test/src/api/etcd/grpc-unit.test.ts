@@ -237,10 +237,10 @@ long.describe(
 
     it('a compressed message is reserved at its full size', async () => {
       const gzip = { 'grpc-encoding': 'gzip' };
-      const message = compressed(gzipSync(Buffer.of(0x18, 1)));
+      const message = compressed(gzipSync(Buffer.alloc(200, Buffer.of(0x18, 1))));
       const { requests } = server.ledger.accounts;
       await open(RANGE, gzip, message);
-      expect([methods.requests[0].limit, requests.bytes]).to.deep.equal([1, message.length + 2]);
+      expect([methods.requests[0].limit, requests.bytes]).to.deep.equal([1, EMPTY_MESSAGE.length + 200]);
       requests.charge(requests.maxBytes - requests.bytes - message.length);
       await open(RANGE, gzip, message);
       expect([result.status, methods.requests.length]).to.deep.equal(['8 etcdserver: too many requests', 1]);

@@ -162,6 +162,15 @@ slow.describe(
       expect(server.ledger.accounts.requests.bytes).to.be.above(20_000_000);
     });
 
+    it('a compressed request fits wherever it would fit uncompressed', async () => {
+      const message = stringFields('/k', 'v'.repeat(10_000));
+      const { requests } = server.ledger.accounts;
+      requests.charge(requests.maxBytes - framed(message).length);
+      call(SET, flagged(gzipSync(message)), GZIP);
+      await settle();
+      expect(service.pending).to.have.length(1);
+    });
+
     it('reflection takes the next request only once the client has room for the last reply', async () => {
       session.settings({ initialWindowSize: 0 });
       await settle();
