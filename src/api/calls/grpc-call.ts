@@ -88,7 +88,7 @@ export abstract class GrpcCall<Endpoint extends CallEndpoint> extends ServerCall
       if (this.connection.isAnonymous) this.stream.addState(bytes);
     }
     const addedBytes = Math.max(0, message.length - payload.length);
-    if (!this.admission.receive(addedBytes, this.endpoint?.guaranteedBytes)) throw busy;
+    if (!this.admission.receive(addedBytes, this.guaranteedBytes)) throw busy;
     return message;
   }
 

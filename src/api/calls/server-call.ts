@@ -24,8 +24,6 @@ export interface CallEndpoint {
   /** Whether such a listener is done with a message when it returns. The next one then never waits for memory. */
   readonly isSynchronous?: boolean;
   readonly lists: EncodedMessage['lists'];
-  /** This much of a request is received even if other requests have taken the memory. */
-  readonly guaranteedBytes?: number;
   /** A method with one request resolves with its reply, or returns nothing and ends the call itself. */
   readonly run: (...args: never[]) => unknown;
   sizeOf?(request: object): number;
@@ -108,6 +106,11 @@ export abstract class ServerCall<Endpoint extends CallEndpoint> implements Excha
     return false;
   }
 
+  /** This much of a request is received even if other requests have taken the memory. */
+  protected get guaranteedBytes(): number {
+    return 0;
+  }
+
   get isFinished(): boolean {
     return this.#state === 'finished';
   }
@@ -155,7 +158,7 @@ export abstract class ServerCall<Endpoint extends CallEndpoint> implements Excha
 
   handleData(bytes: Buffer): void {
     if (this.isFinished) return;
-    if (this.admission.receive(bytes.length, this.endpoint?.guaranteedBytes)) this.#readMessages(bytes);
+    if (this.admission.receive(bytes.length, this.guaranteedBytes)) this.#readMessages(bytes);
     else this.abort(this.#rules.busy);
   }
 

@@ -24,6 +24,7 @@ export const GUARANTEED_REQUEST_BYTES = 4_096;
 export interface NativeEndpoint extends CallEndpoint {
   /** Set for the methods that are operations of the line protocol. */
   readonly op?: OpName;
+  readonly guaranteedBytes: number;
   /** Called when a request gets BUSY before it reaches `run`. */
   onBusy?(): void;
   decode(bytes: Buffer): object;
@@ -57,10 +58,17 @@ export class NativeCall extends GrpcCall<NativeEndpoint> {
   loginFailure: Failure | undefined;
   /** Set by a method whose call would otherwise keep a stopping node waiting. */
   handleShutDown: (() => void) | undefined;
+  /** Unlike `endpoint`, this is known while the password is checked, which is when most requests arrive. */
+  readonly #target: NativeEndpoint | undefined;
   #hasMessage = false;
 
-  constructor(stream: Stream, head: RequestHead, connection: ClientConnection) {
+  constructor(stream: Stream, head: RequestHead, connection: ClientConnection, target?: NativeEndpoint) {
     super(stream, head, connection, RULES);
+    this.#target = target;
+  }
+
+  protected override get guaranteedBytes(): number {
+    return this.#target?.guaranteedBytes ?? 0;
   }
 
   /** Only the first message has a time limit. A peer's later ones may take long on a slow link. */
@@ -125,7 +133,7 @@ export class NativeCall extends GrpcCall<NativeEndpoint> {
   }
 
   protected override finish(error: CallError | undefined): void {
-    if (error === RULES.busy) this.endpoint?.onBusy?.();
+    if (error === RULES.busy) this.#target?.onBusy?.();
     super.finish(error);
   }
 

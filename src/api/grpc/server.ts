@@ -80,7 +80,7 @@ export class GrpcServer implements ProtocolListener {
     }
     const path = headers.get(':path') ?? '';
     const endpoint = this.#endpoints.get(path);
-    const call = new NativeCall(stream, headers, connection);
+    const call = new NativeCall(stream, headers, connection, endpoint);
     stream.handler = call;
     if (endpoint !== undefined) this.#dispatch(call, endpoint, headers.get('authorization'));
     else call.end(new CallError('UNIMPLEMENTED', `The server does not implement the method ${path}`));

@@ -55,7 +55,7 @@ slow.describe(
     }
 
     beforeEach(async () => {
-      service = new ManualService();
+      service = new ManualService({}, 8);
       server = service.server;
       const port = await new GrpcServer(server, true).listen(ANY_PORT);
       await service.listen();
@@ -128,6 +128,22 @@ slow.describe(
       await settle();
       expect(read).to.include('raftline-code: BUSY');
       expect(check).to.include('grpc-status: 0');
+    });
+
+    it('while requests fill their account, a watch with a password is served, and a BUSY is metered', async () => {
+      const metered: string[] = [];
+      server.meter = { recordReply: op => metered.push(op), recordSync() {} };
+      const authenticate = () => new Promise(resolve => server.clock.after(30, () => resolve({ login: 1 })));
+      Object.assign(server.service, { authenticate });
+      const { requests } = server.ledger.accounts;
+      requests.charge(requests.maxBytes);
+      const password = { authorization: 'Basic eDp5' };
+      const read = call(GET, request('/k'), password);
+      call('/raftline.v1.Kv/Watch', request('/k'), password);
+      await settle(6);
+      expect(read).to.include('raftline-code: BUSY');
+      const served = service.pending.map(({ request: { op } }) => op);
+      expect({ served, metered }).to.eql({ served: ['watch'], metered: ['get'] });
     });
 
     it('while a crowd fills the heap, a call gets BUSY before its request arrives, but a ping is served', async () => {
