@@ -18,7 +18,6 @@ import {
 import {
   adoptedProvenance,
   conflictOf,
-  type Provenance,
   type ProvenanceConflict,
   parseProvenance,
   provenanceAfterChange,
@@ -160,22 +159,22 @@ function planRecord(
   wanted: LayerState,
   isChanged: boolean,
 ): RecordPlan {
-  const hasName = record.value !== null && provenance.value !== null;
-  const recorded = parseProvenance(hasName ? provenance : record);
+  const recorded = record.value === null ? {} : parseProvenance(provenance);
   const conflict = conflictOf(recorded, source);
   const isForeign = conflict?.code === 'other-name';
-  const rewriteWith = (next: Provenance): RecordPlan => ({
-    recordWrite: recordWriteOf(record, wanted, next),
-    provenanceWrites: provenanceWritesOf(provenance, next),
-  });
-  if (isChanged || (isForeign && source.takesOver))
-    return { conflict, ...rewriteWith(provenanceAfterChange(recorded, source)) };
+  if (isChanged || (isForeign && source.takesOver)) {
+    const provenanceWrites = provenanceWritesOf(provenance, provenanceAfterChange(recorded, source));
+    return { conflict, recordWrite: recordWriteOf(record, wanted), provenanceWrites };
+  }
   // New digests would let the owner's next run undo a change that was made in the store.
   if (isForeign) return { provenanceWrites: [] };
-  if (!isRecorded(record, wanted)) return rewriteWith(adoptedProvenance(recorded, source, true));
+  const adopt = (isOutdated: boolean): Write[] =>
+    provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
+  if (!isRecorded(record, wanted))
+    return { recordWrite: recordWriteOf(record, wanted), provenanceWrites: adopt(true) };
+  if (source.name === undefined) return { provenanceWrites: [] };
   // raftline 0.9.0 writes a record without its provenance.
-  const isOutdated = provenance.mod < record.mod;
-  const writes = provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
+  const writes = adopt(provenance.mod < record.mod);
   return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
 }
 

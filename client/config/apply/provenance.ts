@@ -1,9 +1,8 @@
 /*
  * The part of a layer's record that says where its files came from: the name of the manifest, and the git commit.
  *
- * With a name, it has a small key of its own, which is cheap to search and to update. That also keeps the name from
- * raftline 0.9.0, which drops the fields of a record that it does not know. A manifest without a name must create the
- * same keys as with 0.9.0, so its commit is a field of the record.
+ * It has a key of its own. raftline 0.9.0 rewrites a record whose text is not exactly what it would write, and would
+ * drop the name even in a run that changes nothing.
  */
 import type { Write } from '../../../src/config/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
@@ -78,15 +77,15 @@ export function adoptedProvenance(
   return { name, commit: advances ? checkout.head : commit };
 }
 
-/** A provenance without a name has no key. */
+/** A provenance with neither a name nor a commit has no key. */
 export function provenanceWritesOf(entry: Entry, provenance: Provenance): Write[] {
-  const isUnnamed = provenance.name === undefined;
-  if (isUnnamed && entry.value === null) return [];
-  const after = isUnnamed ? undefined : { value: JSON.stringify(provenance) };
+  const isEmpty = provenance.name === undefined && provenance.commit === undefined;
+  if (isEmpty && entry.value === null) return [];
+  const after = isEmpty ? undefined : { value: JSON.stringify(provenance) };
   return [{ key: entry.key, before: entry, after, guard: entry.mod }];
 }
 
-/** Reads the provenance key or the record, and leaves out what is malformed. */
+/** Leaves out what is malformed. */
 export function parseProvenance({ value }: Entry): Provenance {
   const { name, commit } = fieldsOf(parseJson(value ?? ''));
   return { name: typeof name === 'string' ? name : undefined, commit: isCommit(commit) ? commit : undefined };

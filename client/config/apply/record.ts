@@ -18,7 +18,6 @@ import {
   type MemberChange,
   typedTextOf,
 } from './members.ts';
-import { type Commit, type Provenance, parseProvenance } from './provenance.ts';
 
 export const RECORD_PREFIX = '/.raftline-apply/';
 
@@ -33,8 +32,6 @@ interface LayerRecord {
   readonly version: number;
   readonly members: Digests;
   readonly settings: Digests;
-  /** Only for a manifest without a name. */
-  readonly commit?: Commit | undefined;
 }
 
 /** Records are arranged like their layers, so that a role can cover those of one team or environment. */
@@ -63,14 +60,14 @@ export function lockKeyOf(prefix: string): string {
 }
 
 export function isRecorded(entry: Entry, state: LayerState): boolean {
-  return entry.value === formatRecord(state, entry.version, parseProvenance(entry).commit);
+  return entry.value === formatRecord(state, entry.version);
 }
 
-export function recordWriteOf(entry: Entry, state: LayerState, { name, commit }: Provenance): Write {
+export function recordWriteOf(entry: Entry, state: LayerState): Write {
   return {
     key: entry.key,
     before: entry,
-    after: { value: formatRecord(state, entry.version + 1, name === undefined ? commit : undefined) },
+    after: { value: formatRecord(state, entry.version + 1) },
     guard: entry.mod,
   };
 }
@@ -99,18 +96,13 @@ function unrecorded(changes: readonly MemberChange[], digests: Digests): MemberC
   });
 }
 
-function formatRecord(
-  { members, settings }: LayerState,
-  version: number,
-  commit: Commit | undefined,
-): string {
+function formatRecord({ members, settings }: LayerState, version: number): string {
   const digestsOf = (all: FlatMembers): Digests =>
     [...all].map(([path, member]) => [digestOf(path), digestOfValue(member)]);
   return JSON.stringify({
     version,
     members: digestsOf(members),
     settings: digestsOf(settings),
-    commit,
   } satisfies LayerRecord);
 }
 

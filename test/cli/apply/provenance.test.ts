@@ -140,7 +140,6 @@ describe(
         repo.setName(undefined);
         commit(2);
         await repo.overwrite();
-        expect(await cluster.client().get(`${RECORD}.from`)).to.include({ value: null });
         git('commit', '--amend', '-m', 'reworded');
         expect(await repo.apply()).to.equal(UP_TO_DATE);
         writeSize(3);
@@ -148,6 +147,14 @@ describe(
         expect(err).to.include(`warning: ${MISSING}`);
         expect(out).to.include('1 member of 1 layer changed');
         expect(status).to.equal(0);
+      });
+
+      long.it('is no field of the record, which 0.9.0 would then have to rewrite', async () => {
+        repo.setName(undefined);
+        commit(2);
+        await repo.overwrite();
+        const { value } = await cluster.client().get(RECORD);
+        expect(JSON.parse(value ?? '')).to.have.all.keys('version', 'members', 'settings');
       });
 
       long.it('keeps an old checkout from pruning a layer that was added since', async () => {
