@@ -53,4 +53,4 @@ step 'a second repository' render /team/common/ --format json
 
 for layer in common live old; do raftline policy remove "/team/$layer/" --quiet; done
 raftline remove /team/ --prefix
-raftline remove /.raftline-apply/team/ --prefix
+raftline remove /.raftline-apply/team/ --prefix --quiet
