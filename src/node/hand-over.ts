@@ -13,6 +13,7 @@ import type { Replica } from '../replica/replica.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { CLIENT_RELEASE_TIMEOUT_MS } from '../wire/limits.ts';
+import type { Outcome } from '../wire/reply.ts';
 
 /** How long a shutdown waits for pending requests. */
 export const DRAIN_TIMEOUT_MS = 1_500;
@@ -26,6 +27,8 @@ const POLL_INTERVAL_MS = 10;
 const RELEASE_INTERVAL_MS = 50;
 /** The pause between two checks of the other nodes. It doubles, since each check costs them a connection too. */
 const FIRST_PEER_CHECK_INTERVAL_MS = 250;
+/** Not all released clients need to arrive at other nodes, since an idle one may reconnect only for its next request. */
+const MIN_ARRIVED_SHARE = 1 / 3;
 
 export interface StoppingNode {
   readonly replica: Replica;
@@ -88,7 +91,7 @@ async function releaseClients(node: StoppingNode, deadline: number): Promise<voi
   const { clock } = server;
   const pacing = new AbortController();
   // If the clients have nowhere to go, waiting would only prolong their outage.
-  void waitWhileOthersCanServe(node, pacing.signal).then(() => pacing.abort());
+  void waitWhileClientsMove(node, pacing.signal).then(() => pacing.abort());
   while (!pacing.signal.aborted) {
     const clients = surplusClientsOf(server);
     const intervalsLeft = Math.floor((deadline - clock.now()) / RELEASE_INTERVAL_MS);
@@ -100,30 +103,50 @@ async function releaseClients(node: StoppingNode, deadline: number): Promise<voi
   pacing.abort();
 }
 
-async function waitWhileOthersCanServe(node: StoppingNode, signal: AbortSignal): Promise<void> {
-  let intervalMs = FIRST_PEER_CHECK_INTERVAL_MS;
-  while (!signal.aborted && (await canOthersServe(node))) {
-    await sleep(node.server.clock, intervalMs, signal);
-    intervalMs *= 2;
+/** Waits while the other nodes can serve, and the released clients arrive there. */
+async function waitWhileClientsMove(node: StoppingNode, signal: AbortSignal): Promise<void> {
+  const { server } = node;
+  const first = await checkOthers(node);
+  if (!first.hasMajority) return;
+  const initialSurplus = surplusClientsOf(server).length;
+  for (let intervalMs = FIRST_PEER_CHECK_INTERVAL_MS; ; intervalMs *= 2) {
+    // Counted before the pause, so that these clients have time to reconnect.
+    const released = initialSurplus - surplusClientsOf(server).length;
+    await sleep(server.clock, intervalMs, signal);
+    if (signal.aborted) return;
+    const { hasMajority, connections } = await checkOthers(node);
+    if (!hasMajority) return;
+    if (connections === undefined || first.connections === undefined) continue;
+    const arrived = Math.max(0, connections - first.connections);
+    if (arrived < released * MIN_ARRIVED_SHARE) return;
   }
 }
 
-/**
- * Whether the other nodes that accept new connections form a majority. The links to them cannot tell, because a node
- * that is stopping too keeps its links until it exits.
- */
-async function canOthersServe({ replica, queryStatus }: StoppingNode): Promise<boolean> {
+/** The other nodes that accept new connections. */
+interface OtherNodes {
+  readonly hasMajority: boolean;
+  /** Includes the clients that still wait for their handshake or login. Undefined if a node denies its status. */
+  readonly connections: number | undefined;
+}
+
+/** Opens new connections. The links cannot tell, because a node that is stopping too keeps them until it exits. */
+async function checkOthers({ replica, queryStatus }: StoppingNode): Promise<OtherNodes> {
   const { id: ownId, quorum, configuration } = replica.core.state;
-  const accepting = new Set<string>();
-  const check = (peer: NodeAddress) =>
-    new Promise<void>(resolve =>
-      // A slow node may be busy admitting the released clients, so its silence must not send it all the others.
-      queryStatus(peer, CLIENT_RELEASE_TIMEOUT_MS, status => {
-        if (status.ok || status.error.code === 'UNAUTHENTICATED') accepting.add(peer.id);
-        resolve();
-      }),
+  const connectionsByNode = new Map<string, unknown>();
+  const check = async (peer: NodeAddress) => {
+    // A slow node may be busy admitting the released clients, so its silence must not send it all the others.
+    const status = await new Promise<Outcome>(resolve =>
+      queryStatus(peer, CLIENT_RELEASE_TIMEOUT_MS, resolve),
     );
-  const voters = Object.entries(configuration.nodes).filter(([id]) => id !== ownId && quorum.has(id));
-  await Promise.all(voters.map(([id, address]) => check({ id, address })));
-  return quorum.hasMajority(id => accepting.has(id));
+    if (status.ok) connectionsByNode.set(peer.id, status.connections);
+    else if (status.error.code === 'UNAUTHENTICATED') connectionsByNode.set(peer.id, undefined);
+  };
+  const others = Object.entries(configuration.nodes).filter(([id]) => id !== ownId);
+  await Promise.all(others.map(([id, address]) => check({ id, address })));
+  const counts = [...connectionsByNode.values()];
+  const isKnown = counts.every(count => typeof count === 'number');
+  return {
+    hasMajority: quorum.hasMajority(id => connectionsByNode.has(id)),
+    connections: isKnown ? counts.reduce((sum, count) => sum + count, 0) : undefined,
+  };
 }

@@ -1,5 +1,8 @@
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
+import { Security } from '../../../src/net/security.ts';
 import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
 import { CLIENT_RELEASE_TIMEOUT_MS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
@@ -26,6 +29,19 @@ describe(
       return clients;
     }
 
+    /** Connects to another node than `id`, as a released client does. */
+    async function moveFrom(id: string): Promise<void> {
+      const other = cluster.runningIds.findLast(running => running !== id);
+      // That node may be stopping too.
+      if (other !== undefined) await cluster.connect(cluster.address(other)).catch(() => {});
+    }
+
+    async function connectMovingClients(id: string, count: number): Promise<LineClient[]> {
+      const clients = await connectClients(id, count);
+      for (const client of clients) void client.closed.then(() => moveFrom(id));
+      return clients;
+    }
+
     async function timeToStop(...ids: string[]): Promise<number> {
       const startedAt = now();
       await Promise.all(ids.map(id => cluster.stop(id)));
@@ -40,7 +56,7 @@ describe(
 
     slow.it('refuses new clients, and serves those that it has not released yet', async () => {
       const id = await cluster.bootstrap();
-      const clients = await connectClients(id, MANY);
+      const clients = await connectMovingClients(id, MANY);
       const stopped = cluster.stop(id);
       await advance(1_000);
       expect(await failureOf(LineClient.connect(cluster.address(id)))).to.include({ code: 'ECONNREFUSED' });
@@ -51,7 +67,7 @@ describe(
 
     long.it('spreads hundreds of clients evenly over the time that it has', async () => {
       const id = await cluster.bootstrap();
-      const clients = await connectClients(id, 300);
+      const clients = await connectMovingClients(id, 300);
       const peakRate = peakRateOf(clients.map(client => client.waitForClose()));
       expect(await timeToStop(id)).to.be.closeTo(CLIENT_RELEASE_TIMEOUT_MS, 500);
       expect(await peakRate).to.be.below(80);
@@ -63,6 +79,7 @@ describe(
       const streams = clients.map(client => client.stream('LeaseKeepAlive'));
       for (const stream of streams) stream.write({ ID: 1 });
       await Promise.all(streams.map(stream => once(stream, 'data')));
+      for (const stream of streams) stream.once('error', () => moveFrom(id));
       const peakRate = peakRateOf(streams.map(stream => once(stream, 'error')));
       await cluster.stop(id);
       expect(await peakRate).to.be.below(50);
@@ -72,14 +89,14 @@ describe(
       const id = await cluster.bootstrap();
       await addUsers(cluster);
       await asRoot(cluster, { op: 'access', on: true });
-      await connectClients(id, MANY);
+      await connectMovingClients(id, MANY);
       expect(await timeToStop(id)).to.be.above(3_000);
     });
 
     long.it('keeps releasing its clients gradually while another node is slow to respond', async () => {
       await cluster.bootstrap();
       const [, stopping = '', busy = ''] = await cluster.idsFromLeader();
-      await connectClients(stopping, MANY);
+      await connectMovingClients(stopping, MANY);
       cluster.node(busy).pause();
       const stopped = timeToStop(stopping);
       await advance(2_500);
@@ -89,7 +106,7 @@ describe(
 
     long.it('hands over a leadership that it has gained while it released its clients', async () => {
       const id = await cluster.bootstrap();
-      const [client] = await connectClients(id, MANY);
+      const [client] = await connectMovingClients(id, MANY);
       const stopped = cluster.stop(id);
       await advance(1_000);
       expect(await client?.request({ op: 'transfer-leader', to: id })).to.include({ ok: true });
@@ -101,9 +118,44 @@ describe(
       await stopped;
     });
 
+    long.it(
+      'keeps releasing its clients gradually if they are slow to reconnect, and some never do',
+      async () => {
+        const id = await cluster.bootstrap();
+        const clients = await connectClients(id, MANY);
+        for (const client of clients.filter((_, index) => index % 3 > 0))
+          void client.closed.then(() => advance(250)).then(() => moveFrom(id));
+        expect(await timeToStop(id)).to.be.above(3_000);
+        await advance(500);
+      },
+    );
+
+    slow.it('stops waiting after about a second if its clients do not move to other nodes', async () => {
+      await cluster.bootstrap();
+      const [stopping = '', other = ''] = await cluster.idsFromLeader();
+      await connectClients(other, FEW);
+      await connectClients(stopping, MANY);
+      expect(await timeToStop(stopping)).to.be.below(1_200);
+    });
+
+    long.it(
+      'notices under access control that its clients do not move, if the nodes share a secret',
+      async () => {
+        const secretFile = join(cluster.temporaryDirectory, 'secret');
+        writeFileSync(secretFile, 'the secret of the nodes in this test', { mode: 0o600 });
+        for (const id of ['n1', 'n2', 'n3'])
+          await cluster.start(id, { security: new Security(id, { secretFile }) });
+        const id = await cluster.initialise(...cluster.ids);
+        await addUsers(cluster);
+        await asRoot(cluster, { op: 'access', on: true });
+        await connectClients(id, MANY);
+        expect(await timeToStop(id)).to.be.below(1_200);
+      },
+    );
+
     it('does not wait if it has few clients', async () => {
       const id = await cluster.bootstrap();
-      await connectClients(id, FEW);
+      await connectMovingClients(id, FEW);
       expect(await timeToStop(id)).to.be.below(400);
     });
 
@@ -114,7 +166,7 @@ describe(
     ] as const) {
       long.it(`does not wait if ${situation}`, async () => {
         const id = await cluster.bootstrap(options);
-        await connectClients(id, MANY);
+        await connectMovingClients(id, MANY);
         expect(await timeToStop(id)).to.be.below(400);
       });
     }
@@ -122,7 +174,7 @@ describe(
     long.it('stops waiting when the other nodes stop too', async () => {
       await cluster.bootstrap();
       const [, first = '', second = ''] = await cluster.idsFromLeader();
-      for (const id of [first, second]) await connectClients(id, MANY);
+      for (const id of [first, second]) await connectMovingClients(id, MANY);
       const times = await Promise.all([timeToStop(first), advance(100).then(() => timeToStop(second))]);
       expect(Math.max(...times)).to.be.below(700);
     });
