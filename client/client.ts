@@ -4,8 +4,15 @@ import type { Condition } from '../src/wire/key-ops.ts';
 import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
-import type { Fields, ReplyTo } from './call.ts';
 import type { ReviewablePlan } from './config/change-plan.ts';
+import {
+  listPolicies,
+  type Policy,
+  type PolicyChange,
+  type SetPolicyReply,
+  setPolicy,
+  validate,
+} from './config/policies.ts';
 import {
   type PlanOptions,
   type PromoteOptions,
@@ -14,9 +21,29 @@ import {
   planUpdate,
   withWarnings,
 } from './config/promote-and-rollback.ts';
+import type { Fields, ReplyTo } from './connection/call.ts';
+import type { ClientEvents } from './connection/monitor.ts';
+import { type ClientContext, contextsByClient } from './context/context.ts';
+import { Namespace } from './context/namespace.ts';
+import { lead, type Turn } from './coordination/lead.ts';
+import { Lease, setWithTtl } from './coordination/lease.ts';
+import {
+  elect,
+  type Leader,
+  type Leadership,
+  type Lock,
+  leader,
+  lock,
+  withLock,
+} from './coordination/lock.ts';
+import { once } from './coordination/once.ts';
+import { countInstances, type Instance, Registration, Services } from './coordination/services.ts';
 import { ClientError, errorAfterWrite, hasCode } from './errors.ts';
-import type { ClientEvents } from './monitor.ts';
-import { Namespace } from './namespace.ts';
+import { type Diff, diff } from './keys/diff.ts';
+import { changes, getAt, history, listAt, warnIfIncomplete } from './keys/history.ts';
+import type { KeySelection } from './keys/key-selection.ts';
+import type { SelectionOptions } from './keys/name-neighbours.ts';
+import { type Transaction, type TransactionOptions, transaction } from './keys/transaction.ts';
 import {
   type AddOptions,
   type CallOptions,
@@ -37,29 +64,6 @@ import {
   type WatchOptions,
   type WriteOptions,
 } from './options.ts';
-import { Cached } from './recipes/cached.ts';
-import { type ClientContext, contextsByClient } from './recipes/context.ts';
-import { type Diff, diff } from './recipes/diff.ts';
-import { changes, getAt, history, listAt, warnIfIncomplete } from './recipes/history.ts';
-import type { KeySelection } from './recipes/key-selection.ts';
-import { lead, type Turn } from './recipes/lead.ts';
-import { Lease, setWithTtl } from './recipes/lease.ts';
-import { elect, type Leader, type Leadership, type Lock, leader, lock, withLock } from './recipes/lock.ts';
-import type { SelectionOptions } from './recipes/name-neighbours.ts';
-import { once } from './recipes/once.ts';
-import {
-  listPolicies,
-  type Policy,
-  type PolicyChange,
-  type SetPolicyReply,
-  setPolicy,
-  validate,
-} from './recipes/policies.ts';
-import { countInstances, type Instance, Registration, Services } from './recipes/services.ts';
-import { type Settings, type SettingsOptions, settings } from './recipes/settings.ts';
-import { type Transaction, type TransactionOptions, transaction } from './recipes/transaction.ts';
-import type { CacheOptions } from './recipes/view.ts';
-import { watch, watchCluster } from './recipes/watch.ts';
 import type {
   AddReply,
   Change,
@@ -81,20 +85,24 @@ import type {
   WatchUpdate,
 } from './results.ts';
 import { RootContext } from './root.ts';
+import { Cached } from './views/cached.ts';
+import { type Settings, type SettingsOptions, settings } from './views/settings.ts';
+import type { CacheOptions } from './views/view.ts';
+import { watch, watchCluster } from './views/watch.ts';
 
 export type { HiddenKey } from '../src/config/plan.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
 export type { ApplyOptions } from './config/commit.ts';
 export type { PlanOptions, PromoteOptions } from './config/promote-and-rollback.ts';
+export type { Diff, Difference } from './keys/diff.ts';
+export type { KeySelection } from './keys/key-selection.ts';
 export type * from './options.ts';
-export type { Diff, Difference } from './recipes/diff.ts';
-export type { KeySelection } from './recipes/key-selection.ts';
-export type { SettingProblem, Validator } from './recipes/setting-values.ts';
-export type { SettingChange } from './recipes/settings.ts';
-export type { CacheOptions, Staleness } from './recipes/view.ts';
-export type { CacheChange } from './recipes/view-feed.ts';
 export type * from './results.ts';
+export type { SettingProblem, Validator } from './views/setting-values.ts';
+export type { SettingChange } from './views/settings.ts';
+export type { CacheOptions, Staleness } from './views/view.ts';
+export type { CacheChange } from './views/view-feed.ts';
 export type {
   Cached,
   ClientEvents,

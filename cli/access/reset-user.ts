@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { FILE_MODE, REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';

@@ -1,15 +1,15 @@
 import type { Client } from '../../client/client.ts';
+import { hasCode, ignoring } from '../../client/errors.ts';
 import {
   changesPolicy,
   checkLayers,
   commitLayers,
   diffIdOfLayers,
   writesOf,
-} from '../../client/config/apply/commit-layers.ts';
-import { type LayerPlan, planLayers } from '../../client/config/apply/plan-layers.ts';
-import type { RunSource } from '../../client/config/apply/provenance.ts';
-import { RECORD_PREFIX, recordDirectoryOf } from '../../client/config/apply/record.ts';
-import { hasCode, ignoring } from '../../client/errors.ts';
+} from '../../client/tooling/apply/commit-layers.ts';
+import { type LayerPlan, planLayers } from '../../client/tooling/apply/plan-layers.ts';
+import type { RunSource } from '../../client/tooling/apply/provenance.ts';
+import { RECORD_PREFIX, recordDirectoryOf } from '../../client/tooling/apply/record.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';

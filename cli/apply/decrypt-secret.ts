@@ -1,6 +1,7 @@
 /* `raftline secrets decrypt`. */
-import { decryptToken, tokenPartsOf } from '../../client/config/apply/tokens.ts';
+
 import { hasCode } from '../../client/errors.ts';
+import { decryptToken, tokenPartsOf } from '../../client/tooling/apply/tokens.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';
 import { identityOptionOf } from '../keys/identity.ts';
 import type { SecretsInvocation } from '../keys/secrets-flags.ts';

@@ -1,9 +1,9 @@
 /* Explains what `apply` would undo: the changes made in the store, by another manifest, or by a later commit. */
 import type { Change, Client } from '../../client/client.ts';
-import { countOf, type MemberChange } from '../../client/config/apply/members.ts';
-import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
-import type { ProvenanceConflict } from '../../client/config/apply/provenance.ts';
-import { tokensOfStored } from '../../client/config/apply/tokens.ts';
+import { countOf, type MemberChange } from '../../client/tooling/apply/members.ts';
+import type { LayerPlan } from '../../client/tooling/apply/plan-layers.ts';
+import type { ProvenanceConflict } from '../../client/tooling/apply/provenance.ts';
+import { tokensOfStored } from '../../client/tooling/apply/tokens.ts';
 import { isOutline } from '../../src/config/read.ts';
 import { isJsonList } from '../../src/document/json-members.ts';
 import { parentsOf } from '../../src/document/paths.ts';

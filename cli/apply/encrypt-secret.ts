@@ -1,6 +1,6 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
-import { createToken } from '../../client/config/apply/tokens.ts';
+import { createToken } from '../../client/tooling/apply/tokens.ts';
 import { isLineWithNewline } from '../../src/config/secrets.ts';
 import { trimName } from '../../src/document/shape.ts';
 import type { ConfigNode } from '../../src/document/tree.ts';

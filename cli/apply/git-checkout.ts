@@ -2,7 +2,7 @@
 import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { existsSync, realpathSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import type { Checkout, Commit } from '../../client/config/apply/provenance.ts';
+import type { Checkout, Commit } from '../../client/tooling/apply/provenance.ts';
 
 /** Undefined unless git tracks the manifest in a repository with a commit. `onFailure` gets the reason if git cannot tell. */
 export function readCheckout(

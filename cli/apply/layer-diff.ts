@@ -1,7 +1,7 @@
 /* Prints what `apply` would change in a layer. */
 import type { Difference } from '../../client/client.ts';
-import { countOf, type FlatMember, type MemberChange } from '../../client/config/apply/members.ts';
-import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
+import { countOf, type FlatMember, type MemberChange } from '../../client/tooling/apply/members.ts';
+import type { LayerPlan } from '../../client/tooling/apply/plan-layers.ts';
 import { leavesOf, looksSecret, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { formatDifference } from '../changes/diff-output.ts';

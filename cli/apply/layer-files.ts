@@ -1,5 +1,5 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
-import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/config/apply/tokens.ts';
+import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/tooling/apply/tokens.ts';
 import { isSwitch } from '../../src/config/secrets.ts';
 import { type ConfigNode, isBlank, Literal } from '../../src/document/tree.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';

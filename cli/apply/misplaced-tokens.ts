@@ -1,5 +1,5 @@
 /* Finds the tokens that are valid, but that the nodes would not protect, or that a layer's readers could not decrypt. */
-import { isToken } from '../../client/config/apply/tokens.ts';
+import { isToken } from '../../client/tooling/apply/tokens.ts';
 import { isArmoured, markedLeavesOf, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { type LayerFile, locateKey, overrides } from './layer-files.ts';
 import { locate } from './source-file.ts';

@@ -1,6 +1,6 @@
 /* Finds the secrets that the patterns of `encrypt` miss, or have missed until now. */
-import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
-import { isSecretKey } from '../../client/config/apply/tokens.ts';
+import type { LayerPlan } from '../../client/tooling/apply/plan-layers.ts';
+import { isSecretKey } from '../../client/tooling/apply/tokens.ts';
 import { ciphertextsOf, isArmoured, isBlankText, leavesOf, looksSecret } from '../../src/config/secrets.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';

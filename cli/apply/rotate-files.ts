@@ -1,7 +1,7 @@
 /* `raftline secrets rotate --file`. It replaces tokens in the bytes of a file, so comments and the encoding stay. */
 import { realpathSync } from 'node:fs';
-import { outdatedTokensOf, rotateToken } from '../../client/config/apply/tokens.ts';
 import { hasCode } from '../../client/errors.ts';
+import { outdatedTokensOf, rotateToken } from '../../client/tooling/apply/tokens.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { identityOptionOf } from '../keys/identity.ts';
 import type { SecretsInvocation } from '../keys/secrets-flags.ts';

@@ -1,5 +1,5 @@
 /* Checks layers against their schemas with the validator of the nodes, but without a node. */
-import { isSecretKey } from '../../client/config/apply/tokens.ts';
+import { isSecretKey } from '../../client/tooling/apply/tokens.ts';
 import { layerOf, READERS, read, treeOfMembers } from '../../src/config/read.ts';
 import { isArmoured } from '../../src/config/secrets.ts';
 import { Document } from '../../src/document/document.ts';

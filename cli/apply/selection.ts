@@ -1,7 +1,7 @@
 /* Chooses the layers of a run: those of the manifest, and with --prune those that have left it. */
 import type { Client } from '../../client/client.ts';
-import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
-import { findRemovedLayers, type RemovedLayer } from '../../client/config/apply/removed-layers.ts';
+import type { LayerPlan } from '../../client/tooling/apply/plan-layers.ts';
+import { findRemovedLayers, type RemovedLayer } from '../../client/tooling/apply/removed-layers.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { directoryPrefix } from '../keys/prefix.ts';
 import { UsageError } from '../program/command-spec.ts';

@@ -1,13 +1,13 @@
 /* The reasons to stop that the files alone do not show. */
 import type { Client } from '../../client/client.ts';
+import { ignoring } from '../../client/errors.ts';
 import {
   fitInOneRevision,
   MAX_LAYERS_PER_RUN,
   requiredLayersOf,
-} from '../../client/config/apply/commit-layers.ts';
-import type { LayerPlan } from '../../client/config/apply/plan-layers.ts';
-import { unencryptedKeysOf } from '../../client/config/apply/tokens.ts';
-import { ignoring } from '../../client/errors.ts';
+} from '../../client/tooling/apply/commit-layers.ts';
+import type { LayerPlan } from '../../client/tooling/apply/plan-layers.ts';
+import { unencryptedKeysOf } from '../../client/tooling/apply/tokens.ts';
 import type { ClusterPolicy } from '../changes/policies.ts';
 import { findViolations } from '../changes/violations.ts';
 import { listEntries } from '../keys/prefix.ts';

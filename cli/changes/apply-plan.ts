@@ -2,7 +2,7 @@ import type { PlanOptions, ReviewablePlan } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { DIFF_ID_LENGTH } from '../../client/config/diff-id.ts';
 import { ignoring } from '../../client/errors.ts';
-import { baseOf } from '../../client/recipes/key-selection.ts';
+import { baseOf } from '../../client/keys/key-selection.ts';
 import { formatTruncatedList } from '../files/formats/tree.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { containsName } from '../keys/prefix.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
-import { baseOf } from '../../client/recipes/key-selection.ts';
+import { baseOf } from '../../client/keys/key-selection.ts';
 import type { TextChange } from '../../src/document/outline-changes.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';

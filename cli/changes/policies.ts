@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
+import type { Policy } from '../../client/config/policies.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
-import type { Policy } from '../../client/recipes/policies.ts';
 import { type SchemaPolicy, withEncryption } from '../../src/schema/policy-schemas.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { hasFeatureLevel } from '../program/feature-level.ts';

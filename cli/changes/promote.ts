@@ -1,6 +1,6 @@
 import type { ReviewablePlan } from '../../client/client.ts';
 import { planPromote } from '../../client/config/promote-and-rollback.ts';
-import { baseOf } from '../../client/recipes/key-selection.ts';
+import { baseOf } from '../../client/keys/key-selection.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { clientCommand } from '../program/command-context.ts';
 import { printError } from '../program/output.ts';

@@ -1,6 +1,6 @@
 import type { Client, Diff, KeySelection } from '../../client/client.ts';
-import { selectionsOf } from '../../client/config/states.ts';
-import { baseOf } from '../../client/recipes/key-selection.ts';
+import { baseOf } from '../../client/keys/key-selection.ts';
+import { selectionsOf } from '../../client/tooling/states.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { describePast } from './past.ts';

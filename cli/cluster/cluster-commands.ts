@@ -1,5 +1,5 @@
-import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import type { Fields } from '../../client/client.ts';
+import { ADDRESS_SEPARATORS } from '../../client/connection/addresses.ts';
 import { parseNodes } from '../../src/wire/address.ts';
 import { readInput } from '../program/arguments.ts';
 import { monotonicNow } from '../program/clock.ts';

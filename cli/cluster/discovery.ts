@@ -1,5 +1,5 @@
 import { type Client, type ClientOptions, connect, RaftlineError } from '../../client/client.ts';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { queryNode } from '../../src/peers/query-node.ts';

@@ -1,9 +1,9 @@
-import { parseTargets } from '../../client/addresses.ts';
-import type { ReplyTo } from '../../client/call.ts';
 import { type Client, connect, type Fields } from '../../client/client.ts';
-import { type ClusterId, isSameCluster } from '../../client/cluster-identity.ts';
-import { describeClusters, sightingOf } from '../../client/cluster-survey.ts';
-import { currentPlatform } from '../../client/platform.ts';
+import { parseTargets } from '../../client/connection/addresses.ts';
+import type { ReplyTo } from '../../client/connection/call.ts';
+import { type ClusterId, isSameCluster } from '../../client/connection/cluster-identity.ts';
+import { describeClusters, sightingOf } from '../../client/connection/cluster-survey.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import type { MemberStatus, StatusReply } from '../../client/results.ts';
 import type { Security } from '../../src/net/security.ts';
 import { removedNodeMessage } from '../../src/peers/handshake.ts';

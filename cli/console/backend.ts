@@ -1,7 +1,7 @@
 import type { Client, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
-import { describeKey } from '../../client/config/reader.ts';
-import { reviewRequest } from '../../client/config/secret-keys.ts';
+import { describeKey } from '../../client/tooling/reader.ts';
+import { reviewRequest } from '../../client/tooling/secret-keys.ts';
 import { describeFindings } from '../../src/config/findings.ts';
 import { isOutline } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';

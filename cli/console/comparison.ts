@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
-import { loadStateAt } from '../../client/config/states.ts';
-import { compareStates } from '../../client/recipes/diff.ts';
+import { compareStates } from '../../client/keys/diff.ts';
+import { loadStateAt } from '../../client/tooling/states.ts';
 import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
 import { keyPrefix } from '../keys/prefix.ts';
 import type { Comparison, Diff, Sides } from './api.ts';

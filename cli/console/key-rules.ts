@@ -1,6 +1,6 @@
 /* What the schemas say about one key, in words for its editor. */
 import type { Policy } from '../../client/client.ts';
-import type { KeyDescription } from '../../client/config/reader.ts';
+import type { KeyDescription } from '../../client/tooling/reader.ts';
 import { constantsOf } from '../../src/schema/assertions.ts';
 import type { SchemaObject } from '../../src/schema/keywords.ts';
 import type { SchemaShape } from '../../src/schema/schema-shape.ts';

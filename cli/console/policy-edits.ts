@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Client, Policy } from '../../client/client.ts';
-import type { PolicyChange } from '../../client/recipes/policies.ts';
+import type { PolicyChange } from '../../client/config/policies.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';

@@ -1,8 +1,8 @@
 import { hostname } from 'node:os';
+import { currentPlatform } from '../../client/connection/platform.ts';
+import type { Turn } from '../../client/coordination/lead.ts';
+import type { Leadership, Lock } from '../../client/coordination/lock.ts';
 import { ClientError } from '../../client/errors.ts';
-import { currentPlatform } from '../../client/platform.ts';
-import type { Turn } from '../../client/recipes/lead.ts';
-import type { Leadership, Lock } from '../../client/recipes/lock.ts';
 import type { Timer } from '../../src/ports/clock.ts';
 import { ChildCommand, exitCodeForSignal } from '../program/child-command.ts';
 import {

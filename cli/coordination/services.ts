@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import type { Client } from '../../client/client.ts';
+import type { Instance, Registration, Services } from '../../client/coordination/services.ts';
 import { ClientError } from '../../client/errors.ts';
-import type { Instance, Registration, Services } from '../../client/recipes/services.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import { ChildCommand, tryKill, warnOfOrphans } from '../program/child-command.ts';

@@ -2,9 +2,9 @@ import { type BigIntStats, constants, createWriteStream, fstatSync, openSync, st
 import { sep } from 'node:path';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { resolveAddress, type Targets } from '../../client/addresses.ts';
-import { type BackupReply, streamBackup } from '../../client/backup.ts';
 import { ClientError, connect } from '../../client/client.ts';
+import { resolveAddress, type Targets } from '../../client/connection/addresses.ts';
+import { type BackupReply, streamBackup } from '../../client/tooling/backup.ts';
 import { loadBackup } from '../../src/disk/backup-file.ts';
 import { errorCodeOf } from '../../src/disk/disk-errors.ts';
 import { FILE_MODE } from '../../src/disk/file-system.ts';

@@ -1,8 +1,8 @@
 import type { Client } from '../../client/client.ts';
-import { Importer } from '../../client/config/import.ts';
-import type { ImportPlan } from '../../client/config/import-planner.ts';
-import type { ImportCounts, ImportWriter } from '../../client/config/import-writer.ts';
 import { ignoring } from '../../client/errors.ts';
+import { Importer } from '../../client/tooling/import.ts';
+import type { ImportPlan } from '../../client/tooling/import-planner.ts';
+import type { ImportCounts, ImportWriter } from '../../client/tooling/import-writer.ts';
 import type { TextChange } from '../../src/document/outline-changes.ts';
 import { isBinaryKey, prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';

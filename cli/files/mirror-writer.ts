@@ -1,6 +1,6 @@
 import type { Client, EventsUpdate } from '../../client/client.ts';
 import { transactionOf } from '../../client/config/commit.ts';
-import { batchesOf } from '../../client/recipes/batches.ts';
+import { batchesOf } from '../../client/keys/batches.ts';
 import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { currentDate } from '../program/clock.ts';

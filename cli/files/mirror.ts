@@ -1,7 +1,7 @@
-import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
 import { type Client, ClientError, type ClientOptions, connect } from '../../client/client.ts';
-import { parseAddressUser, readPasswordFile } from '../../client/login.ts';
-import { currentPlatform } from '../../client/platform.ts';
+import { ADDRESS_SEPARATORS } from '../../client/connection/addresses.ts';
+import { parseAddressUser, readPasswordFile } from '../../client/connection/login.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';

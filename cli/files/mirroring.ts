@@ -4,7 +4,6 @@
  * the lineage of the source (`mirror-position.ts`) and that no other mirror owns them (`mirror-overlap.ts`). */
 
 import { hostname } from 'node:os';
-import { backoffMs } from '../../client/backoff.ts';
 import {
   type Client,
   ClientError,
@@ -13,9 +12,10 @@ import {
   type StatusReply,
   type WatchUpdate,
 } from '../../client/client.ts';
-import { clusterIdOf } from '../../client/cluster-identity.ts';
-import { currentPlatform } from '../../client/platform.ts';
-import { onAbort } from '../../client/signals.ts';
+import { backoffMs } from '../../client/connection/backoff.ts';
+import { clusterIdOf } from '../../client/connection/cluster-identity.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
+import { onAbort } from '../../client/connection/signals.ts';
 import { yieldToEventLoop } from '../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';

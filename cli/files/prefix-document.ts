@@ -2,8 +2,8 @@
 
 import { createHash } from 'node:crypto';
 import type { Client, Entry } from '../../client/client.ts';
-import { decryptForEditing } from '../../client/config/reader.ts';
-import { loadStateAt } from '../../client/config/states.ts';
+import { decryptForEditing } from '../../client/tooling/reader.ts';
+import { loadStateAt } from '../../client/tooling/states.ts';
 import { isOutline, layerOf, READERS, read } from '../../src/config/read.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';

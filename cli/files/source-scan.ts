@@ -1,4 +1,4 @@
-import type { ImportedKey } from '../../client/config/import-planner.ts';
+import type { ImportedKey } from '../../client/tooling/import-planner.ts';
 import { isEmptyDocument } from '../../src/document/flatten.ts';
 import { hashOfText } from '../../src/state/digest.ts';
 import { isBinaryKey } from '../../src/wire/binary-key.ts';

@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
-import { loadValue } from '../../client/config/edit.ts';
 import { hasCode } from '../../client/errors.ts';
+import { loadValue } from '../../client/tooling/edit.ts';
 import { isArmoured } from '../../src/config/secrets.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';

@@ -1,9 +1,9 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client, ClientError, Fields } from '../../client/client.ts';
-import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../client/config/secret-keys.ts';
-import { reviewSpelling } from '../../client/config/spellings.ts';
 import type { Entry, PageReply, SetReply } from '../../client/results.ts';
+import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../client/tooling/secret-keys.ts';
+import { reviewSpelling } from '../../client/tooling/spellings.ts';
 import { findingsOfKey } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';

@@ -1,5 +1,5 @@
-import { KeyMover } from '../../client/config/move.ts';
 import { hasCode } from '../../client/errors.ts';
+import { KeyMover } from '../../client/tooling/move.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import { describeUnprotected } from '../changes/lost-protection.ts';

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../client/client.ts';
-import type { Policy, PolicyChange } from '../../client/recipes/policies.ts';
+import type { Policy, PolicyChange } from '../../client/config/policies.ts';
 import { reviewRecipients } from '../../src/config/secrets.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';

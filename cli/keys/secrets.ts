@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
-import { planRotation } from '../../client/config/rotate.ts';
-import { createIdentity } from '../../client/config/secret-keys.ts';
+import { planRotation } from '../../client/tooling/rotate.ts';
+import { createIdentity } from '../../client/tooling/secret-keys.ts';
 import { readInput } from '../program/arguments.ts';
 import {
   type CommandContext,

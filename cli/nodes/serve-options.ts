@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { DataDirectory } from '../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
 import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';

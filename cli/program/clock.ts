@@ -1,4 +1,4 @@
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { sleep as sleepOn } from '../../src/ports/clock.ts';
 
 /*

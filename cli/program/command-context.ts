@@ -1,6 +1,6 @@
-import { parseTargets, type Targets } from '../../client/addresses.ts';
-import type { ReplyTo } from '../../client/call.ts';
 import { type Client, ClientError, connect } from '../../client/client.ts';
+import { parseTargets, type Targets } from '../../client/connection/addresses.ts';
+import type { ReplyTo } from '../../client/connection/call.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';

@@ -1,5 +1,5 @@
-import { ADDRESS_SEPARATORS } from '../../client/addresses.ts';
-import { parseAddressUser, resolveLogin, setPromptedPassword } from '../../client/login.ts';
+import { ADDRESS_SEPARATORS } from '../../client/connection/addresses.ts';
+import { parseAddressUser, resolveLogin, setPromptedPassword } from '../../client/connection/login.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { type Invocation, UsageError } from './command-spec.ts';
 

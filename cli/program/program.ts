@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
-import { useTlsEverywhere } from '../../client/tls.ts';
+import { useTlsEverywhere } from '../../client/connection/tls.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { parseInvocation, unknownCommandMessage, unknownFlagMessage } from './arguments.ts';
 import { CLIENT_COMMANDS, loadClientCommands } from './client-commands.ts';

@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net';
 import split2 from 'split2';
-import { parseTargets } from '../../client/addresses.ts';
 import type { Client } from '../../client/client.ts';
+import { parseTargets } from '../../client/connection/addresses.ts';
+import { resolveLogin } from '../../client/connection/login.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
+import { openSocket } from '../../client/connection/tls.ts';
 import { describeCloseReason, isTruncatedLine, localError, socketErrorReason } from '../../client/errors.ts';
-import { resolveLogin } from '../../client/login.ts';
-import { currentPlatform } from '../../client/platform.ts';
-import { openSocket } from '../../client/tls.ts';
 import type { Address } from '../../src/wire/address.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';

@@ -1,4 +1,4 @@
-import { LEASED_OMISSION_WARNING } from '../../client/recipes/history.ts';
+import { LEASED_OMISSION_WARNING } from '../../client/keys/history.ts';
 import type { Change, ChangesReply } from '../../client/results.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { truncateText } from '../../src/wire/text.ts';

@@ -1,8 +1,8 @@
 /* Renders the merged document of several prefixes, without a template. */
 import type { Client } from '../../client/client.ts';
-import type { SecretFinder } from '../../client/config/view-secrets.ts';
-import type { ReaderNotes } from '../../client/recipes/cache-file.ts';
-import type { View } from '../../client/recipes/view.ts';
+import type { ReaderNotes } from '../../client/views/cache-file.ts';
+import type { View } from '../../client/views/view.ts';
+import type { SecretFinder } from '../../client/views/view-secrets.ts';
 import type { Finding } from '../../src/config/findings.ts';
 import { readProperties } from '../../src/config/properties.ts';
 import { allMembers, type Layer, type Member, READERS, type Reading, read } from '../../src/config/read.ts';

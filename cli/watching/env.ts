@@ -1,6 +1,6 @@
 import { existsSync, statSync } from 'node:fs';
-import { currentPlatform } from '../../client/platform.ts';
-import type { View } from '../../client/recipes/view.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
+import type { View } from '../../client/views/view.ts';
 import { isOutline, type Layer } from '../../src/config/read.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { standardOutputCheck } from '../files/readable-file.ts';

@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
-import { openView } from '../../client/config/reader.ts';
-import type { SecretFinder } from '../../client/config/view-secrets.ts';
-import type { View } from '../../client/recipes/view.ts';
+import { openView } from '../../client/tooling/reader.ts';
+import type { View } from '../../client/views/view.ts';
+import type { SecretFinder } from '../../client/views/view-secrets.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';

@@ -1,7 +1,7 @@
 import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
-import type { View } from '../../client/recipes/view.ts';
-import { withAnySignal } from '../../client/signals.ts';
+import { withAnySignal } from '../../client/connection/signals.ts';
+import type { View } from '../../client/views/view.ts';
 import { stageIfChanged } from '../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../files/readable-file.ts';
 import { keyPrefix } from '../keys/prefix.ts';

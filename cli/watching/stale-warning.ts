@@ -1,5 +1,5 @@
 import type { Cached } from '../../client/client.ts';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { printError } from '../program/output.ts';
 
 const POLL_INTERVAL_MS = 1_000;

@@ -3,10 +3,10 @@ import { dirname } from 'node:path';
 // run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
 import type { Entry } from '../../client/client.ts';
-import { sortByKey } from '../../client/recipes/cached.ts';
-import { instanceOf, servicePrefix } from '../../client/recipes/services.ts';
-import type { EntryLookup, View } from '../../client/recipes/view.ts';
-import type { WatchTarget } from '../../client/recipes/watch.ts';
+import { instanceOf, servicePrefix } from '../../client/coordination/services.ts';
+import { sortByKey } from '../../client/views/cached.ts';
+import type { EntryLookup, View } from '../../client/views/view.ts';
+import type { WatchTarget } from '../../client/views/watch.ts';
 import type { Finding } from '../../src/config/findings.ts';
 import { findingsOfKey, layerOf, READERS, read } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';

@@ -5,9 +5,9 @@ import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
+import type { ClientContext } from '../context/context.ts';
 import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, Txn, TxnOp } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
 
 /** The capacity of a full transaction of full nested transactions. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;

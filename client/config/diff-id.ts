@@ -1,8 +1,8 @@
 import type { Version, Write } from '../../src/config/plan.ts';
 import { comparableValue } from '../../src/document/outline-changes.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
+import type { ClientContext } from '../context/context.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
 import { loadPolicies } from './target.ts';
 
 /** 128 bits. With a shorter id, someone who can edit the source could search for a collision. */

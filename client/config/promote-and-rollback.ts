@@ -3,16 +3,16 @@
 import type { CopyGoal, HiddenKey, Version } from '../../src/config/plan.ts';
 import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
 import { endsWithName } from '../../src/wire/text.ts';
+import type { ClientContext } from '../context/context.ts';
+import { warnOfFindings } from '../context/report.ts';
 import { localError } from '../errors.ts';
+import { Exclusion } from '../keys/exclusion.ts';
+import { baseOf, isSelected, type KeySelection } from '../keys/key-selection.ts';
+import { type KeyState, readPastState, readState } from '../keys/key-state.ts';
+import { type SelectionOptions, selectScopes } from '../keys/name-neighbours.ts';
+import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
-import { Exclusion } from '../recipes/exclusion.ts';
-import { baseOf, isSelected, type KeySelection } from '../recipes/key-selection.ts';
-import { type KeyState, readPastState, readState } from '../recipes/key-state.ts';
-import { type SelectionOptions, selectScopes } from '../recipes/name-neighbours.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
-import { warnOfFindings } from './report.ts';
-import { readOuterOutlines, textsOf } from './surroundings.ts';
 import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {

@@ -4,16 +4,16 @@ import { describeFindings, type Finding, isRefusal } from '../../src/config/find
 import type { Target, Version } from '../../src/config/plan.ts';
 import { mayHoldToken, unwrapTokens } from '../../src/document/token.ts';
 import { withoutRange } from '../../src/wire/key-ranges.ts';
-import { Identity } from '../encryption/identity.ts';
+import { Identity } from '../age/identity.ts';
+import { type ClientContext, contextsByClient } from '../context/context.ts';
 import { ignoreUnsupported, localError } from '../errors.ts';
+import { Exclusion } from '../keys/exclusion.ts';
+import { rangesOf } from '../keys/key-selection.ts';
+import { type KeyState, readState } from '../keys/key-state.ts';
+import { readSurroundings } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
-import { type ClientContext, contextsByClient } from '../recipes/context.ts';
-import { Exclusion } from '../recipes/exclusion.ts';
-import { rangesOf } from '../recipes/key-selection.ts';
-import { type KeyState, readState } from '../recipes/key-state.ts';
-import { listPolicies, type Policy } from '../recipes/policies.ts';
 import type { Entry } from '../results.ts';
-import { readSurroundings } from './surroundings.ts';
+import { listPolicies, type Policy } from './policies.ts';
 
 export interface IdentityOption {
   /** The path or the text of an age identity file. Default: that of the client. */

@@ -2,12 +2,12 @@ import { outlinesIn } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
-import type { Call } from '../call.ts';
-import { outerOutlineKeysOf, readPermitted, textsOf } from '../config/surroundings.ts';
+import { loadValidator } from '../age/packages.ts';
+import type { Call } from '../connection/call.ts';
+import type { ClientContext } from '../context/context.ts';
 import { ignoring } from '../errors.ts';
+import { outerOutlineKeysOf, readPermitted, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
-import { loadValidator } from './packages.ts';
 import type { ValueField } from './value-fields.ts';
 
 /** Checks values against their schemas before they are encrypted, since no node will see the plain text. */

@@ -4,9 +4,9 @@ import { unwrapTokens } from '../../src/document/token.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import type { Fields } from '../call.ts';
+import { encryptText } from '../age/age.ts';
+import type { Fields } from '../connection/call.ts';
 import { type ClientError, localError } from '../errors.ts';
-import { encryptText } from './age.ts';
 import type { PlainValueChecker } from './check-plain-values.ts';
 import { type ValueField, valueFieldsOf, withValues } from './value-fields.ts';
 

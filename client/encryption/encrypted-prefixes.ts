@@ -1,4 +1,4 @@
-import type { Reply } from '../link.ts';
+import type { Reply } from '../connection/link.ts';
 
 /** From this stage on, a cluster has policies. */
 const FIRST_STAGE_WITH_POLICIES = 5;

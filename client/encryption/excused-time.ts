@@ -1,5 +1,5 @@
+import type { ClientContext } from '../context/context.ts';
 import { ClientError } from '../errors.ts';
-import type { ClientContext } from '../recipes/context.ts';
 
 /**
  * The time spent on encryption and on its reads, which does not count against the timeouts of the calls that wait. Time

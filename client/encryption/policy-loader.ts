@@ -1,9 +1,9 @@
 import { textPrefix } from '../../src/wire/fields.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
-import type { Fields } from '../call.ts';
+import type { Fields } from '../connection/call.ts';
+import type { ClientContext } from '../context/context.ts';
 import { hasCode, ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
 import type { EncryptedPrefixes } from './encrypted-prefixes.ts';
 
 /** Reads the policies of given keys, and few others, so that the cost of a write does not grow with the cluster. */

@@ -1,11 +1,11 @@
 import { plainParts } from '../../src/document/encrypted.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
-import type { Call, Fields } from '../call.ts';
-import type { EncryptionGate } from '../encryption-gate.ts';
+import type { Call, Fields } from '../connection/call.ts';
+import type { EncryptionGate } from '../connection/encryption-gate.ts';
+import type { Reply } from '../connection/link.ts';
+import type { ClientContext } from '../context/context.ts';
 import { ClientError, errorForCall, hasCode, localError } from '../errors.ts';
-import type { Reply } from '../link.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext } from '../recipes/context.ts';
 import { PlainValueChecker } from './check-plain-values.ts';
 import { CONCURRENT_VALUES, encryptRequest, violationError } from './encrypt-request.ts';
 import { EncryptedPrefixes } from './encrypted-prefixes.ts';

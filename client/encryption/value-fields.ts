@@ -1,4 +1,4 @@
-import { type Call, type Fields, objectsIn } from '../call.ts';
+import { type Call, type Fields, objectsIn } from '../connection/call.ts';
 
 /** A value in a request: one to store or validate, or one that a condition compares. */
 export interface ValueField {

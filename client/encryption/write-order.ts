@@ -1,6 +1,6 @@
 /* Encrypting thousands of values takes seconds, so not every write can wait for the earlier ones. */
-import type { Call } from '../call.ts';
-import { namesLease, WriteConflicts } from '../write-conflicts.ts';
+import type { Call } from '../connection/call.ts';
+import { namesLease, WriteConflicts } from '../connection/write-conflicts.ts';
 
 export interface Holds {
   /** Whether a write has yet to be encrypted. */

@@ -1,4 +1,4 @@
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import type { NodeReport } from '../../src/ports/parent-messages.ts';
 import { describeExit } from './commands.ts';
 import { Narrator } from './narrator.ts';

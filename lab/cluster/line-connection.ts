@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { StringDecoder } from 'node:string_decoder';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
 export function dial(address: string, { halfOpen = false } = {}): Socket {

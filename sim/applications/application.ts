@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events';
 import { type Client, ClientError } from '../../client/client.ts';
-import { onAbort } from '../../client/signals.ts';
+import { onAbort } from '../../client/connection/signals.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import type { Address } from '../../src/wire/address.ts';
 import type { SimHost } from '../system/host.ts';

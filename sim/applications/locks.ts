@@ -1,5 +1,5 @@
 import { ClientError, type Lock, type LockOptions } from '../../client/client.ts';
-import { onAbort, withAnySignal } from '../../client/signals.ts';
+import { onAbort, withAnySignal } from '../../client/connection/signals.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
 import type { Application, Workload } from './application.ts';
 import { Holders } from './holders.ts';

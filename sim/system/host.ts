@@ -1,6 +1,6 @@
 import { scryptSync } from 'node:crypto';
 import { isIP, type LookupFunction, type Server, type Socket, type TcpNetConnectOpts } from 'node:net';
-import { replacePlatform } from '../../client/platform.ts';
+import { replacePlatform } from '../../client/connection/platform.ts';
 import { type Clock, sleep } from '../../src/ports/clock.ts';
 import type { Network, Platform } from '../../src/ports/platform.ts';
 import type { Rng } from '../core/rng.ts';

@@ -7,7 +7,7 @@
  * reorders single messages, which a TCP stream cannot do.
  */
 import { channel } from 'node:diagnostics_channel';
-import { replacePlatform } from '../../client/platform.ts';
+import { replacePlatform } from '../../client/connection/platform.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { Rng } from '../core/rng.ts';
 import { Timeline } from '../core/timeline.ts';

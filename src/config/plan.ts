@@ -2,7 +2,7 @@
  * Every change to a prefix is planned here. A command states its goal, and `plan` compares that with the stored keys. It
  * returns the writes, their guards, and the findings that the user should hear of.
  *
- * This is a pure function. `client/config` loads the target, decrypts, and commits the plan.
+ * This is a pure function. The client loads the target, decrypts, and commits the plan.
  */
 
 import type { Draft, Goal, Plan, Target, Write } from './planning/goals.ts';

@@ -1,14 +1,14 @@
 import { expect } from 'chai';
 import { Client, connect } from '../../client/client.ts';
-import { Namespace } from '../../client/namespace.ts';
+import { Namespace } from '../../client/context/namespace.ts';
 import { RootContext } from '../../client/root.ts';
 import { long } from '../shared/long.ts';
 import { collect, startScriptedServer } from '../shared/scripted-server.ts';
 import { date, now, simulated } from '../shared/simulated.ts';
 import { UNREACHABLE_ADDRESS } from '../shared/test-cluster.ts';
+import { closeAfterEach } from './closing.ts';
 import { flush, outcomeOf } from './outcome.ts';
-import { closeAfterEach } from './recipes/closing.ts';
-import { ScriptedContext } from './recipes/scripted-context.ts';
+import { ScriptedContext } from './scripted-context.ts';
 
 long.describe(
   'the methods of a client',

@@ -15,7 +15,7 @@ import {
   withUpgradeHint,
 } from '../../client/errors.ts';
 import { UNKNOWN_OUTCOME } from '../../src/wire/errors.ts';
-import { errorOf } from './recipes/scripted-context.ts';
+import { errorOf } from './scripted-context.ts';
 
 describe('the errors of a client', () => {
   const write = { op: 'set', timeout: 900, isSafe: false, lastError: undefined, unansweredBy: undefined };

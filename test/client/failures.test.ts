@@ -18,7 +18,7 @@ import {
   startScriptedServer,
 } from '../shared/scripted-server.ts';
 import { advance, now, simulated } from '../shared/simulated.ts';
-import { closeAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './closing.ts';
 
 /** How often a client checks its deadlines, with the lateness of a timer. */
 const SWEEP_MS = 21;

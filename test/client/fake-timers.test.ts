@@ -16,7 +16,7 @@ const PROGRAM = `
   const client = connect('127.0.0.1:' + server.address().port, { timeout: 50 });
   console.log(await client.get('/').then(() => 'replied', () => 'timed out'));
 
-  const { notifyListeners } = await import(${moduleUrl('../../client/notifications.js')});
+  const { notifyListeners } = await import(${moduleUrl('../../client/connection/notifications.js')});
   process.on('uncaughtException', error => {
     console.log(error.message);
     process.exit();

@@ -3,7 +3,7 @@ import { type Client, connect } from '../../client/client.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
-import { closeAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './closing.ts';
 
 /** The lines of a stack trace, without the frames of Node.js itself, which may come first. */
 const withoutNodeFrames = (stack: string) => stack.split('\n').filter(line => !line.includes('(node:'));

@@ -19,7 +19,7 @@ import { type RunOptions, runInProcess } from '../shared/program.ts';
 import { failureOf, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../shared/test-cluster.ts';
-import { closeAfterEach } from './recipes/closing.ts';
+import { closeAfterEach } from './closing.ts';
 
 /** The permissions that the recipes need for an application called jobs. */
 const JOBS_PERMISSIONS = {

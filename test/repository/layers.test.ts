@@ -45,14 +45,14 @@ describe('the import rules of the source directories', () => {
       ['client/client.ts', "import {\n  a,\n  b,\n} from '../src/kv/a.ts';", 'src/kv/a.ts'],
       ['cli/keys/get.ts', "await import('../../lab/cluster/a.ts');", 'lab/cluster/a.ts'],
       ['cli/keys/get.ts', "import { a } from '../../src/document/outline.ts';", 'src/document/outline.ts'],
-      ['cli/keys/get.ts', "import { a } from '../../client/encryption/age.ts';", 'client/encryption/age.ts'],
+      ['cli/keys/get.ts', "import { a } from '../../client/age/age.ts';", 'client/age/age.ts'],
       [
         'cli/keys/get.ts',
-        "import { a } from '../../client/recipes/context.ts';",
-        'client/recipes/context.ts',
+        "import { a } from '../../client/context/context.ts';",
+        'client/context/context.ts',
       ],
       [
-        'client/recipes/a.ts',
+        'client/views/a.ts',
         "import { a } from '../../src/document/encrypted.ts';",
         'src/document/encrypted.ts',
       ],

@@ -37,21 +37,21 @@ const ENGINE_INTERFACE: readonly string[] = ['read', 'properties', 'plan', 'secr
 
 /** The code that knows how outlines and ciphertext are stored. */
 const OUTLINES_AND_ENCRYPTION =
-  /^(src\/document\/(outline|outline-index|encrypted)\.ts$|client\/encryption\/)/;
+  /^(src\/document\/(outline|outline-index|encrypted)\.ts$|client\/(age|encryption)\/)/;
 
 /** Only the configuration engine, and the node's gates and schemas, may import that code. */
 const ENGINE_AND_GATES =
-  /^(src\/(config|document|schema)\/|client\/(config|encryption)\/|src\/replica\/writes\/[\w-]+-gate\.ts$|src\/state\/validate\.ts$)/;
+  /^(src\/(config|document|schema)\/|client\/(age|config|encryption|tooling)\/|client\/(keys\/surroundings|views\/view-secrets)\.ts$|src\/replica\/writes\/[\w-]+-gate\.ts$|src\/state\/validate\.ts$)/;
 
 /** The client creates one encrypter and one identity, and these files hold them. */
 const ENCRYPTION_HOLDERS: Readonly<Record<string, readonly string[]>> = {
   'client/encryption/request-encrypter.ts': ['client/root.ts'],
-  'client/encryption/identity.ts': ['client/root.ts', 'client/recipes/context.ts', 'client/recipes/view.ts'],
+  'client/age/identity.ts': ['client/root.ts', 'client/context/context.ts', 'client/views/view.ts'],
 };
 
-/** These give access to the context inside a `Client`. The CLI uses the functions of `client/config` instead. */
+/** These give access to the context inside a `Client`. The CLI uses the functions of `client/tooling` instead. */
 const CLIENT_INTERNALS: readonly string[] = [
-  'client/recipes/context.ts',
+  'client/context/context.ts',
   'client/config/target.ts',
   'client/root.ts',
 ];
@@ -139,7 +139,7 @@ function mayImport(file: string, imported: string): boolean {
       return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
     case 'client':
       // No node can check the plain text of an encrypted value, so the client loads the validator on demand.
-      if (fromModule === 'encryption' && imported.startsWith('src/schema/')) return true;
+      if (['age', 'encryption'].includes(fromModule) && imported.startsWith('src/schema/')) return true;
       return to === 'client' || SHARED.some(module => imported.startsWith(module));
     case 'stages':
       // The stage lists import every stage.

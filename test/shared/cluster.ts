@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';

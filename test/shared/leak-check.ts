@@ -31,7 +31,7 @@ const tracker = new ResourceTracker(origin => {
 });
 
 // Imported only now, because the system clock keeps the timer functions that it finds.
-const { currentPlatform, replacePlatform } = await import('../../client/platform.ts');
+const { currentPlatform, replacePlatform } = await import('../../client/connection/platform.ts');
 const realPlatform = currentPlatform();
 isSimulating = () => currentPlatform() !== realPlatform;
 

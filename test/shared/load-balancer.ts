@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import type { AddressInfo, Server, Socket } from 'node:net';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
 /**

@@ -1,4 +1,4 @@
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { Simulation } from '../../sim/system/simulation.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import { holdClockDuringThreadPoolWork } from './thread-pool.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { expect } from 'chai';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { long } from '../shared/long.ts';
 import { advance, now, simulated, simulation } from '../shared/simulated.ts';

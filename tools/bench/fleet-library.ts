@@ -1,6 +1,6 @@
 /* The steps of the table `fleet`, for applications that use the client library. They all run in this process. */
 import { type Client, connect } from '../../client/client.ts';
-import type { Settings } from '../../client/recipes/settings.ts';
+import type { Settings } from '../../client/views/settings.ts';
 import { type FleetResult, type FleetTask, valueOfSize } from './requests.ts';
 
 /** As in etcd-load/fleet.go. Within this time, the library retries as it would in production. */

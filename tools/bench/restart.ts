@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../client/client.ts';
-import { DEFAULT_TTL_SECONDS, type Lock } from '../../client/recipes/lock.ts';
+import { DEFAULT_TTL_SECONDS, type Lock } from '../../client/coordination/lock.ts';
 import { CpuLimit } from './cpu-limit.ts';
 import { restartTogether, type SecureCluster, userName } from './secure-clusters.ts';
 

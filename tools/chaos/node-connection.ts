@@ -1,4 +1,4 @@
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { Reply } from '../shared/line-client.ts';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { currentPlatform } from '../../client/platform.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { arePortsFree, portBlocks, randomFirstPort } from '../../lab/cluster/ports.ts';
 import { SimHost } from '../../sim/system/host.ts';
 

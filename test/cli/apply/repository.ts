@@ -2,8 +2,8 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { expect } from 'chai';
-import { createToken } from '../../../client/config/apply/tokens.ts';
-import { generateKeyPair } from '../../../client/encryption/age.ts';
+import { generateKeyPair } from '../../../client/age/age.ts';
+import { createToken } from '../../../client/tooling/apply/tokens.ts';
 import { InProcessProgram, type RunResult } from '../../shared/program.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
 import type { TestCluster } from '../../shared/test-cluster.ts';

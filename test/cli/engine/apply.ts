@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
 import { stringify } from 'yaml';
-import { createToken } from '../../../client/config/apply/tokens.ts';
+import { createToken } from '../../../client/tooling/apply/tokens.ts';
 import { type Document, isObject, leavesOf, randomDocument } from './documents.ts';
 import type { Team } from './team.ts';
 

@@ -2,8 +2,8 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { createToken } from '../../../client/config/apply/tokens.ts';
-import { Identity } from '../../../client/encryption/identity.ts';
+import { Identity } from '../../../client/age/identity.ts';
+import { createToken } from '../../../client/tooling/apply/tokens.ts';
 import { applyAround } from './apply.ts';
 import {
   type Document,

@@ -4,7 +4,7 @@ import { planDocument } from '../../../cli/files/document-edit.ts';
 import { readDocument } from '../../../cli/files/prefix-document.ts';
 import { KEPT_VALUE } from '../../../cli/files/settings.ts';
 import type { Client } from '../../../client/client.ts';
-import { Importer } from '../../../client/config/import.ts';
+import { Importer } from '../../../client/tooling/import.ts';
 import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { Importer } from '../../../client/config/import.ts';
+import { Importer } from '../../../client/tooling/import.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { backUpAndRestore, logIn, startHeldAt } from '../../shared/features.ts';
 import { long, slow } from '../../shared/long.ts';

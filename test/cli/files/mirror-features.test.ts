@@ -3,7 +3,7 @@ import { request } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { type Client, connect } from '../../../client/client.ts';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';

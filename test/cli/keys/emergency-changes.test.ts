@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { createToken } from '../../../client/config/apply/tokens.ts';
-import { generateKeyPair } from '../../../client/encryption/age.ts';
+import { generateKeyPair } from '../../../client/age/age.ts';
+import { createToken } from '../../../client/tooling/apply/tokens.ts';
 import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect } from 'chai';
+import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
-import { generateKeyPair } from '../../../client/encryption/age.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';

@@ -1,7 +1,7 @@
 import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
 import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
-import { generateKeyPair } from '../../../client/encryption/age.ts';
+import { generateKeyPair } from '../../../client/age/age.ts';
 import { long, slow } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
-import { Identity } from '../../../client/encryption/identity.ts';
+import { Identity } from '../../../client/age/identity.ts';
 import { isCiphertext } from '../../../src/document/encrypted.ts';
 import { long, slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { loadClientCommands } from '../../../cli/program/client-commands.ts';
 import { History, hasSecret } from '../../../cli/prompt/history.ts';
+import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
-import { generateKeyPair } from '../../../client/encryption/age.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe('the history file of the prompt', function () {

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { transactionOf } from '../../../client/config/commit.ts';
-import { batchesOf } from '../../../client/recipes/batches.ts';
+import { batchesOf } from '../../../client/keys/batches.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Narrator } from '../../../lab/cluster/narrator.ts';
 import type { ObservedView } from '../../../lab/cluster/view-changes.ts';
 import { configurationsView, entryView, type LogView } from '../../../src/replica/view.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { SettingReader } from '../../../client/recipes/setting-reader.ts';
+import { SettingReader } from '../../../client/views/setting-reader.ts';
 import { readProperties } from '../../../src/config/properties.ts';
 import {
   type Layer,

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { SimDisk } from '../../../sim/disk/sim-disk.ts';
 import type { FileSystem } from '../../../src/disk/file-system.ts';

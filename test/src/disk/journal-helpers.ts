@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { withWindowsRules } from '../../../sim/disk/windows-rules.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import {

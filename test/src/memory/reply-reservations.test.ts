@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { type Release, ReplyQueue, ReplyReservations } from '../../../src/memory/reply-reservations.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Http2Session } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { ClientHttp2Session, IncomingHttpHeaders } from 'node:http2';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Http2Session } from '../../../src/net/http2.ts';
 import type { Headers } from '../../../src/net/http2-fields.ts';
 import type { Stream } from '../../../src/net/http2-stream.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Account } from '../../../src/memory/ledger.ts';
 import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-token.ts';
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';

@@ -1,5 +1,5 @@
 import { Socket } from 'node:net';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { FlowControl } from '../../../src/memory/flow-control.ts';
 import type { AccountName } from '../../../src/memory/ledger.ts';
 import { ClientConnection } from '../../../src/net/client-connection.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { LineServer } from '../../../src/api/lines/server.ts';
 import { nodeDnsName } from '../../../src/files/certificate-names.ts';
 import { generateTokenKey } from '../../../src/net/signed-tokens.ts';

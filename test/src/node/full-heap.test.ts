@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { generateKeyPair } from '../../../client/encryption/age.ts';
+import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { TOO_MANY_REQUESTS } from '../../../src/net/client-limits.ts';

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { LineServer } from '../../../src/api/lines/server.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
 import { RaftNode } from '../../../src/node/raft-node.ts';

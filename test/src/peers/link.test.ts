@@ -1,6 +1,6 @@
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Account } from '../../../src/memory/ledger.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
 import { VerifiedPasswords } from '../../../src/net/verified-passwords.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { TRANSPORTS } from '../../../src/node/options.ts';
 import { sleep } from '../../../src/ports/clock.ts';

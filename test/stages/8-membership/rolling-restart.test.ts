@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { currentPlatform } from '../../../client/platform.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { sleep } from '../../../src/ports/clock.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';

@@ -12,7 +12,7 @@ import {
 import { type ClientHttp2Session, connect, type Settings } from 'node:http2';
 import type { Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { currentPlatform } from '../../../../client/platform.ts';
+import { currentPlatform } from '../../../../client/connection/platform.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 
 export interface HttpOptions extends RequestOptions {

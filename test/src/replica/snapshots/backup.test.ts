@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import split2 from 'split2';
-import { currentPlatform } from '../../../../client/platform.ts';
+import { currentPlatform } from '../../../../client/connection/platform.ts';
 import { REAL_FILE_SYSTEM } from '../../../../src/disk/file-system.ts';
 import { loadSnapshot, SnapshotSource } from '../../../../src/disk/snapshot-format.ts';
 import type { Clock } from '../../../../src/ports/clock.ts';

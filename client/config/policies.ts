@@ -1,0 +1,138 @@
+import { rejectField } from '../../src/wire/fields.ts';
+import { type ListedPolicy, POLICY_SETTINGS, type Violation } from '../../src/wire/policy-ops.ts';
+import { recipientProblem } from '../../src/wire/recipients.ts';
+import type { ReplyOf } from '../../src/wire/replies.ts';
+import type { Success } from '../../src/wire/reply.ts';
+import type { ClientContext } from '../context/context.ts';
+import type { CallOptions } from '../options.ts';
+
+/** The settings to change in a policy. An omitted setting stays unchanged, and null or an empty list removes it. */
+export interface PolicyChange {
+  /** How many versions and deletions of each key to keep, from 1 to 1,000. */
+  readonly keepVersions?: number | null;
+  /** Whether `keepVersions` also keeps the changes of keys that have a lease. Needs feature level 10. */
+  readonly keepLeased?: boolean | null;
+  /** Globs, relative to the prefix, for the keys whose values tools should mask. This is not encryption. */
+  readonly sensitive?: readonly string[] | null;
+  /** A JSON Schema, or its text, for the document that the keys below the prefix form. */
+  readonly schema?: object | string | null;
+  /**
+   * Whether the prefix is a layer that others complete. The schema of this policy then does not ask for keys that the
+   * prefix lacks. Needs feature level 10.
+   */
+  readonly partial?: boolean | null;
+  /**
+   * Globs like `sensitive`, for the keys and JSON members whose values must be encrypted. The policy must also have
+   * `recipients`. Needs feature level 10.
+   */
+  readonly encrypt?: readonly string[] | null;
+  /** The age public keys (`age1…`) for which values are encrypted. Needs feature level 10. */
+  readonly recipients?: readonly string[] | null;
+  /** Globs, relative to the prefix, for the keys that a promotion never overwrites. Needs feature level 10. */
+  readonly pinned?: readonly string[] | null;
+}
+
+export interface SetPolicyReply extends Success {
+  /**
+   * If `schema` or `encrypt` was set, or `partial` was removed: the stored keys that violate a schema, or are still plain
+   * text (rule `encrypt`). They are not changed.
+   */
+  readonly violations?: readonly Violation[];
+}
+
+/** The policy of a prefix, as `client.policies` lists it. */
+export interface Policy extends ListedPolicy {
+  /**
+   * Set only in a namespace, for a policy whose prefix encloses the namespace. `prefix` is then `/`, and `base` is the
+   * path from the policy's own prefix to the namespace: the globs apply to `base` followed by the rest of the key.
+   */
+  readonly base?: string;
+}
+
+export async function setPolicy(
+  context: ClientContext,
+  prefix: string,
+  change: PolicyChange,
+  options?: CallOptions,
+): Promise<SetPolicyReply> {
+  // The node checks this too, but a secret key must not leave this process.
+  for (const [index, recipient] of [change.recipients ?? []].flat().entries()) {
+    const problem = recipientProblem(recipient);
+    const field = `recipients[${index}]`;
+    if (problem !== undefined) rejectField(field, `"${field}" ${problem}`);
+  }
+  const fields: Record<string, unknown> = { ...change, prefix: context.absoluteKey(prefix) };
+  const isRemoval = (setting: unknown) =>
+    setting === null || (Array.isArray(setting) && setting.length === 0);
+  const unset = POLICY_SETTINGS.filter(name => isRemoval(fields[name]));
+  for (const name of unset) fields[name] = undefined;
+  // Send the schema as text, so that the nesting limit of a request does not apply to it.
+  if (typeof fields.schema === 'object') fields.schema = JSON.stringify(fields.schema);
+  const reply = await context.request(
+    'set-policy',
+    unset.length === 0 ? fields : { ...fields, unset },
+    options,
+  );
+  if (fields.schema === undefined && fields.encrypt === undefined) {
+    // A prefix that is no longer partial may lack required keys.
+    const isNowComplete = change.partial === false || change.partial === null;
+    return isNowComplete ? { ...reply, violations: await validate(context, prefix, options) } : reply;
+  }
+  const { violations: _, next, ...rest } = reply;
+  return { ...rest, violations: await collectViolations(context, prefix, reply, options) };
+}
+
+/** The violations of one value, which is not written, or of all stored keys with a prefix. */
+export async function validate(
+  context: ClientContext,
+  target: string | { readonly key: string; readonly value: string },
+  options?: CallOptions,
+): Promise<Violation[]> {
+  const fields =
+    typeof target === 'string'
+      ? { prefix: context.absoluteKey(target) }
+      : { key: context.absoluteKey(target.key), value: target.value };
+  const firstPage = await context.request('validate', fields, options);
+  return collectViolations(context, typeof target === 'string' ? target : '', firstPage, options);
+}
+
+async function collectViolations(
+  context: ClientContext,
+  prefix: string,
+  firstPage: ReplyOf<'set-policy'>,
+  options?: CallOptions,
+): Promise<Violation[]> {
+  const violations = [...(firstPage.violations ?? [])];
+  for (let after = firstPage.next ?? null; after !== null; ) {
+    const fields = { prefix: context.absoluteKey(prefix), after };
+    const page = await context.request('validate', fields, options);
+    violations.push(...page.violations);
+    after = page.next;
+  }
+  const namespace = context.absoluteKey('');
+  if (namespace === '') return violations;
+  return violations.map(({ key, prefix, ...rest }) => ({
+    key: `/${key.slice(namespace.length)}`,
+    prefix: relativeTo(namespace, { prefix }).prefix,
+    ...rest,
+  }));
+}
+
+export async function listPolicies(context: ClientContext, options?: CallOptions): Promise<Policy[]> {
+  const namespace = context.absoluteKey('');
+  const policies: Policy[] = [];
+  let after: string | undefined;
+  do {
+    const page = await context.request('policies', { prefix: namespace, after }, options);
+    policies.push(...page.policies);
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+  return namespace === '' ? policies : policies.map(policy => relativeTo(namespace, policy));
+}
+
+function relativeTo(namespace: string, policy: Policy): Policy {
+  const { prefix } = policy;
+  return prefix.startsWith(namespace)
+    ? { ...policy, prefix: `/${prefix.slice(namespace.length)}` }
+    : { ...policy, prefix: '/', base: namespace.slice(prefix.length) };
+}

@@ -1,0 +1,164 @@
+import type { Clock } from '../../src/ports/clock.ts';
+import { formatAddress } from '../../src/wire/address.ts';
+import type { Failure } from '../../src/wire/errors.ts';
+import type { Fields } from '../../src/wire/grpc.ts';
+import { encodeReply, type Outcome } from '../../src/wire/reply.ts';
+import { type CloseReason, grpcFailureReason, socketErrorReason } from '../errors.ts';
+import type { GrpcCalls, Request } from './grpc-calls.ts';
+import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
+import type { Login } from './login.ts';
+import type { ClientTls } from './tls.ts';
+
+const WRITE_CAPACITY_BYTES = 1_048_576;
+/** With this many calls in flight, the link reports no write capacity until a reply arrives. */
+const MAX_IN_FLIGHT_CALLS = 1_024;
+
+/** Why gRPC could not be loaded. */
+function loadFailureReason({ code, message }: NodeJS.ErrnoException): CloseReason {
+  // The client-only package does not depend on gRPC.
+  if (code?.endsWith('MODULE_NOT_FOUND') && message.includes('@grpc/'))
+    return {
+      summary: 'cannot be contacted, because gRPC is not installed',
+      detail: 'run npm install @grpc/grpc-js @grpc/proto-loader',
+    };
+  const hint = 'if a bundler has built this program, make raftline an external package there';
+  return { summary: `cannot be contacted, because gRPC could not be loaded (${message})`, detail: hint };
+}
+
+type RequestLine = Request & { readonly id: number; readonly watch?: number };
+
+/**
+ * A connection to one node over gRPC. It takes the same lines as `LineLink`, makes a gRPC call for each, and converts
+ * the results back to replies. So `Exchange` can use both in the same way.
+ */
+export class GrpcLink implements Link {
+  readonly name: string;
+  readonly inFlight = new InFlightCalls();
+  readonly streams = new Map<number, LinkStream>();
+  /** Longer than for the line protocol, since HTTP/2 needs one more round trip. */
+  readonly connectTimeoutMs = 2_000;
+  readonly #clock: Clock;
+  readonly #owner: LinkOwner;
+  readonly #watchCancellers = new Map<number, () => void>();
+  #calls: GrpcCalls | undefined;
+  #lastWatchId = 0;
+  #dialledAt: number | undefined;
+  lastReceivedAt = 0;
+  #isOpen = false;
+  #isClosed = false;
+  #wasFull = false;
+
+  /** `login`: the user for whom all calls are made, if there is one. */
+  constructor(clock: Clock, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
+    this.name = formatAddress(address);
+    this.#clock = clock;
+    this.#owner = owner;
+    this.#dial(address, login, tls).catch(error =>
+      this.#destroy({ summary: 'failed', detail: String(error) }),
+    );
+  }
+
+  /** When gRPC finished loading. Loading is slow, and must not count towards the connect timeout. */
+  get dialledAt(): number {
+    return this.#dialledAt ?? this.#clock.now();
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen && !this.#isClosed;
+  }
+
+  get wasOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  get writeCapacity(): number {
+    this.#wasFull = this.inFlight.size >= MAX_IN_FLIGHT_CALLS;
+    return this.#wasFull ? 0 : WRITE_CAPACITY_BYTES;
+  }
+
+  write(text: string): void {
+    for (const line of text.trimEnd().split('\n')) this.#sendRequest(JSON.parse(line) as RequestLine);
+  }
+
+  destroy(summary: string): void {
+    this.#destroy({ summary });
+  }
+
+  #destroy(reason: CloseReason): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#calls?.close();
+    // Called later, like the `close` event of a socket, so that the caller of `destroy` can finish first.
+    this.#clock.soon(() => this.#owner.onClose(this, reason));
+  }
+
+  /** Loads gRPC only when it is used. */
+  async #dial(address: DialledAddress, login: Login | undefined, tls: ClientTls | undefined): Promise<void> {
+    const grpcModule = await import('./grpc-calls.ts').catch(error =>
+      this.#destroy(loadFailureReason(error)),
+    );
+    if (!grpcModule || this.#isClosed) return;
+    this.#dialledAt = this.#clock.now();
+    const owner = {
+      opened: () => {
+        if (this.#isClosed) return;
+        this.#isOpen = true;
+        this.#owner.onOpen(this);
+      },
+      lost: (error: NodeJS.ErrnoException) =>
+        this.#destroy(this.lastReceivedAt === 0 ? grpcFailureReason(error) : socketErrorReason(error)),
+    };
+    this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls);
+  }
+
+  #sendRequest({ id, ...request }: RequestLine): void {
+    if (request.op === 'unwatch') {
+      this.#watchCancellers.get(request.watch ?? 0)?.();
+      this.#watchCancellers.delete(request.watch ?? 0);
+    } else if (request.op === 'watch') this.#openWatch(id, request);
+    else this.#calls?.sendUnary(request, outcome => this.#handleReply(id, outcome));
+  }
+
+  /** Over gRPC, each watch has its own call and all get the same watch id, so the link assigns unique ids. */
+  #openWatch(id: number, request: Request): void {
+    this.#lastWatchId += 1;
+    const watch = this.#lastWatchId;
+    const cancel = this.#calls?.openStream(request, {
+      onReply: outcome => this.#handleReply(id, outcome.ok ? { ...outcome, watch } : outcome),
+      onPush: fields => this.#handlePush(watch, toPushFields(fields, request)),
+      onClose: reason => this.#handleStreamClosed(watch, reason),
+    });
+    if (cancel !== undefined) this.#watchCancellers.set(watch, cancel);
+  }
+
+  #handleReply(id: number, outcome: Outcome): void {
+    if (this.#isClosed) return;
+    this.lastReceivedAt = this.#clock.now();
+    const call = this.inFlight.takeForReply(id, outcome.ok);
+    // Ignore a late reply to an abandoned call.
+    if (call === undefined) return;
+    const reply = { id, ...outcome };
+    this.#owner.onReply(this, call, reply, encodeReply(id, outcome));
+    if (this.#wasFull && this.inFlight.size < MAX_IN_FLIGHT_CALLS) this.#owner.onDrain(this);
+  }
+
+  #handlePush(watch: number, fields: Fields): void {
+    this.lastReceivedAt = this.#clock.now();
+    const push = { watch, ...fields };
+    this.streams.get(watch)?.handlePush(push, JSON.stringify(push).length, this.name);
+  }
+
+  #handleStreamClosed(watch: number, { definite, retry, ...closed }: Failure): void {
+    const stream = this.streams.get(watch);
+    this.streams.delete(watch);
+    this.#watchCancellers.delete(watch);
+    const push = { watch, closed };
+    stream?.handlePush(push, JSON.stringify(push).length, this.name);
+  }
+}
+
+/** Converts a watch message to line-protocol fields, dropping the default values that protobuf fills in. */
+function toPushFields({ rev, events, progress, ...rest }: Fields, { cluster }: Request): Fields {
+  if (progress === true) return { rev, ...rest, progress };
+  return cluster === true ? { ...rest, events } : { rev, ...rest, events };
+}

@@ -1,0 +1,265 @@
+import type { Socket } from 'node:net';
+import type { Clock, Timer } from '../../src/ports/clock.ts';
+import type { Platform } from '../../src/ports/platform.ts';
+import { formatAddress } from '../../src/wire/address.ts';
+import type { Failure } from '../../src/wire/errors.ts';
+import { truncateText } from '../../src/wire/text.ts';
+import { type CloseReason, protocolMismatchReason, socketErrorReason } from '../errors.ts';
+import {
+  type DialledAddress,
+  InFlightCalls,
+  type Link,
+  type LinkOwner,
+  type LinkStream,
+  type Push,
+  type Reply,
+} from './link.ts';
+import type { Login } from './login.ts';
+import { type ClientTls, openSocket } from './tls.ts';
+
+/** Larger than any reply that a node sends. */
+const MAX_REPLY_BYTES = 8_388_608;
+/** This limit is large because a watch receives a revision as one line, however many keys it removed. */
+const MAX_PUSH_BYTES = 268_435_456;
+/** With this many bytes in the socket's write buffer, the link reports no write capacity until it drains. */
+const MAX_UNSENT_BYTES = 1_048_576;
+/** The id of the login request. The ids of calls are numbers. */
+const LOGIN_REQUEST_ID = 'login';
+/**
+ * This timeout is long because password hashing is slow when many clients log in, and requests handled before the login
+ * completes would count as anonymous.
+ */
+const LOGIN_TIMEOUT_MS = 60_000;
+const LOGIN_RETRY_DELAY_MS = 200;
+
+/** A connection to one node with the line protocol over TCP. */
+export class LineLink implements Link {
+  readonly name: string;
+  readonly inFlight = new InFlightCalls();
+  readonly streams = new Map<number, LinkStream>();
+  readonly dialledAt: number;
+  readonly connectTimeoutMs = 1_000;
+  readonly #clock: Clock;
+  readonly #owner: LinkOwner;
+  readonly #socket: Socket;
+  readonly #login: Login | undefined;
+  /** The password that was sent last. Its login may be pending, or may have been rejected. */
+  #sentPassword = '';
+  #isLoggingIn = false;
+  /**
+   * The calls that were in flight when the last login was sent. The node may have checked them against the previous
+   * login, so they are retried after UNAUTHENTICATED.
+   */
+  #idsBeforeLogin: ReadonlySet<number> = new Set();
+  #loginError: Failure | undefined;
+  #loginRetryTimer: Timer | undefined;
+  lastReceivedAt = 0;
+  isAccepted = false;
+  #isOpen = false;
+  #isClosed = false;
+  /** The client has closed the connection. Further lines are ignored. */
+  #isDestroyed = false;
+  #closeReason: CloseReason | undefined;
+
+  /** With a `login`, the link logs in before it sends anything else. */
+  constructor(
+    { clock, network }: Platform,
+    address: DialledAddress,
+    owner: LinkOwner,
+    login?: Login,
+    tls?: ClientTls,
+  ) {
+    this.name = formatAddress(address);
+    this.dialledAt = clock.now();
+    this.#clock = clock;
+    this.#owner = owner;
+    this.#login = login;
+    const onOpen = (): void => {
+      this.#isOpen = true;
+      // Send the login and the first requests in a single socket write.
+      socket.cork();
+      this.#logIn();
+      owner.onOpen(this);
+      socket.uncork();
+    };
+    const socket = openSocket(address, tls, onOpen, network);
+    const maxLineBytes = () => (this.streams.size > 0 ? MAX_PUSH_BYTES : MAX_REPLY_BYTES);
+    const lineBuffer = new LineBuffer();
+    socket.once('connect', () => {
+      this.isAccepted = true;
+    });
+    socket.on('data', chunk => {
+      this.lastReceivedAt = clock.now();
+      for (const line of lineBuffer.pushChunk(chunk)) this.#handleLine(line);
+      if (lineBuffer.pendingBytes > maxLineBytes())
+        this.destroy(`sent a line of more than ${maxLineBytes()} bytes`);
+    });
+    socket.on('drain', () => owner.onDrain(this));
+    socket.on('error', (error: NodeJS.ErrnoException) => {
+      this.#closeReason ??= socketErrorReason(error);
+    });
+    socket.on('close', () => {
+      // Data without a final newline means that the server is not a node, or closed the connection mid-reply.
+      this.#handleLine(lineBuffer.takePending());
+      this.#handleClose();
+    });
+    this.#socket = socket;
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen && !this.#isClosed;
+  }
+
+  get wasOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  get writeCapacity(): number {
+    return MAX_UNSENT_BYTES - this.#socket.writableLength;
+  }
+
+  write(text: string): void {
+    this.#socket.write(text);
+  }
+
+  destroy(summary: string): void {
+    this.#destroy({ summary });
+  }
+
+  #destroy(reason: CloseReason): void {
+    this.#closeReason ??= reason;
+    this.#isDestroyed = true;
+    this.#socket.destroy();
+  }
+
+  #handleLine(line: string): void {
+    if (this.#isDestroyed || line.trim() === '') return;
+    let reply: Reply & { id?: unknown };
+    try {
+      reply = JSON.parse(line);
+      // Keep the operands in this order: otherwise the minifier of webpack 5.114 drops the assignment above.
+      if (typeof reply !== 'object' || reply === null) throw new SyntaxError('not an object');
+    } catch {
+      const isTruncated = this.#socket.destroyed && line.startsWith('{');
+      if (isTruncated) this.#closeReason ??= { summary: 'closed the connection in the middle of a reply' };
+      else this.#destroy(protocolMismatchReason(line));
+      return;
+    }
+    const { id, ok } = reply;
+    if (id === LOGIN_REQUEST_ID) {
+      this.#handleLoginReply(reply);
+      return;
+    }
+    if (id === undefined) {
+      this.#handlePush(reply as unknown as Push, line.length);
+      return;
+    }
+    if (id === null && ok === false) {
+      const { code, message } = (reply.error ?? {}) as { code?: unknown; message?: unknown };
+      // The node has too many connections, and will close this one. It still replies to the pending requests.
+      if (code === 'BUSY') {
+        this.#closeReason ??= { summary: 'closed the connection', detail: String(message) };
+        return;
+      }
+      // The node has rejected the whole connection without reading any request.
+      if (code === 'TLS_REQUIRED' || code === 'UNAUTHENTICATED') {
+        for (const [sentId, call] of [...this.inFlight]) {
+          this.inFlight.delete(sentId);
+          this.#owner.onReply(this, call, reply, line);
+        }
+      }
+      this.#destroy({ summary: 'could not parse a request', detail: String(message) });
+      return;
+    }
+    if (typeof ok !== 'boolean' && this.inFlight.get(id as number) !== undefined) {
+      this.#destroy({ summary: 'sent a reply without "ok"', detail: truncateText(line, 40) });
+      return;
+    }
+    const call = this.inFlight.takeForReply(id as number, ok);
+    // Ignore a late reply to an abandoned call.
+    if (call === undefined) return;
+    if (!reply.ok) reply = { ok: false, error: this.#withLoginContext(reply.error, id as number) };
+    this.#owner.onReply(this, call, reply, line);
+  }
+
+  /** Sends the user and the password. The node handles later requests only after it has checked them. */
+  #logIn(): void {
+    if (this.#login === undefined || this.#socket.destroyed) return;
+    const { user } = this.#login;
+    this.#sentPassword = this.#login.password();
+    this.#isLoggingIn = true;
+    this.#idsBeforeLogin = new Set([...this.inFlight].map(([id]) => id));
+    const request = {
+      id: LOGIN_REQUEST_ID,
+      op: 'auth',
+      user,
+      password: this.#sentPassword,
+      timeout: LOGIN_TIMEOUT_MS,
+    };
+    this.#socket.write(`${JSON.stringify(request)}\n`);
+  }
+
+  #handleLoginReply(reply: Reply): void {
+    this.#isLoggingIn = false;
+    this.#loginError = reply.ok ? undefined : (reply.error as Failure);
+    if (this.#loginError?.retry === true)
+      this.#loginRetryTimer = this.#clock.after(LOGIN_RETRY_DELAY_MS, () => this.#logIn());
+  }
+
+  /**
+   * Adjusts an UNAUTHENTICATED error. If the login was rejected, returns the login's error instead. If the password has
+   * changed since the login, logs in again. The error becomes retryable if request `id` preceded the latest login.
+   */
+  #withLoginContext(error: unknown, id?: number): unknown {
+    if ((error as Partial<Failure> | null)?.code !== 'UNAUTHENTICATED' || this.#login === undefined)
+      return error;
+    if (this.#loginError !== undefined && !this.#isLoggingIn) return this.#loginError;
+    if (!this.#isLoggingIn && this.#login.password() !== this.#sentPassword) this.#logIn();
+    const canRetry = this.#isLoggingIn || (id !== undefined && this.#idsBeforeLogin.has(id));
+    return canRetry ? { ...(error as Failure), retry: true } : error;
+  }
+
+  /** Handles a message of a watch stream, which the client may have just closed. */
+  #handlePush(push: Push, size: number): void {
+    const stream = this.streams.get(push.watch);
+    if (push.closed === undefined) stream?.handlePush(push, size, this.name);
+    else {
+      this.streams.delete(push.watch);
+      stream?.handlePush({ ...push, closed: this.#withLoginContext(push.closed) }, size, this.name);
+    }
+  }
+
+  #handleClose(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#loginRetryTimer?.stop();
+    this.#owner.onClose(this, this.#closeReason ?? { summary: 'closed the connection' });
+  }
+}
+
+const NEWLINE = 0x0a;
+
+/** Splits received bytes into lines. A partial line is kept as bytes, so each byte is decoded only once. */
+class LineBuffer {
+  #pendingChunks: Buffer[] = [];
+  /** The size of the buffered partial line. */
+  pendingBytes = 0;
+
+  /** Returns the lines that this chunk completes. */
+  pushChunk(chunk: Buffer): string[] {
+    const end = chunk.lastIndexOf(NEWLINE);
+    const rest = chunk.subarray(end + 1);
+    const lines = end < 0 ? [] : this.takePending(chunk.subarray(0, end)).split('\n');
+    if (rest.length > 0) this.#pendingChunks.push(rest);
+    this.pendingBytes += rest.length;
+    return lines;
+  }
+
+  /** Returns the pending partial line, followed by `last`. */
+  takePending(last: Buffer = Buffer.alloc(0)): string {
+    const bytes = this.pendingBytes === 0 ? last : Buffer.concat([...this.#pendingChunks, last]);
+    this.#pendingChunks = [];
+    this.pendingBytes = 0;
+    return bytes.toString();
+  }
+}

@@ -1,0 +1,84 @@
+import type { Clock } from '../../src/ports/clock.ts';
+import { type CloseReason, describeCloseReason } from '../errors.ts';
+import type { ClusterEvent } from '../results.ts';
+import { notifyListeners } from './notifications.ts';
+
+/** The events of `client.on`. */
+export interface ClientEvents {
+  /** A node has responded, and receives the requests from now on. */
+  readonly connected: { readonly address: string };
+  /**
+   * The connection was lost or the node cannot serve requests, and the client moves on to the next address. Before the
+   * first connection, this is emitted only once all addresses have failed.
+   */
+  readonly disconnected: { readonly address: string; readonly reason: string };
+  /** The leader changed. The first event names the current leader. */
+  readonly leader: Extract<ClusterEvent, { readonly type: 'leader' }>;
+}
+
+const DEBUG_NAMESPACE = 'raftline:client';
+
+type ConnectionEvent = 'connected' | 'disconnected';
+type Listeners = { readonly [Name in ConnectionEvent]: Set<(payload: ClientEvents[Name]) => void> };
+
+/** Emits connection events, and logs them with `DEBUG=raftline*`. The log never contains keys, values or passwords. */
+export class ConnectionMonitor {
+  readonly #listeners: Listeners = { connected: new Set(), disconnected: new Set() };
+  readonly #log: ((line: string) => void) | undefined;
+  /** The last reported node; null after a disconnect, and undefined initially. */
+  #address: string | null | undefined;
+
+  constructor(clock: Clock) {
+    this.#log = createDebugLogger(clock);
+  }
+
+  on<Name extends ConnectionEvent>(event: Name, listener: (payload: ClientEvents[Name]) => void): () => void {
+    this.#listeners[event].add(listener);
+    return () => this.#listeners[event].delete(listener);
+  }
+
+  get isDebugEnabled(): boolean {
+    return this.#log !== undefined;
+  }
+
+  reportDial(address: string): void {
+    this.#log?.(`connecting to ${address}`);
+  }
+
+  reportConnected(address: string): void {
+    if (this.#address === address) return;
+    this.#address = address;
+    this.#log?.(`connected to ${address}`);
+    notifyListeners(this.#listeners.connected, { address });
+  }
+
+  /** `isLast`: no other address is left to try in this round. */
+  reportDisconnected(address: string, reason: CloseReason, isLast = true): void {
+    this.#log?.(`disconnected from ${address}: it ${reason.summary}`);
+    if (this.#address === null || (this.#address === undefined && !isLast)) return;
+    this.#address = null;
+    notifyListeners(this.#listeners.disconnected, { address, reason: describeCloseReason(reason) });
+  }
+
+  /** `reason` starts with the node's address. */
+  reportRetry(subject: string, reason: string, delayMs = 0): void {
+    this.#log?.(`retrying ${subject}${delayMs > 0 ? ` in ${Math.ceil(delayMs)} ms` : ''}: ${reason}`);
+  }
+}
+
+/**
+ * Logs in the format of the `debug` package, which the client cannot import: the client-only package has no
+ * dependencies (see docs/design/dependencies.md). Undefined unless `DEBUG` enables the namespace.
+ */
+function createDebugLogger(clock: Clock): ((line: string) => void) | undefined {
+  const patterns = (process.env.DEBUG ?? '').split(/[\s,]+/).filter(pattern => pattern !== '');
+  const matchesNamespace = (pattern: string) => {
+    const parts = pattern.split('*').map(part => part.replace(/[^\w:-]/g, '\\$&'));
+    return new RegExp(`^${parts.join('.*')}$`).test(DEBUG_NAMESPACE);
+  };
+  const isEnabled =
+    patterns.some(matchesNamespace) &&
+    !patterns.some(pattern => pattern.startsWith('-') && matchesNamespace(pattern.slice(1)));
+  if (!isEnabled) return undefined;
+  return line => process.stderr.write(`${new Date(clock.date()).toISOString()} ${DEBUG_NAMESPACE} ${line}\n`);
+}

@@ -1,0 +1,162 @@
+import type { Clock, Timer } from '../../src/ports/clock.ts';
+import type { Success } from '../../src/wire/reply.ts';
+import { closedError, localError } from '../errors.ts';
+import { Call, type Fields } from './call.ts';
+import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
+
+const LEADER_CHECK_INTERVAL_MS = 2_000;
+/** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
+const MAX_LEADERLESS_CHECKS = 2;
+
+export interface StreamsOwner {
+  submit(call: Call, signal: undefined): void;
+  /** Asks the node to end a stream that is no longer needed. */
+  unwatch(link: Link, watch: number): void;
+  /** Fails over, because the current node is partitioned. */
+  switchNode(reason: string): void;
+}
+
+/**
+ * The streams of one client, and the liveness check of the node that serves them.
+ *
+ * A node that hangs or is partitioned keeps its connections open and pushes nothing, which looks like an idle store. So
+ * the client periodically asks whether the node knows a leader, and fails over if it does not, or does not respond.
+ */
+export class Streams {
+  readonly #clock: Clock;
+  readonly #owner: StreamsOwner;
+  /** Requested streams without a reply yet. */
+  readonly #pending = new Map<Call, LinkStream>();
+  /** All streams. Once a node has accepted a stream, its entry holds the connection and the watch id. */
+  readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
+  /** The `progress` requests without a reply. Each has its streams, with what to call if it fails. */
+  readonly #progressRequests = new Map<Call, Map<LinkStream, () => void>>();
+  #checkTimer: Timer | undefined;
+  #leaderlessChecks = 0;
+
+  constructor(clock: Clock, owner: StreamsOwner) {
+    this.#clock = clock;
+    this.#owner = owner;
+  }
+
+  open(op: string, fields: Fields, timeout: number, listener: StreamListener): Stream {
+    const stream = new LinkStream(op, listener, finished => this.#removeStream(finished));
+    const call: Call = new Call(
+      this.#clock,
+      { op, fields, timeout },
+      () => {},
+      error => {
+        this.#pending.delete(call);
+        stream.end(error);
+      },
+    );
+    this.#pending.set(call, stream);
+    this.#attachments.set(stream, undefined);
+    this.#checkTimer ??= this.#clock.every(LEADER_CHECK_INTERVAL_MS, () => this.#checkLeader());
+    this.#owner.submit(call, undefined);
+    return {
+      close: () => stream.close(),
+      requestProgress: onUnavailable => this.#requestProgress(stream, timeout, onUnavailable),
+    };
+  }
+
+  /** The reply covers all watches of a connection, so streams share a request that has not been sent yet. */
+  #requestProgress(stream: LinkStream, timeout: number, onUnavailable: () => void): void {
+    if (stream.isFinished) return;
+    for (const [call, streams] of this.#progressRequests) {
+      if (call.attempts > 0) continue;
+      streams.set(stream, onUnavailable);
+      return;
+    }
+    const streams = new Map([[stream, onUnavailable]]);
+    const onFailure = (): void => {
+      this.#progressRequests.delete(call);
+      for (const [{ isFinished }, callback] of streams) if (!isFinished) callback();
+    };
+    const call = new Call(
+      this.#clock,
+      { op: 'progress', fields: {}, timeout, isInternal: true },
+      () => {},
+      onFailure,
+    );
+    this.#progressRequests.set(call, streams);
+    this.#owner.submit(call, undefined);
+  }
+
+  /** Delivers the reply to each watch as a progress notification, so that it stays in order with the events. */
+  #handleProgress(link: Link, call: Call, { rev }: Success): void {
+    const streams = this.#progressRequests.get(call) ?? [];
+    this.#progressRequests.delete(call);
+    for (const [stream, onUnavailable] of streams) {
+      const attachment = this.#attachments.get(stream);
+      // After a failover, the reply is from another node than the stream, and says nothing about it.
+      if (attachment?.link === link)
+        stream.handlePush({ watch: attachment.watch, rev, progress: true }, 0, link.name);
+      else if (!stream.isFinished) onUnavailable();
+    }
+  }
+
+  /** Handles a successful reply. If the call requested a stream, attaches that. */
+  handleAccepted(link: Link, call: Call, reply: Success): void {
+    if (call.op === 'progress') this.#handleProgress(link, call, reply);
+    const stream = this.#pending.get(call);
+    if (stream === undefined) return;
+    this.#pending.delete(call);
+    const watch = reply.watch as number;
+    if (stream.isFinished) {
+      this.#owner.unwatch(link, watch);
+      return;
+    }
+    // Nodes before 0.6.0 reuse a watch id on a connection that they are closing. End the old streams, or they would
+    // hang.
+    if (link.streams.has(watch)) this.endStreamsOn(link, 'is closing the connection');
+    link.streams.set(watch, stream);
+    this.#attachments.set(stream, { link, watch });
+    stream.handleOpen(reply);
+  }
+
+  /** Ends the streams of a lost or abandoned connection. Their owners can resume them on another node. */
+  endStreamsOn(link: Link, reason: string): void {
+    const streams = [...link.streams.values()];
+    link.streams.clear();
+    for (const stream of streams) {
+      const errorContext = { op: stream.op, address: link.name };
+      stream.end(localError('LEADER_LOST', `${link.name} ${reason}`, errorContext, { definite: true }));
+    }
+  }
+
+  shutDown(): void {
+    for (const stream of [...this.#attachments.keys()]) {
+      stream.end(closedError(stream.op));
+    }
+  }
+
+  #removeStream(stream: LinkStream): void {
+    const attachment = this.#attachments.get(stream);
+    // If the node ended the stream itself, it is already detached and needs no `unwatch`.
+    if (attachment?.link.streams.delete(attachment.watch))
+      this.#owner.unwatch(attachment.link, attachment.watch);
+    this.#attachments.delete(stream);
+    if (this.#attachments.size > 0) return;
+    this.#checkTimer?.stop();
+    this.#checkTimer = undefined;
+    this.#leaderlessChecks = 0;
+  }
+
+  #checkLeader(): void {
+    const onHelloReply = ({ leader }: Success) => {
+      this.#leaderlessChecks = leader === null ? this.#leaderlessChecks + 1 : 0;
+      if (this.#leaderlessChecks < MAX_LEADERLESS_CHECKS) return;
+      this.#leaderlessChecks = 0;
+      this.#owner.switchNode('knows no leader');
+    };
+    const call = new Call(
+      this.#clock,
+      { op: 'hello', fields: {}, timeout: LEADER_CHECK_INTERVAL_MS, isInternal: true },
+      reply => onHelloReply(reply as Success),
+      // If the node does not respond, the exchange fails over by itself.
+      () => {},
+    );
+    this.#owner.submit(call, undefined);
+  }
+}

@@ -1,0 +1,82 @@
+import type { Condition } from '../../src/wire/key-ops.ts';
+import { linkSignals, withAnySignal } from '../connection/signals.ts';
+import { type ClientContext, retryUntilAborted } from '../context/context.ts';
+import { ClientError, hasCode, isQuotaExceeded } from '../errors.ts';
+import type { KeepOptions } from '../options.ts';
+import { elect, type Leadership, type Lock } from './lock.ts';
+
+/** The context of work that must run on only one instance at a time. */
+export interface Turn {
+  /**
+   * Aborted when the work must stop: the lock or leadership was lost (so another instance may have started), the
+   * caller's `signal` was aborted, or the client was closed.
+   */
+  readonly signal: AbortSignal;
+  /** The fencing token: a number that is greater than that of every earlier holder. */
+  readonly fence: number;
+  /** A condition for writes (`if: turn.guard`). After a loss, the write fails with CONFLICT. */
+  readonly guard: Condition & { readonly key: string; readonly create: number };
+}
+
+/** Runs `work` while this client leads. Resolves with undefined when the client is closed. */
+export async function lead<T>(
+  context: ClientContext,
+  name: string,
+  value: string,
+  work: (turn: Turn) => Promise<T>,
+  options: KeepOptions,
+): Promise<T | undefined> {
+  try {
+    return await runWhileHolding(context, options.signal, () => elect(context, name, value, options), work);
+  } catch (error) {
+    // An API that `work` awaited may have wrapped the signal's abort reason in its own error.
+    const reason = error instanceof Error && error.name === 'AbortError' ? error.cause : error;
+    if (reason instanceof ClientError && reason.code === 'SHUTTING_DOWN' && !reason.retry) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Acquires a lock or leadership, runs `work`, and releases it. If the lock or leadership is lost, discards the outcome
+ * of `work`, reacquires, and runs `work` again. Reacquiring is retried until `signal` is aborted or the client is
+ * closed.
+ */
+export function runWhileHolding<T>(
+  context: ClientContext,
+  signal: AbortSignal | undefined,
+  acquire: () => Promise<Lock | Leadership>,
+  work: (turn: Turn) => Promise<T>,
+): Promise<T> {
+  return withAnySignal([signal, context.closing], async stopSignal => {
+    // Also retry if the lease quota is exceeded, since the lost lease may count towards the quota until it expires.
+    const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
+    for (
+      let handle = await acquire();
+      ;
+      handle = await retryUntilAborted(context, stopSignal, acquire, undefined, isRetryable)
+    ) {
+      const { lost, fence, guard } = handle;
+      try {
+        // Never unlinked, since a task that `work` started may outlive `work`. Both sources are short-lived, so nothing leaks.
+        const result = await work({ signal: linkSignals([lost, stopSignal]).signal, fence, guard });
+        if (!lost.aborted || stopSignal.aborted) return result;
+      } catch (error) {
+        if (stopSignal.aborted || !(lost.aborted || (await isGuardFailure(context, guard, error))))
+          throw error;
+      } finally {
+        await handle[Symbol.asyncDispose]();
+      }
+    }
+  });
+}
+
+/** Whether `error` means that the guard failed. A write can discover the loss before `lost` is aborted. */
+async function isGuardFailure(
+  context: ClientContext,
+  guard: Turn['guard'],
+  error: unknown,
+): Promise<boolean> {
+  if (!hasCode(error, 'CONFLICT')) return false;
+  const reply = await context.request('get', { key: guard.key }).catch(() => undefined);
+  return reply !== undefined && reply.create !== guard.create;
+}

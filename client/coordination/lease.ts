@@ -1,0 +1,255 @@
+import type { Clock, Timer } from '../../src/ports/clock.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { backoffMs } from '../connection/backoff.ts';
+import type { Fields } from '../connection/call.ts';
+import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
+import { ClientError, closedError, hasCode, localError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { LeaseReply, SetReply } from '../results.ts';
+
+/** Renewing several times per TTL leaves time to retry a failed renewal before the lease expires. */
+const RENEWALS_PER_TTL = 3;
+/** The lease counts as held for this fraction of its TTL. The rest is a margin for clock drift. */
+const SAFE_TTL_FRACTION = 0.9;
+const MIN_RENEW_TIMEOUT_MS = 250;
+/** How long after its TTL the cluster may take to expire a lease. */
+const EXPIRY_MARGIN_MS = 2_000;
+
+/**
+ * A lease that is kept alive automatically. Keys that were set with its `id` are removed when it expires or is revoked.
+ *
+ * `isHeld` and `lost` use this process's clock, counted from when the last successful renewal was sent. The cluster
+ * starts counting later, so the lease is reported lost here before it expires there. A paused process notices too late,
+ * so fence each critical write with a condition on a key of the lease. The lease is also lost if the cluster is
+ * replaced, for example by a restore.
+ */
+export class Lease {
+  readonly id: number;
+  /** The TTL in seconds. */
+  readonly ttl: number;
+  readonly #context: ClientContext;
+  readonly #lostController = new AbortController();
+  readonly #unregister: () => void;
+  /** Aborted when the cluster that granted the lease has been replaced. */
+  readonly #clusterReplaced: AbortSignal;
+  readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
+  #validUntil = 0;
+  #renewAt = 0;
+  #renewalFailures = 0;
+  #isRenewing = false;
+  /** The lease is no longer renewed. */
+  #isRenewalStopped = false;
+  /** A node has confirmed the revocation. */
+  #isRevoked = false;
+  /** The latest time at which the lease expires once renewals have stopped, on the monotonic clock. */
+  #expiresBy = 0;
+  #isRetryingRevoke = false;
+  #timer: Timer | undefined;
+
+  private constructor(context: ClientContext, { lease, ttl }: LeaseReply, sentAt: number) {
+    this.id = lease;
+    this.ttl = ttl;
+    this.#context = context;
+    this.#unregister = context.endOnClose(
+      () => this.revoke(),
+      () => this.#expiresBy,
+    );
+    this.#clusterReplaced = context.clusterReplaced;
+    this.#clusterReplaced.addEventListener('abort', this.#onClusterReplaced);
+    this.#recordRenewal(sentAt);
+  }
+
+  static async grant(context: ClientContext, ttl: number, options?: CallOptions): Promise<Lease> {
+    const sentAt = context.clock.now();
+    const reply = await context.request('grant', { ttl }, options);
+    if (!context.closing.aborted) return new Lease(context, reply, sentAt);
+    // `close` does not wait for this lease. It has no keys, so it does no harm if it is left to expire.
+    context.request('revoke', { lease: reply.lease }).catch(() => {});
+    throw closedError('grant');
+  }
+
+  /** Aborted when the lease is lost, with the reason. Not aborted by `revoke`. */
+  get lost(): AbortSignal {
+    return this.#lostController.signal;
+  }
+
+  /** Whether the lease is valid now. */
+  get isHeld(): boolean {
+    return !this.#isRenewalStopped && this.#context.clock.now() < this.#validUntil;
+  }
+
+  /**
+   * Revokes the lease and removes its keys. Rejects if no node confirms it in time; the client then retries in the
+   * background, and the error's `failure.until` is the time (ISO 8601) at which the lease expires.
+   */
+  revoke(options?: CallOptions): Promise<void> {
+    return ignoreUnhandled(this.#revoke(options));
+  }
+
+  /** Supports `await using`. Never rejects. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.revoke().catch(() => {});
+  }
+
+  async #revoke(options?: CallOptions): Promise<void> {
+    this.#stopRenewing();
+    try {
+      await this.#sendRevoke(options);
+    } catch (error) {
+      if (!isRetryable(error)) {
+        this.#unregister();
+        throw error;
+      }
+      void this.#retryRevoke();
+      throw notRevokedError(this.#context.clock, this.#expiresBy, error);
+    }
+  }
+
+  async #sendRevoke(options?: CallOptions): Promise<void> {
+    // In another cluster the same id may belong to another lease.
+    if (!this.#isRevoked && !this.#clusterReplaced.aborted) {
+      try {
+        await this.#context.request('revoke', { lease: this.id }, options);
+      } catch (error) {
+        const isNotFound = hasCode(error, 'LEASE_NOT_FOUND');
+        if (!isNotFound && !this.#clusterReplaced.aborted) throw error;
+      }
+    }
+    this.#isRevoked = true;
+    this.#unregister();
+  }
+
+  /** Retries until a node confirms the revocation, or the lease has expired. */
+  async #retryRevoke(): Promise<void> {
+    if (this.#isRetryingRevoke) return;
+    this.#isRetryingRevoke = true;
+    for (let failures = 1; this.#context.clock.now() < this.#expiresBy && !this.#isRevoked; failures += 1) {
+      await backOff(this.#context, failures);
+      try {
+        await this.#sendRevoke();
+      } catch (error) {
+        if (!isRetryable(error)) break;
+      }
+    }
+    this.#isRetryingRevoke = false;
+    this.#unregister();
+  }
+
+  get #renewIntervalMs(): number {
+    return (this.ttl * 1_000) / RENEWALS_PER_TTL;
+  }
+
+  #recordRenewal(sentAt: number): void {
+    this.#renewalFailures = 0;
+    this.#validUntil = sentAt + this.ttl * 1_000 * SAFE_TTL_FRACTION;
+    this.#renewAt = sentAt + this.#renewIntervalMs;
+    this.#scheduleTimer();
+  }
+
+  #scheduleTimer(): void {
+    this.#timer?.stop();
+    if (this.#isRenewalStopped) return;
+    const dueAt = this.#isRenewing ? this.#validUntil : Math.min(this.#renewAt, this.#validUntil);
+    const delayMs = Math.max(0, dueAt - this.#context.clock.now());
+    this.#timer = this.#context.clock.after(delayMs, () => this.#onTimer());
+  }
+
+  #onTimer(): void {
+    const now = this.#context.clock.now();
+    if (now >= this.#validUntil) {
+      const message = `lease ${this.id} could not be renewed for ${this.ttl} s`;
+      this.#markLost(localError('LEASE_NOT_FOUND', message, { op: 'renew' }));
+      return;
+    }
+    if (now >= this.#renewAt && !this.#isRenewing) void this.#renew(now);
+    this.#scheduleTimer();
+  }
+
+  async #renew(sentAt: number): Promise<void> {
+    this.#isRenewing = true;
+    // Time out before the next renewal is due, so that the next renewal can go to another node if this node hangs.
+    const timeout = Math.ceil(
+      Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, this.#validUntil - sentAt)),
+    );
+    try {
+      await this.#context.request('renew', { lease: this.id }, { timeout });
+      this.#isRenewing = false;
+      if (!this.#isRenewalStopped) this.#recordRenewal(sentAt);
+    } catch (error) {
+      this.#isRenewing = false;
+      const isPermanent = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
+      if (isPermanent) this.#markLost(error);
+      else {
+        this.#renewalFailures += 1;
+        // The node may be cut off from the others. But it is not to blame if most of the time was spent reaching it.
+        if (hasCode(error, 'TIMEOUT')) {
+          this.#context.switchNode(`did not renew lease ${this.id} in time`, timeout / 2);
+        }
+        this.#renewAt = this.#context.clock.now() + backoffMs(this.#renewalFailures, this.#context.random);
+        this.#scheduleTimer();
+      }
+    }
+  }
+
+  #markLost(error: ClientError): void {
+    if (this.#isRenewalStopped) return;
+    this.#stopRenewing();
+    this.#unregister();
+    this.#lostController.abort(error);
+  }
+
+  #stopRenewing(): void {
+    // Assume a full TTL, since a renewal may still be in flight.
+    if (!this.#isRenewalStopped)
+      this.#expiresBy = this.#context.clock.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
+    this.#isRenewalStopped = true;
+    this.#clusterReplaced.removeEventListener('abort', this.#onClusterReplaced);
+    this.#timer?.stop();
+  }
+}
+
+/** Writes a key that expires. Below `FEATURE_LEVEL.implicitLeases`, its lease has to be granted separately. */
+export async function setWithTtl(
+  context: ClientContext,
+  fields: Fields,
+  ttl: number,
+  options: CallOptions = {},
+): Promise<SetReply> {
+  if (fields.lease !== undefined) {
+    const message = '"ttl" and "lease" are mutually exclusive';
+    throw localError('BAD_REQUEST', message, { op: 'set' }, { field: 'ttl' });
+  }
+  const { timeout = context.timeout } = options;
+  const deadline = context.awakeClock.now() + timeout;
+  const optionsWithRemainingTimeout = () => ({
+    ...options,
+    timeout: Math.max(1, Math.ceil(deadline - context.awakeClock.now())),
+  });
+  const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
+  if (level >= FEATURE_LEVEL.implicitLeases)
+    return await context.request('set', { ...fields, ttl }, optionsWithRemainingTimeout());
+  const { lease } = await context.request('grant', { ttl }, optionsWithRemainingTimeout());
+  try {
+    return await context.request('set', { ...fields, lease }, optionsWithRemainingTimeout());
+  } catch (error) {
+    // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
+    if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});
+    throw error;
+  }
+}
+
+/** Whether a failed revocation is worth retrying. One that the caller aborted is retried too. */
+function isRetryable(error: unknown): error is ClientError {
+  return error instanceof ClientError && (error.retry || !error.definite || error.name === 'AbortError');
+}
+
+/** `expiresBy` is the monotonic time at which the last unrevoked lease expires. */
+export function notRevokedError(clock: Clock, expiresBy: number, cause?: ClientError): ClientError {
+  const time = new Date(clock.date() + expiresBy - clock.now()).toISOString();
+  const reason = cause === undefined ? 'no node has confirmed it in time' : cause.message;
+  const expiryNote = `it expires at ${time}, or later if the cluster is unavailable until then`;
+  const message = `a lease is not released yet: ${reason}; ${expiryNote}`;
+  const errorContext = { op: 'revoke', address: cause?.address, cause };
+  const details = { definite: false, retry: true, until: time };
+  return localError(cause?.code ?? 'TIMEOUT', message, errorContext, details);
+}

@@ -1,0 +1,251 @@
+import { formatIsoTime } from '../../src/text/time.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { isInitialRevision } from '../../src/wire/limits.ts';
+import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
+import { warn } from '../connection/notifications.ts';
+import type { ClientContext } from '../context/context.ts';
+import { hasCode, localError } from '../errors.ts';
+import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
+import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
+import { entryOf, streamWatch, type WatchTarget } from '../views/watch.ts';
+
+/** The largest page size that a node accepts. */
+const PAGE_SIZE = 10_000;
+
+export const LEASED_OMISSION_WARNING =
+  'the result may lack earlier versions of keys with a lease or TTL; to keep them from now on, use raftline policy set --keep-leased';
+
+const warnedClients = new WeakSet<ClientContext>();
+
+/** Warns if a result may lack leased keys. Each client does so once, since a program may read many keys. */
+export function warnIfIncomplete(
+  context: ClientContext,
+  { omitsLeased }: Pick<KeyHistory, 'omitsLeased'>,
+): void {
+  if (!omitsLeased || warnedClients.has(context)) return;
+  warnedClients.add(context);
+  warn(LEASED_OMISSION_WARNING);
+}
+
+async function* changePages(
+  context: ClientContext,
+  target: WatchTarget,
+  { since, from, ...options }: ChangesOptions = {},
+): AsyncGenerator<ChangesReply, void, void> {
+  const time = since instanceof Date ? formatIsoTime(since.getTime()) : since;
+  let after: string | undefined;
+  do {
+    const fields = { ...target, since: time, from, limit: PAGE_SIZE, after };
+    const page = await context.request('changes', fields, options);
+    yield page;
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+}
+
+export async function* changes(
+  context: ClientContext,
+  target: WatchTarget,
+  options?: ChangesOptions,
+): AsyncGenerator<Change, void, void> {
+  for await (const page of changePages(context, target, options)) {
+    warnIfIncomplete(context, page);
+    yield* page.changes;
+  }
+}
+
+/**
+ * The changes of a key from a revision until now, oldest first. The nodes keep a limited history, so the result may
+ * begin later than requested.
+ */
+export async function history(
+  context: ClientContext,
+  key: string,
+  options: HistoryOptions = {},
+): Promise<KeyHistory> {
+  const keyHistory = await readHistory(context, key, options);
+  warnIfIncomplete(context, keyHistory);
+  return keyHistory;
+}
+
+async function readHistory(
+  context: ClientContext,
+  key: string,
+  options: HistoryOptions,
+): Promise<KeyHistory> {
+  const { from = 1 } = options;
+  const events: HistoryEvent[] = [];
+  let compactedRev = 0;
+  let omitsLeased: true | undefined;
+  try {
+    for await (const page of changePages(context, { key }, { ...options, from })) {
+      if (events.length === 0) compactedRev = page.oldest.rev;
+      omitsLeased ??= page.omitsLeased;
+      for (const change of page.changes) if (change.type !== 'access') events.push(change);
+    }
+    return { from: Math.max(from, compactedRev + 1), events, ...(omitsLeased && { omitsLeased }) };
+  } catch (error) {
+    if (hasCode(error, 'UNKNOWN_OP')) return historyViaWatch(context, key, options);
+    throw error;
+  }
+}
+
+/** The fallback for older nodes, which have no `changes` and record neither times nor users. */
+async function historyViaWatch(
+  context: ClientContext,
+  key: string,
+  { from = 1, ...options }: HistoryOptions,
+): Promise<KeyHistory> {
+  const { rev } = await context.request('get', { key }, options);
+  let firstRev = from;
+  let events: HistoryEvent[] = [];
+  while (firstRev <= rev) {
+    let next = (events.at(-1)?.rev ?? firstRev - 1) + 1;
+    try {
+      for await (const push of streamWatch(context, { key, from: next, prev: true }, options.signal)) {
+        if (push.isReply) continue;
+        for (const event of push.events ?? []) events.push({ ...event, rev: push.rev });
+        next = push.rev + 1;
+        if (push.rev >= rev) return { from: firstRev, events };
+      }
+    } catch (error) {
+      if (!hasCode(error, 'COMPACTED')) throw error;
+      firstRev = Number(error.failure.compacted) + 1;
+      events = [];
+    }
+  }
+  return { from: firstRev, events };
+}
+
+/**
+ * A key as it was at a revision. `value` is null if it did not exist then. Rejects with COMPACTED when the nodes no
+ * longer have that revision, and with FUTURE_REV when the store has not reached it.
+ */
+export async function getAt(
+  context: ClientContext,
+  key: string,
+  rev: number,
+  options: CallOptions = {},
+): Promise<Entry> {
+  const current = await context.request('get', { key }, options);
+  if (rev > current.rev) {
+    const message = `the store is at revision ${current.rev}; a later revision cannot be read yet`;
+    throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
+  }
+  if (current.value !== null && wasWrittenBy(current.mod, rev)) return entryOf(current);
+  const later = await readHistory(context, key, { ...options, from: rev + 1 });
+  const { from, events } = later;
+  const [next] = events;
+  // The next change's `prev` is the entry at `rev`, unless the history between `rev` and that change was compacted.
+  if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
+  warnIfIncomplete(context, later);
+  if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
+  const message =
+    explainRenumbering(rev, from - 1) ??
+    `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
+  throw localError('COMPACTED', message, { op: 'get' }, { compacted: from - 1 });
+}
+
+/**
+ * Yields the keys with a prefix, in order, as of a revision or time. It lists the current keys and undoes later
+ * changes: the first later change of a key carries its previous value.
+ */
+export async function* listAt(
+  context: ClientContext,
+  prefix: string,
+  when: number | Date,
+  options: CallOptions = {},
+): AsyncGenerator<Entry, void, void> {
+  const rev = await revisionAt(context, { prefix }, when, options);
+  const entries = new Map<string, Entry>();
+  let after: string | undefined;
+  do {
+    const fields = { prefix, values: true, limit: PAGE_SIZE, after };
+    const page = await context.request('list', fields, options);
+    for (const entry of page.entries ?? []) entries.set(entry.key, entry);
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+  const revertedKeys = new Set<string>();
+  const laterPages = changePages(context, { prefix }, { ...options, from: rev + 1 });
+  for await (const page of laterPages) {
+    const { changes: items, oldest } = page;
+    // The node may have compacted more in the meantime, or the client may have failed over.
+    if (oldest.rev > rev) throw compactedError(when, oldest);
+    warnIfIncomplete(context, page);
+    for (const item of items) {
+      if (item.type === 'access' || revertedKeys.has(item.key)) continue;
+      // A change without a timestamp may predate the requested time.
+      if (typeof when !== 'number' && item.time === undefined)
+        throw missingHistoryError(when, { compacted: item.rev, untimed: true });
+      const { key, prev } = item;
+      revertedKeys.add(key);
+      if (prev) entries.set(key, { key, ...prev });
+      else entries.delete(key);
+    }
+  }
+  for (const key of [...entries.keys()].sort(byCodePoint)) {
+    const entry = entries.get(key) as Entry;
+    // Policies may not have kept the changes of leased keys.
+    if (entry.lease === undefined || wasWrittenBy(entry.mod, rev)) yield entry;
+  }
+}
+
+/** Resolves a time to the last revision at or before it. Rejects if that revision is no longer retained. */
+export async function revisionAt(
+  context: Pick<ClientContext, 'request'>,
+  target: WatchTarget,
+  when: number | Date,
+  options: CallOptions,
+): Promise<number> {
+  const start = typeof when === 'number' ? { from: when + 1 } : { since: formatIsoTime(when.getTime() + 1) };
+  const reply = await context.request('changes', { ...target, ...start, limit: 1 }, options);
+  const { before, oldest, rev } = reply;
+  if (typeof when === 'number') {
+    if (when > rev) {
+      const message = `the store is at revision ${rev}; a later revision cannot be read yet`;
+      throw localError('FUTURE_REV', message, { op: 'list' }, { rev });
+    }
+    if (oldest.rev > when) throw compactedError(when, oldest);
+    return when;
+  }
+  // A revision without a timestamp may be later than the requested time.
+  const isKnown =
+    isInitialRevision(before.rev) || (before.time !== undefined && Date.parse(before.time) <= when.getTime());
+  if (!isKnown) throw compactedError(when, oldest);
+  return before.rev;
+}
+
+/** Why `listAt` cannot read the keys. These are the details of its COMPACTED error. */
+export interface MissingHistory {
+  /** The oldest available revision, or with `untimed` the revision that has no timestamp. */
+  readonly compacted: number;
+  /** The time of that revision, in ISO 8601. */
+  readonly time?: string | undefined;
+  readonly untimed?: true;
+}
+
+function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest']): Error {
+  return missingHistoryError(when, { compacted: rev, time });
+}
+
+function missingHistoryError(when: number | Date, missing: MissingHistory): Error {
+  return localError('COMPACTED', describeMissingHistory(when, missing), { op: 'list' }, { ...missing });
+}
+
+export function describeMissingHistory(
+  when: number | Date,
+  { compacted: rev, time, untimed }: MissingHistory,
+  formatTime = (isoTime: string): string => isoTime,
+): string {
+  const pointInTime =
+    typeof when === 'number' ? `revision ${when}` : formatTime(formatIsoTime(when.getTime()));
+  if (untimed) {
+    const reason = `revision ${rev} has no timestamp, because it was written below feature level ${FEATURE_LEVEL.auditLog}`;
+    return `cannot determine the keys at ${pointInTime}: ${reason}; give a revision instead of a time`;
+  }
+  const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${formatTime(time)}`}`;
+  const hint =
+    'to retain more, start the nodes with a longer --history-time, or use raftline policy set --keep-versions';
+  const renumbering = typeof when === 'number' ? explainRenumbering(when, rev) : undefined;
+  return renumbering ?? `the history at ${pointInTime} has been compacted: ${oldest}; ${hint}`;
+}

@@ -1,0 +1,92 @@
+/*
+ * In a diff or a plan, `/flags/checkout` is a name: that key and the keys below it. In 0.5.0 it was a plain prefix, which
+ * also matches the neighbour `/flags/checkout.enabled`. A program that was written for that must not miss keys silently.
+ */
+
+import { withoutRange } from '../../src/wire/key-ranges.ts';
+import { endsWithName, excerpt } from '../../src/wire/text.ts';
+import { warn } from '../connection/notifications.ts';
+import type { ClientContext } from '../context/context.ts';
+import { ignoring } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import { revisionAt } from './history.ts';
+import { type KeySelection, rangeOfPrefix, rangesOf, resolveScopes, type Scope } from './key-selection.ts';
+
+export interface SelectionOptions extends CallOptions {
+  /**
+   * Whether a string such as `/app` selects every key that starts with it, including `/app.port` and `/apps`. By default
+   * it does not, and a process warning names such a key. False omits that warning.
+   */
+  readonly plainPrefix?: boolean;
+}
+
+const ignoreUnreadable = ignoring('DENIED', 'COMPACTED', 'BAD_REQUEST');
+
+/** Like `resolveScopes`, but with `plainPrefix`, or with a warning of the keys that it would add. */
+export async function selectScopes<const Selections extends readonly KeySelection[]>(
+  context: ClientContext,
+  selections: Selections,
+  plainPrefix: boolean | undefined,
+  options: CallOptions,
+  when?: number | Date,
+): Promise<{ [Index in keyof Selections]: Scope }> {
+  const names = selections.filter(keys => typeof keys === 'string');
+  if (plainPrefix && names.length === selections.length)
+    return names.map(name => ({ keys: name, base: name })) as never;
+  const scopes = await resolveScopes(context, selections, options, when);
+  for (const name of plainPrefix === undefined ? names.filter(endsWithName) : []) {
+    const key = await findNeighbour(context, name, options, when);
+    if (key === undefined) continue;
+    const rule = `${excerpt(name)} selects only that key and those below it, and not ${excerpt(key)}`;
+    warn(
+      `${rule}; pass plainPrefix: true to select every key that starts with it, or false to omit this warning`,
+    );
+  }
+  return scopes;
+}
+
+/**
+ * Whether none of these names selects a key, but one is followed by another separator, as `prod` is in `prod:port`. A
+ * comparison of them can then mean only plain prefixes. A plan never assumes that, since it would write to those keys.
+ */
+export async function areOnlyPrefixes(
+  context: ClientContext,
+  selections: readonly KeySelection[],
+  options: CallOptions,
+): Promise<boolean> {
+  let hasSeparator = false;
+  for (const name of selections) {
+    if (typeof name !== 'string' || !endsWithName(name)) return false;
+    for (const range of rangesOf({ key: name, recursive: true })) {
+      const page = await context
+        .request('range', { ...range, only: 'keys', limit: 1 }, options)
+        .catch(ignoreUnreadable);
+      if (page?.entries.length !== 0) return false;
+    }
+    const neighbour = await findNeighbour(context, name, options, undefined);
+    hasSeparator ||= neighbour !== undefined && /^[^\p{L}\p{M}\p{N}]/u.test(neighbour.slice(name.length));
+  }
+  return hasSeparator;
+}
+
+/** A key that starts with a name but is not below it, now or at `when`. */
+async function findNeighbour(
+  context: ClientContext,
+  name: string,
+  options: CallOptions,
+  when: number | Date | undefined,
+): Promise<string | undefined> {
+  const ranges = rangesOf({ key: name, recursive: true }).reduce(withoutRange, [rangeOfPrefix(name)]);
+  const past =
+    when instanceof Date
+      ? await revisionAt(context, { prefix: name }, when, options).catch(ignoreUnreadable)
+      : when;
+  for (const rev of new Set([undefined, past]))
+    for (const range of ranges) {
+      const page = await context
+        .request('range', { ...range, rev, only: 'keys', limit: 1 }, options)
+        .catch(ignoreUnreadable);
+      if (page?.entries[0] !== undefined) return page.entries[0].key;
+    }
+  return undefined;
+}

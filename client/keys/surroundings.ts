@@ -1,0 +1,57 @@
+/* The keys outside a selection that decide what the keys inside it mean. */
+import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
+import { parentsOf } from '../../src/document/paths.ts';
+import type { ClientContext } from '../context/context.ts';
+import { ignoring } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
+
+/** The outlines of the directories around `base`, now or at a revision. */
+export function readOuterOutlines(
+  context: ClientContext,
+  base: string,
+  options: CallOptions,
+  rev?: number,
+): Promise<Entry[]> {
+  return readPermitted(context, outerOutlineKeysOf(base), options, rev);
+}
+
+export function outerOutlineKeysOf(base: string): string[] {
+  return directoriesOf(base)
+    .filter(directory => directory !== base)
+    .map(outlineKeyOf);
+}
+
+/** Those outlines, and the values that are stored at the paths of the directories. */
+export async function readSurroundings(
+  context: ClientContext,
+  base: string,
+  options: CallOptions,
+): Promise<Entry[]> {
+  const parents = parentsOf(base).filter(key => key !== '');
+  return [
+    ...(await readOuterOutlines(context, base, options)),
+    ...(await readPermitted(context, parents, options)),
+  ];
+}
+
+/** Leaves out what the user may not read, and keys with a lease, which are not part of a document. */
+export async function readPermitted(
+  context: Pick<ClientContext, 'request'>,
+  keys: readonly string[],
+  options: CallOptions,
+  rev?: number,
+): Promise<Entry[]> {
+  const entries: Entry[] = [];
+  for (const key of keys) {
+    const page = await context
+      .request('range', { key, rev }, options)
+      .catch(ignoring('DENIED', 'COMPACTED', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE'));
+    entries.push(...(page?.entries ?? []).filter(({ lease }) => lease === undefined));
+  }
+  return entries;
+}
+
+export function textsOf(entries: Iterable<Pick<Entry, 'key' | 'value'>>): Map<string, string> {
+  return new Map([...entries].map(({ key, value }) => [key, value ?? '']));
+}

@@ -1,0 +1,194 @@
+/* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
+import { type Plan, plan, type Target, type Write } from '../../../src/config/plan.ts';
+import type { JsonParser } from '../../../src/document/tree.ts';
+import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
+import type { Client } from '../../client.ts';
+import { contextOfClient, loadPolicies, loadTarget } from '../../config/target.ts';
+import { backOff } from '../../context/context.ts';
+import { localError } from '../../errors.ts';
+import type { Entry } from '../../results.ts';
+import {
+  changesBetween,
+  type FlatMembers,
+  flatMembersOf,
+  flatSettingsOf,
+  type LayerChanges,
+  type LayerState,
+} from './members.ts';
+import {
+  adoptedProvenance,
+  conflictOf,
+  type ProvenanceConflict,
+  parseProvenance,
+  provenanceAfterChange,
+  provenanceWritesOf,
+  type RunSource,
+} from './provenance.ts';
+import { driftOf, isRecorded, lockKeyOf, provenanceKeyOf, recordKeyOf, recordWriteOf } from './record.ts';
+
+export interface WantedLayer {
+  readonly prefix: string;
+  /** The layers that it has been validated over. */
+  readonly bases: readonly { readonly prefix: string }[];
+  readonly policy: ListedPolicy;
+  /** By key, with the outlines. */
+  readonly values: ReadonlyMap<string, string>;
+  /** Set if its keys, its policy and its record are to be removed. `except` has the overlapping layers, whose keys stay. */
+  readonly removal?: { readonly except: readonly string[] };
+}
+
+export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan {
+  readonly layer: Layer;
+  readonly storedSettings: FlatMembers;
+  readonly changes: LayerChanges;
+  /** Those of `changes` that undo a change made in the store. */
+  readonly drift: LayerChanges;
+  /** The revision of the last `apply`, or 0. */
+  readonly appliedRev: number;
+  /** Set only if the run changes the layer or takes it over. */
+  readonly conflict?: ProvenanceConflict | undefined;
+  /** Undefined if the layer, its policy and their digests all stay as they are. */
+  readonly recordWrite?: Write | undefined;
+  /** Without a `recordWrite`, these need no condition but their own guards. */
+  readonly provenanceWrites: readonly Write[];
+  /** Holds until another run locks or records this layer. */
+  readonly noOtherRun: Plan['conditions'][number];
+}
+
+interface StoredLayer {
+  readonly target: Target;
+  readonly record: Entry;
+  readonly provenance: Entry;
+  /** No run has written the layer between this revision and the reads. */
+  readonly rev: number;
+}
+
+/** If another run is changing policies, this waits until that ends or its lock expires. */
+export async function planLayers<Layer extends WantedLayer>(
+  client: Client,
+  layers: readonly Layer[],
+  source: RunSource,
+  parseJson: JsonParser,
+  onWait: () => void,
+): Promise<{ readonly plans: readonly LayerPlan<Layer>[]; readonly policies: readonly ListedPolicy[] }> {
+  const [first] = layers;
+  if (first === undefined) return { plans: [], policies: [] };
+  const context = contextOfClient(client);
+  const readAll = (keyOf: (prefix: string) => string): Promise<Entry[]> =>
+    Promise.all(layers.map(({ prefix }) => client.get(keyOf(prefix))));
+  for (let attempt = 1; ; attempt += 1) {
+    const { rev } = await client.get(recordKeyOf(first.prefix));
+    const policies = await loadPolicies(context);
+    const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, policies)));
+    // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
+    const [locks, records] = [await readAll(lockKeyOf), await readAll(recordKeyOf)];
+    const provenances = await readAll(provenanceKeyOf);
+    if (
+      locks.every(({ lease }) => lease === undefined) &&
+      [...records, ...provenances].every(({ mod }) => mod <= rev)
+    ) {
+      const plans = layers.map((layer, index) => {
+        const stored = {
+          target: targets[index],
+          record: records[index],
+          provenance: provenances[index],
+          rev,
+        };
+        return planLayer(layer, stored as StoredLayer, source, parseJson);
+      });
+      return { plans, policies };
+    }
+    if (attempt === 1) onWait();
+    await backOff(context, attempt);
+  }
+}
+
+function planLayer<Layer extends WantedLayer>(
+  layer: Layer,
+  storedLayer: StoredLayer,
+  source: RunSource,
+  parseJson: JsonParser,
+): LayerPlan<Layer> {
+  const { prefix, policy, removal } = layer;
+  const { target, record, rev } = storedLayer;
+  const isInLayer = (key: string): boolean =>
+    key.startsWith(prefix) && !removal?.except.some(other => key.startsWith(other));
+  const storedPolicy = target.policies.find(other => other.prefix === prefix) as ListedPolicy | undefined;
+  const policies = [
+    ...target.policies.filter(other => other !== storedPolicy),
+    { ...policy, sensitive: storedPolicy?.sensitive },
+  ];
+  const values = new Map([...layer.values].map(([key, value]) => [key, { value }]));
+  const planned = plan({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
+  const writes = planned.writes.filter(({ key }) => isInLayer(key));
+
+  const texts = new Map<string, string>();
+  for (const [key, { value, lease }] of target.entries)
+    if (isInLayer(key) && lease === undefined) texts.set(key, value ?? '');
+  const stored = { members: flatMembersOf(prefix, texts, parseJson), settings: flatSettingsOf(storedPolicy) };
+  for (const { key, after } of writes) {
+    if (after === undefined) texts.delete(key);
+    else texts.set(key, after.value ?? '');
+  }
+  const wanted = { members: flatMembersOf(prefix, texts, parseJson), settings: flatSettingsOf(policy) };
+
+  // A removal also takes the settings that no file can have.
+  const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
+  const changes = changesBetween({ ...stored, settings }, wanted);
+  const isChanged = writes.length + changes.settings.length > 0;
+  return {
+    ...planned,
+    writes,
+    layer,
+    storedSettings: stored.settings,
+    changes,
+    drift: driftOf(record, stored, wanted),
+    appliedRev: record.mod,
+    ...(removal
+      ? planRecordRemoval(storedLayer, source)
+      : planRecord(storedLayer, source, wanted, isChanged)),
+    noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
+  };
+}
+
+type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites'>;
+
+function planRecord(
+  { record, provenance }: StoredLayer,
+  source: RunSource,
+  wanted: LayerState,
+  isChanged: boolean,
+): RecordPlan {
+  const recorded = record.value === null ? {} : parseProvenance(provenance);
+  const conflict = conflictOf(recorded, source);
+  const isForeign = conflict?.code === 'other-name';
+  if (isChanged || (isForeign && source.takesOver)) {
+    const provenanceWrites = provenanceWritesOf(provenance, provenanceAfterChange(recorded, source));
+    return { conflict, recordWrite: recordWriteOf(record, wanted), provenanceWrites };
+  }
+  // New digests would let the owner's next run undo a change that was made in the store.
+  if (isForeign) return { provenanceWrites: [] };
+  const adopt = (isOutdated: boolean): Write[] =>
+    provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
+  if (!isRecorded(record, wanted))
+    return { recordWrite: recordWriteOf(record, wanted), provenanceWrites: adopt(true) };
+  if (source.name === undefined) return { provenanceWrites: [] };
+  // raftline 0.9.0 writes a record without its provenance.
+  const writes = adopt(provenance.mod < record.mod);
+  return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
+}
+
+function planRecordRemoval({ target, record, provenance }: StoredLayer, source: RunSource): RecordPlan {
+  const recorded = parseProvenance(provenance);
+  if (recorded.name !== source.name)
+    throw localError(
+      'CONFLICT',
+      `another run has just taken over or removed ${target.base}; run apply again`,
+      { op: 'txn' },
+    );
+  return {
+    conflict: conflictOf(recorded, source),
+    recordWrite: { key: record.key, before: record, after: undefined, guard: record.mod },
+    provenanceWrites: provenanceWritesOf(provenance, {}),
+  };
+}

@@ -1,0 +1,101 @@
+import type { Finding } from '../../src/config/findings.ts';
+import { type PlanPolicy, plan, type Version } from '../../src/config/plan.ts';
+import type { Identity } from '../age/identity.ts';
+import { changePlanOf, type PlanWithFindings } from '../config/change-plan.ts';
+import {
+  contextOfClient,
+  type IdentityOption,
+  identityFrom,
+  loadPolicies,
+  rejectRefusals,
+  targetOf,
+} from '../config/target.ts';
+import { readState } from '../keys/key-state.ts';
+import type { Entry } from '../results.ts';
+
+export interface EditedValue {
+  readonly entry: Entry;
+  /** What the editor shows. */
+  readonly text: string;
+  /** The findings about storing a new text. Throws if a rule forbids that. */
+  review(text: string): readonly Finding[];
+}
+
+export interface EditedDocument {
+  /** The stored texts as the editor has shown them, by path. */
+  readonly texts: ReadonlyMap<string, string>;
+  /** Plans to replace `texts` by `values`. The paths in `masked` keep their values. */
+  plan(values: ReadonlyMap<string, string>, masked: ReadonlySet<string>): Promise<PlanWithFindings>;
+}
+
+export async function loadValue(
+  client: object,
+  key: string,
+  options: IdentityOption = {},
+): Promise<EditedValue> {
+  const context = contextOfClient(client);
+  const identity = identityFrom(context, options);
+  const entry: Entry = { ...(await context.request('get', { key })), key };
+  const policies = await loadPolicies(context);
+  // A lease is no reason to leave a key alone that the user has named.
+  const stored = await decrypted(identity, policies, key, { value: entry.value, mod: entry.mod });
+  const target = { base: key, entries: new Map(entry.value === null ? [] : [[key, stored]]), policies };
+  return {
+    entry,
+    text: stored.plain ?? stored.value ?? '',
+    review(value) {
+      const { findings } = plan(target, {
+        kind: 'edit',
+        values: new Map([[key, { value }]]),
+        isVerbatim: true,
+      });
+      rejectRefusals(findings);
+      return findings;
+    },
+  };
+}
+
+/** The keys with a lease, and the paths that a document has no name for, are left alone. */
+export async function loadDocument(
+  client: object,
+  prefix: string,
+  hasName: (path: string) => boolean,
+  options: IdentityOption = {},
+): Promise<EditedDocument> {
+  const context = contextOfClient(client);
+  const identity = identityFrom(context, options);
+  const state = await readState(context, { keys: prefix, base: prefix }, {});
+  const target = await targetOf(context, state, {});
+  const entries = new Map(target.entries);
+  const texts = new Map<string, string>();
+  for (const [path, entry] of state.entries) {
+    if (entry.lease !== undefined || !hasName(path)) continue;
+    const stored = await decrypted(identity, target.policies, prefix + path, entry);
+    entries.set(prefix + path, stored);
+    texts.set(path, stored.plain ?? stored.value ?? '');
+  }
+  const ofPath = (test: (path: string) => boolean) => (key: string) =>
+    key.startsWith(prefix) && test(key.slice(prefix.length));
+  return {
+    texts,
+    plan(values, masked) {
+      const goal = {
+        kind: 'edit',
+        values: new Map([...values].map(([path, value]) => [prefix + path, { value }])),
+        removes: ofPath(path => texts.has(path)),
+        keeps: ofPath(path => masked.has(path) || (state.entries.has(path) && !hasName(path))),
+      } as const;
+      return changePlanOf(context, state, { ...target, entries }, goal, { identity });
+    },
+  };
+}
+
+async function decrypted(
+  identity: Identity | undefined,
+  policies: readonly PlanPolicy[],
+  key: string,
+  version: Version,
+): Promise<Version> {
+  if (identity === undefined) return version;
+  return { ...version, plain: await identity.decryptForWriting(policies, key, version.value ?? '') };
+}

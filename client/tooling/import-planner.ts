@@ -1,0 +1,304 @@
+/*
+ * Loads the target of an import, and plans it. A file is compared with the stored document as a whole. Bulk data does
+ * not fit in memory, so it is planned batch by batch while it is written.
+ */
+
+import type { Finding } from '../../src/config/findings.ts';
+import {
+  type ImportGoal,
+  type Plan,
+  plan,
+  type Target,
+  type Version,
+  type Write,
+} from '../../src/config/plan.ts';
+import { isBlankText, secretsOf } from '../../src/config/secrets.ts';
+import { directoriesOf, isOutline } from '../../src/document/outline.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import type { Identity } from '../age/identity.ts';
+import type { Client } from '../client.ts';
+import { byKey, contextOfClient, withoutReencryptions } from '../config/target.ts';
+import type { ClientContext } from '../context/context.ts';
+import { hasCode } from '../errors.ts';
+import { batchesOf } from '../keys/batches.ts';
+import { rangeOfPrefix } from '../keys/key-selection.ts';
+import { readSurroundings } from '../keys/surroundings.ts';
+import type { Entry } from '../results.ts';
+import { type ImportCounts, ImportWriter } from './import-writer.ts';
+import {
+  comparedCharsOf,
+  firstSegmentAfter,
+  MAX_COMPARED_CHARS,
+  rangesOfMembers,
+  readEntries,
+  readMembers,
+} from './stored-members.ts';
+
+/** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
+const MAX_PRUNED_SECRET_CHARS = 4 * 1_048_576;
+
+/** A warning names only a few keys, and bulk data could have a finding for each. Only new codes exceed this. */
+const MAX_FINDINGS = 10_000;
+
+export interface ImportedKey {
+  readonly key: string;
+  readonly value: string;
+}
+
+export interface ImportRequest extends Pick<ImportGoal, 'keepSecrets'> {
+  /** What the keys begin with. Undefined for an export. */
+  readonly prefix: string | undefined;
+  /** Can be called repeatedly. */
+  keys(): AsyncIterable<ImportedKey>;
+  /** The first segments of the paths that a file names, with or without a key. */
+  readonly segments: Iterable<string>;
+  /** The keys whose values are masked in the source. */
+  readonly maskedKeys: readonly string[];
+  /** Set if the other keys of the prefix are removed. */
+  readonly prune: { readonly sourceKeys: ReadonlySet<string>; readonly showsValues: boolean } | undefined;
+  /** Whether the diff is shown for approval, so that no key may change before it is applied. */
+  readonly isReviewed: boolean;
+  onProgress(counts: Readonly<ImportCounts>): void;
+}
+
+/** What the parser of a file has read of the stored document. */
+export interface ParsedAgainst {
+  readonly rev: number;
+  /** The mod revisions of the JSON objects that the file's members may have been merged into. */
+  readonly objectMods: ReadonlyMap<string, number>;
+}
+
+/** The keys that --prune removes. */
+interface Pruned {
+  /** Those that `plan` must see: outlines, and secrets, which the source may keep or rename. */
+  readonly planned: Map<string, Version>;
+  /** The secrets that `keepSecrets` keeps, and whose values did not fit in `planned`. */
+  readonly kept: string[];
+  readonly others: Write[];
+  /** Those of the others that hold a secret. */
+  readonly lost: string[];
+  /** How many keys without a lease the prefix has. */
+  readonly storedCount: number;
+}
+
+/** One attempt of an import. */
+export interface ImportPlan {
+  /** For bulk data, these are complete only once all writes have been read. */
+  readonly findings: readonly Finding[];
+  /** Whether the prefix has keys to prune, even if they are secrets that will be kept. */
+  readonly prunesKeys: boolean;
+  /** The imported keys as they will be, changed or not, and then the removed ones. Outlines come first. */
+  results(): AsyncGenerator<{ readonly key: string; readonly value: string | null }>;
+  /** Can be called only once. */
+  openWriter(): Promise<ImportWriter>;
+}
+
+interface Basis {
+  readonly policies: Target['policies'];
+  readonly identity: Identity | undefined;
+  readonly parsedAgainst: ParsedAgainst | undefined;
+}
+
+/** A source that fits in memory, and the stored members that it names. */
+interface Document {
+  readonly values: Map<string, Version>;
+  readonly segments: string[];
+  readonly members: { readonly rev: number; readonly entries: readonly Entry[] };
+}
+
+/** Plans one attempt of an import. */
+export class ImportPlanner {
+  readonly #client: Client;
+  readonly #context: ClientContext;
+  readonly #request: ImportRequest;
+  readonly #basis: Basis;
+
+  constructor(client: Client, request: ImportRequest, basis: Basis) {
+    this.#client = client;
+    this.#context = contextOfClient(client);
+    this.#request = request;
+    this.#basis = basis;
+  }
+
+  async plan(): Promise<ImportPlan> {
+    const request = this.#request;
+    const values = await readIfSmall(request.keys());
+    const keys = [...(values?.keys() ?? [])];
+    const base = request.prefix ?? commonDirectoryOf(keys);
+    const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
+    const items = request.keepSecrets ? await this.#findListItems(base, names) : [];
+    const segments = [...names, ...request.segments, ...items];
+    const members = values && (await readMembers(this.#context, base, segments, key => values.has(key)));
+    return values && members
+      ? this.#planDocument(base, { values, segments, members })
+      : this.#planBulkData(base);
+  }
+
+  async #planDocument(base: string, { values, segments, members }: Document): Promise<ImportPlan> {
+    const keys = [...values.keys()];
+    const pruned = await this.#findPruned(base, members.entries);
+    const entries = new Map(pruned?.planned);
+    // The prefix itself is a key without a segment.
+    const own = await readEntries(this.#context, values.has(base) ? [base] : []);
+    for (const entry of [...(await readSurroundings(this.#context, base, {})), ...members.entries, ...own])
+      entries.set(entry.key, entry);
+    const rev = Math.min(members.rev, this.#basis.parsedAgainst?.rev ?? members.rev);
+    const isExact = [...values].some(([key, { value }]) => isOutline(key, value));
+    const wholePrefix = pruned && [{ ...rangeOfPrefix(base), count: pruned.storedCount }];
+    const ranges = wholePrefix ?? (isExact ? rangesOfMembers(base, segments) : []);
+    const goal = { values, ...this.#pruningGoal(base, pruned) };
+    const planned = await this.#planGoal({ base, entries, guarded: { rev, ranges } }, goal);
+    return this.#assemble(planned, pruned, [planned], () => resultsOf(planned, keys));
+  }
+
+  /** Only the removals are planned at once. */
+  async #planBulkData(base: string): Promise<ImportPlan> {
+    const pruned = await this.#findPruned(base, []);
+    const goal = { values: new Map(), ...this.#pruningGoal(base, pruned), isVerbatim: true };
+    const planned = await this.#planGoal({ base, entries: new Map(pruned?.planned) }, goal);
+    return this.#assemble(planned, pruned, this.#planBatches(), () => this.#bulkResults());
+  }
+
+  async *#planBatches(): AsyncGenerator<Plan> {
+    const keys = this.#request.keys();
+    for await (const batch of batchesOf(keys, ({ key, value }) => [{ op: 'set', key, value }])) {
+      const values = new Map(batch.map(({ key, value }) => [key, { value }]));
+      const entries = byKey(await readEntries(this.#context, [...values.keys()]));
+      yield this.#planGoal({ base: '', entries }, { values, isVerbatim: true });
+    }
+  }
+
+  async *#bulkResults(): AsyncGenerator<ImportedKey> {
+    if (this.#request.keepSecrets === undefined) yield* this.#request.keys();
+    else for await (const batch of this.#planBatches()) yield* resultsOf(batch, []);
+  }
+
+  #pruningGoal(base: string, pruned: Pruned | undefined): Pick<ImportGoal, 'keeps' | 'removes'> {
+    const kept = new Set([...this.#request.maskedKeys, ...(pruned?.kept ?? [])]);
+    return { keeps: key => kept.has(key), removes: key => pruned !== undefined && key.startsWith(base) };
+  }
+
+  async #planGoal(stored: Omit<Target, 'policies'>, goal: Omit<ImportGoal, 'kind'>): Promise<Plan> {
+    const { keepSecrets, isReviewed } = this.#request;
+    const { policies, identity, parsedAgainst } = this.#basis;
+    const target = { ...stored, policies };
+    const values = await withoutReencryptions(target, goal.values, identity);
+    const mergedMods = parsedAgainst?.objectMods;
+    return plan(target, { ...goal, kind: 'import', values, keepSecrets, isReviewed, mergedMods });
+  }
+
+  /** Takes the removals and conditions from `planned`, and the values to set from `batches`. */
+  #assemble(
+    planned: Plan,
+    pruned: Pruned | undefined,
+    batches: Iterable<Plan> | AsyncIterable<Plan>,
+    importedKeys: () => Iterable<ImportedKey> | AsyncIterable<ImportedKey>,
+  ): ImportPlan {
+    const { maskedKeys, isReviewed, onProgress } = this.#request;
+    const removals = [
+      ...(pruned?.others ?? []),
+      ...planned.writes.filter(({ after }) => after === undefined),
+    ];
+    removals.sort((a, b) => byCodePoint(a.key, b.key));
+    const findings = [...planned.findings];
+    if (pruned?.lost.length) findings.push({ code: 'secret-lost', keys: pruned.lost, by: 'import' });
+    const counts = { imported: 0, unchanged: maskedKeys.length, removed: 0 };
+
+    async function* sets(): AsyncGenerator<Write> {
+      const codes = new Set<string>();
+      for await (const batch of batches) {
+        for (const finding of batch === planned ? [] : batch.findings) {
+          if (findings.length < MAX_FINDINGS || !codes.has(finding.code)) findings.push(finding);
+          codes.add(finding.code);
+        }
+        counts.unchanged += (batch.unchanged?.size ?? 0) + (batch.kept?.length ?? 0);
+        yield* batch.writes.filter(({ after }) => after !== undefined);
+        onProgress(counts);
+      }
+    }
+
+    const writes = { sets: sets(), removals, conditions: planned.conditions, isReviewed, counts, onProgress };
+    return {
+      findings,
+      prunesKeys: pruned !== undefined && pruned.planned.size + pruned.others.length > 0,
+      async *results() {
+        yield* importedKeys();
+        for (const { key } of removals) yield { key, value: null };
+      },
+      openWriter: () => ImportWriter.read(this.#context, writes),
+    };
+  }
+
+  /** The first segments of all stored items of lists such as `db[0].name`, since a secret moves with its item. */
+  async #findListItems(base: string, names: readonly string[]): Promise<string[]> {
+    const segments: string[] = [];
+    try {
+      for (const start of new Set(names.flatMap(name => /^.*?\[(?=\d+\])/s.exec(name) ?? [])))
+        for await (const key of this.#client.list(base + start)) segments.push(firstSegmentAfter(base, key));
+    } catch (error) {
+      if (!hasCode(error, 'DENIED')) throw error;
+    }
+    return segments;
+  }
+
+  /** Keys with a lease are left alone. */
+  async #findPruned(base: string, compared: readonly Entry[]): Promise<Pruned | undefined> {
+    const request = this.#request;
+    if (request.prune === undefined) return undefined;
+    const { sourceKeys, showsValues } = request.prune;
+    const planned = new Map<string, Version>();
+    const others: Write[] = [];
+    const [kept, lost]: [string[], string[]] = [[], []];
+    const comparedKeys = new Set(compared.map(({ key }) => key));
+    let [storedCount, secretChars] = [0, 0];
+    for await (const entry of this.#client.list(base, { values: true })) {
+      const { key, value, lease } = entry;
+      if (lease !== undefined) continue;
+      storedCount += 1;
+      if (sourceKeys.has(key)) continue;
+      const secrets = [...secretsOf(this.#basis.policies, key, value)];
+      if (secrets.length > 0) secretChars += comparedCharsOf(key, value);
+      const isPlannedSecret = secrets.length > 0 && secretChars <= MAX_PRUNED_SECRET_CHARS;
+      if (isPlannedSecret || comparedKeys.has(key) || isOutline(key, value)) planned.set(key, entry);
+      else if (request.keepSecrets && secrets.length > 0) {
+        planned.set(key, { value: '', mod: entry.mod });
+        kept.push(key);
+      } else {
+        const guard = request.isReviewed ? entry.mod : undefined;
+        others.push({ key, before: showsValues ? entry : undefined, after: undefined, guard });
+        if (secrets.some(({ text }) => !isBlankText(text))) lost.push(key);
+      }
+    }
+    return { planned, kept, others, lost, storedCount };
+  }
+}
+
+/** Undefined for bulk data, and if there are no keys. */
+async function readIfSmall(keys: AsyncIterable<ImportedKey>): Promise<Map<string, Version> | undefined> {
+  const values = new Map<string, Version>();
+  let chars = 0;
+  for await (const { key, value } of keys) {
+    values.set(key, { value });
+    chars += comparedCharsOf(key, value);
+    if (chars > MAX_COMPARED_CHARS) return undefined;
+  }
+  return values.size === 0 ? undefined : values;
+}
+
+/** The values that a plan sets or finds unchanged: the outlines, and then the others in the order of `keys`. */
+function resultsOf({ writes, unchanged = new Map() }: Plan, keys: readonly string[]): ImportedKey[] {
+  const texts = new Map(unchanged);
+  for (const { key, after } of writes) if (after !== undefined) texts.set(key, after.value ?? '');
+  const results = [...new Set([...keys, ...texts.keys()])].flatMap(key => {
+    const value = texts.get(key);
+    return value === undefined ? [] : { key, value };
+  });
+  const isToOutline = ({ key, value }: ImportedKey) => isOutline(key, value);
+  return [...results.filter(isToOutline), ...results.filter(result => !isToOutline(result))];
+}
+
+function commonDirectoryOf(keys: readonly string[]): string {
+  return (
+    directoriesOf(keys[0] ?? '').findLast(directory => keys.every(key => key.startsWith(directory))) ?? ''
+  );
+}

@@ -1,0 +1,249 @@
+import { partitionPoint } from '../../src/collections/partition-point.ts';
+import type { Finding } from '../../src/config/findings.ts';
+import { type Plan, plan, type Version, type Write } from '../../src/config/plan.ts';
+import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
+import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
+import { KEY_OPS } from '../../src/wire/key-ops.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { LIMITS } from '../../src/wire/limits.ts';
+import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';
+import type { Client } from '../client.ts';
+import {
+  type ApplyOptions,
+  commit,
+  hasLevel,
+  MAX_WRITES_PER_REVISION,
+  operationOf,
+} from '../config/commit.ts';
+import type { Policy } from '../config/policies.ts';
+import { byKey, contextOfClient, loadPolicies } from '../config/target.ts';
+import type { ClientContext } from '../context/context.ts';
+import { ClientError, localError } from '../errors.ts';
+import { batchesOf } from '../keys/batches.ts';
+import { isSelected } from '../keys/key-selection.ts';
+import { readOuterOutlines, readSurroundings } from '../keys/surroundings.ts';
+import type { TxnOp } from '../options.ts';
+import type { Entry } from '../results.ts';
+import { readEntries, streamEntries } from './stored-members.ts';
+
+/** The maximum number of attempts for a batch that conflicts with concurrent writes. */
+const MAX_ATTEMPTS = 100;
+/** A large batch may keep conflicting with an application's writes, so it is split after this many attempts. */
+const MAX_ATTEMPTS_IF_LARGE = 3;
+
+/** Stands for a value of the destination that is not needed. */
+const UNREAD: Version = { value: '' };
+
+export interface MovedBatch {
+  readonly moved: number;
+  readonly rev: number;
+}
+
+/** Call `scan`, then `review`, and then `run`. */
+export class KeyMover {
+  readonly #client: Client;
+  readonly #context: ClientContext;
+  readonly #from: string;
+  readonly #to: string;
+  readonly #overwrites: boolean;
+  /**
+   * The keys of the destination that are replaced or lie above or below a moved key, and the outlines of its objects.
+   * Only outlines have their values.
+   */
+  readonly #destination = new Map<string, Version>();
+  /** Those of them that lie below a moved key, by its new name. */
+  readonly #below = new Map<string, string[]>();
+  /** The values and outlines around the old and the new name. */
+  #surroundings = new Map<string, Entry>();
+  /** The changes to those outlines. They are committed with the first batch. */
+  #outerWrites: readonly Write[] = [];
+  #policies: readonly Policy[] = [];
+  #hasOutlines = false;
+
+  constructor(client: Client, from: string, to: string, overwrites: boolean) {
+    this.#client = client;
+    this.#context = contextOfClient(client);
+    this.#from = from;
+    this.#to = to;
+    this.#overwrites = overwrites;
+  }
+
+  /** Counts the keys to rename, and finds the destination keys that already exist. */
+  async scan(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
+    /** The new names, sorted as the old ones are listed. */
+    const names: string[] = [];
+    const firstFrom = (start: string) =>
+      names[partitionPoint(0, names.length, index => byCodePoint(names[index] as string, start) < 0)];
+    for await (const key of this.#listKeys(this.#from)) {
+      const name = this.#newKeyOf(key);
+      if (keyBytes(name) > LIMITS.key) {
+        const message = `${excerpt(name)} would be longer than ${LIMITS.key} bytes; nothing was renamed`;
+        throw localError('BAD_REQUEST', message, { op: 'txn' }, { key });
+      }
+      names.push(name);
+      this.#hasOutlines ||= directoryOutlinedBy(name) !== undefined;
+    }
+    const taken: string[] = [];
+    for await (const key of names.length === 0 ? [] : this.#listKeys(this.#to)) {
+      const directory = directoryOutlinedBy(key);
+      const [isReplaced, start] = [firstFrom(key) === key, directory ?? `${key}/`];
+      const isNear = isReplaced || firstFrom(start)?.startsWith(start);
+      const above = parentsOf(key).find(parent => firstFrom(parent) === parent);
+      if (above !== undefined)
+        this.#below
+          .set(above, this.#below.get(above) ?? [])
+          .get(above)
+          ?.push(key);
+      else if (!isNear) continue;
+      const version = directory === undefined && key !== this.#to ? UNREAD : await this.#client.get(key);
+      if (version.value !== null) this.#destination.set(key, version);
+      if (isReplaced && !isOutline(key, version.value)) taken.push(key);
+    }
+    return { keys: names.length, taken };
+  }
+
+  /** Plans the whole move without writing, and resolves with its findings. */
+  async review(): Promise<Finding[]> {
+    const context = this.#context;
+    this.#policies = await loadPolicies(context);
+    const outer = [
+      ...(await readOuterOutlines(context, this.#from, {})),
+      ...(await readSurroundings(context, this.#to, {})),
+    ];
+    // A member whose name has a slash may arrive in an outline below the new name.
+    const arrivals = this.#plan([], byKey(outer)).writes.flatMap(({ key, before }) => (before ? [] : key));
+    this.#surroundings = byKey([...outer, ...(await readEntries(context, arrivals))]);
+    this.#outerWrites = this.#plan([], this.#surroundings).writes;
+    const findings: Finding[] = [];
+    for await (const batch of this.#batchesOf(this.originals(), MAX_WRITES_PER_REVISION)) {
+      const names = batch.map(({ key }) => this.#newKeyOf(key));
+      const above = names
+        .flatMap(directoriesOf)
+        .flatMap(directory => [rootKeyOf(directory), outlineKeyOf(directory)]);
+      const below = names.flatMap(name => this.#below.get(name) ?? []);
+      const entries = new Map<string, Version>([
+        ...this.#surroundings,
+        ...this.#destinationAt([...above, ...below, ...names]),
+      ]);
+      for (const finding of this.#plan(batch, entries).findings) findings.push(finding);
+      // The size of a batch says nothing about the values that it replaces, so those are read one after the other.
+      const originals = new Map(batch.map(entry => [this.#newKeyOf(entry.key), entry]));
+      for await (const replaced of streamEntries(
+        context,
+        names.filter(name => this.#destination.has(name)),
+      )) {
+        const planned = this.#plan([originals.get(replaced.key) as Entry], byKey([replaced]));
+        findings.push(...planned.findings.filter(({ code }) => code === 'secret-lost'));
+      }
+    }
+    return findings;
+  }
+
+  async *originals(): AsyncGenerator<Entry> {
+    yield* await this.#readName(this.#from);
+    yield* this.#client.list(prefixOf(this.#from), { values: true });
+  }
+
+  /** What the move would write, beginning with the outlines. */
+  async *writes(): AsyncGenerator<Write> {
+    yield* this.#outerWrites;
+    for (const wantsOutlines of this.#hasOutlines ? [true, false] : [false])
+      for await (const batch of this.#batchesOf(this.originals(), LIMITS.operations))
+        yield* this.#writesFor(batch.filter(({ key, value }) => isOutline(key, value) === wantsOutlines));
+  }
+
+  /** Renames all keys. Yields each revision, with the number of keys in it. */
+  async *run(options: ApplyOptions): AsyncGenerator<MovedBatch> {
+    const canNest = await hasLevel(this.#context, KEY_OPS.txn.level);
+    const maxWrites = (canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations) - this.#outerWrites.length;
+    for await (const batch of this.#batchesOf(this.originals(), maxWrites))
+      yield* this.#moveBatch(batch, options);
+  }
+
+  #plan(batch: readonly Entry[], entries: ReadonlyMap<string, Version>, policies = this.#policies): Plan {
+    const from = this.#from;
+    const keys = endsWithName(from) ? { key: from, recursive: true } : from;
+    const selects = (key: string) => isSelected(keys, key);
+    return plan(
+      { base: this.#to, entries, policies },
+      { kind: 'move', from, selects, moved: byKey(batch), overwrites: this.#overwrites },
+    );
+  }
+
+  /** The writes depend only on the outlines that moved ones are merged into. */
+  #writesFor(batch: readonly Entry[]): readonly Write[] {
+    return this.#plan(batch, this.#destinationAt(batch.map(({ key }) => this.#newKeyOf(key))), []).writes;
+  }
+
+  #destinationAt(keys: readonly string[]): Map<string, Version> {
+    const entries = new Map<string, Version>();
+    for (const key of keys) {
+      const version = this.#destination.get(key);
+      if (version !== undefined) entries.set(key, version);
+    }
+    return entries;
+  }
+
+  #batchesOf(entries: AsyncIterable<Entry> | Iterable<Entry>, maxWrites: number): AsyncGenerator<Entry[]> {
+    // Only the size matters here, and a merged outline is no longer than its two parts.
+    const estimate = (entry: Entry): TxnOp[] => {
+      const key = this.#newKeyOf(entry.key);
+      const stored = this.#destination.get(key);
+      const value = (entry.value ?? '') + (isOutline(key, stored?.value) ? stored?.value : '');
+      const guard = stored?.mod ?? (this.#overwrites ? undefined : 0);
+      return [
+        operationOf({ key, before: stored, after: { value }, guard, lease: entry.lease }),
+        operationOf({ key: entry.key, before: entry, after: undefined, guard: entry.mod }),
+      ];
+    };
+    return batchesOf(entries, estimate, maxWrites);
+  }
+
+  /** Renames a batch in one revision, retrying on conflict. Yields nothing if other clients have removed all its keys. */
+  async *#moveBatch(batch: readonly Entry[], options: ApplyOptions): AsyncGenerator<MovedBatch> {
+    let entries = batch;
+    for (let attempt = 1; entries.length > 0; attempt += 1) {
+      const writes = this.#writesFor(entries);
+      if (attempt > MAX_ATTEMPTS_IF_LARGE && writes.length > LIMITS.operations) {
+        for await (const part of this.#batchesOf(entries, LIMITS.operations))
+          yield* this.#moveBatch(part, options);
+        return;
+      }
+      try {
+        const { rev } = await commit(
+          this.#context,
+          { writes: [...this.#outerWrites, ...writes], conditions: [] },
+          options,
+        );
+        this.#outerWrites = [];
+        return yield { moved: entries.length, rev };
+      } catch (error) {
+        if (!(error instanceof ClientError) || attempt === MAX_ATTEMPTS) throw error;
+        const modByKey = new Map(entries.map(({ key, mod }) => [key, mod]));
+        const current = await readEntries(this.#context, [...modByKey.keys()]);
+        const hasChanged =
+          current.length < entries.length || current.some(({ key, mod }) => modByKey.get(key) !== mod);
+        // Retry only if a key was modified concurrently or its lease expired.
+        if (!hasChanged || !['CONFLICT', 'LEASE_NOT_FOUND'].includes(error.code)) throw error;
+        entries = current;
+      }
+    }
+  }
+
+  async *#listKeys(name: string): AsyncGenerator<string> {
+    for (const { key } of await this.#readName(name)) yield key;
+    yield* this.#client.list(prefixOf(name));
+  }
+
+  #readName(name: string): Promise<Entry[]> {
+    return readEntries(this.#context, endsWithName(name) ? [name] : []);
+  }
+
+  #newKeyOf(key: string): string {
+    return this.#to + key.slice(this.#from.length);
+  }
+}
+
+function prefixOf(name: string): string {
+  return endsWithName(name) ? `${name}/` : name;
+}

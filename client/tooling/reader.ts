@@ -1,0 +1,48 @@
+/* Loads and decrypts what `read` needs, for the CLI and the console. An identity is the text of an age identity file. */
+import type { EncryptionPolicy } from '../../src/document/encrypted.ts';
+import { outlinesIn } from '../../src/document/outline.ts';
+import { OutlineIndex } from '../../src/document/outline-index.ts';
+import { splitKey } from '../../src/document/paths.ts';
+import type { Shape } from '../../src/document/shape.ts';
+import { Identity } from '../age/identity.ts';
+import type { Client } from '../client.ts';
+import { contextOfClient } from '../config/target.ts';
+import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
+import type { Entry } from '../results.ts';
+import { View, type ViewOptions } from '../views/view.ts';
+
+/** What the document around a key says about it. */
+export interface KeyDescription {
+  /** Whether it is a string, whatever its text looks like. */
+  readonly isString: boolean;
+  /** Its shape in the document of a prefix above it, given the shape of that document. */
+  shapeIn(prefix: string, root: Shape): Shape;
+}
+
+export function openView(
+  client: Client,
+  { identity, ...options }: Omit<ViewOptions, 'identity'> & { readonly identity?: string },
+): View {
+  return new View(contextOfClient(client), {
+    ...options,
+    identity: identity === undefined ? undefined : new Identity(identity),
+  });
+}
+
+export async function describeKey(client: Client, key: string): Promise<KeyDescription> {
+  const texts = textsOf(await readOuterOutlines(contextOfClient(client), key, {}));
+  const outlines = outlinesIn(name => texts.get(name));
+  return {
+    isString: new OutlineIndex(texts).members.get(key)?.type === 'string',
+    shapeIn: (prefix, root) => splitKey(prefix, key, root, outlines).at(-1)?.shape ?? root,
+  };
+}
+
+/** Decrypts only what the policies will encrypt again when the value is written back. */
+export function decryptForEditing(
+  identity: string,
+  policies: readonly EncryptionPolicy[],
+  { key, value }: Entry,
+): Promise<string> {
+  return new Identity(identity).decryptForWriting(policies, key, value ?? '');
+}

@@ -1,0 +1,124 @@
+/*
+ * Single values and their secrets, for the CLI and the console. No schema is read for this. An identity is the text of
+ * an age identity file.
+ */
+
+import type { Finding } from '../../src/config/findings.ts';
+import { plan } from '../../src/config/plan.ts';
+import { isLineWithNewline, leavesOf, looksSecret, mayHoldCiphertext } from '../../src/config/secrets.ts';
+import { isSensitive } from '../../src/document/sensitive.ts';
+import { mayHoldToken } from '../../src/document/token.ts';
+import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
+import { generateKeyPair } from '../age/age.ts';
+import { Identity } from '../age/identity.ts';
+import type { Client } from '../client.ts';
+import { contextOfClient, type IdentityOption, isStoredAlready } from '../config/target.ts';
+import type { Fields } from '../connection/call.ts';
+import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
+import { PolicyLoader } from '../encryption/policy-loader.ts';
+import { valueFieldsOf } from '../encryption/value-fields.ts';
+import { ClientError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
+
+export function createIdentity(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
+  return generateKeyPair();
+}
+
+export function decryptEntry(identity: string, key: string, entry: Entry): Promise<Entry> {
+  return new Identity(identity).decryptAll(entry, key);
+}
+
+/** Adds the keys that were encrypted to `decryptedKeys`. */
+export async function* decryptEach<Item extends Pick<Entry, 'key' | 'value'>>(
+  identity: string,
+  entries: AsyncIterable<Item>,
+  decryptedKeys: string[],
+): AsyncGenerator<Item> {
+  const decrypter = new Identity(identity);
+  for await (const entry of entries) {
+    const value = entry.value && (await decrypter.decrypt(entry.key, entry.value));
+    if (value !== entry.value) decryptedKeys.push(entry.key);
+    yield value === entry.value ? entry : { ...entry, value };
+  }
+}
+
+/** Whether `stored` is the properly encrypted form of `value`. */
+export async function isEncryptedFormOf(
+  client: Client,
+  { key, stored, value }: { readonly key: string; readonly stored: string; readonly value: string },
+  { identity }: IdentityOption,
+): Promise<boolean> {
+  if (identity === undefined && !(mayHoldToken(value) && mayHoldCiphertext(stored))) return false;
+  const decrypter = identity === undefined ? undefined : new Identity(identity);
+  return isStoredAlready(await policiesAround(client, [key]), { key, stored, value }, decrypter);
+}
+
+/** Whether a value or a member of it looks like a secret, or a policy masks or encrypts it. */
+export async function isSecretValue(
+  client: Client,
+  key: string,
+  value: string,
+  options: CallOptions,
+): Promise<boolean> {
+  return (
+    leavesOf(key, value, looksSecret).length > 0 ||
+    isSensitive(await policiesAround(client, [key], options), key, value)
+  );
+}
+
+/** Whether some value of one of these keys could be masked or encrypted. */
+export async function mayHoldSecrets(
+  client: Client,
+  keys: readonly string[],
+  options: CallOptions,
+): Promise<boolean> {
+  return (await policiesAround(client, [''], options)).some(
+    ({ prefix, sensitive, encrypt }) =>
+      (sensitive ?? encrypt) !== undefined &&
+      keys.some(key => key.startsWith(prefix) || prefix.startsWith(`${key}/`)),
+  );
+}
+
+/**
+ * The findings about the values of a `set` or a `txn`. None if the policies cannot be read. `stored` is the value that
+ * a `set` replaces, whose ciphertext is not new.
+ */
+export async function reviewRequest(
+  client: Client,
+  op: string,
+  fields: Fields,
+  stored: string | null = null,
+): Promise<Finding[]> {
+  const suspects = valueFieldsOf(op, fields).filter(
+    ({ key, value, isCondition }) =>
+      !isCondition &&
+      (leavesOf(key, value, looksSecret).length > 0 ||
+        mayHoldCiphertext(value) ||
+        mayHoldToken(value) ||
+        isLineWithNewline(value)),
+  );
+  if (suspects.length === 0) return [];
+  try {
+    const own = await policiesAround(
+      client,
+      suspects.map(({ key }) => key),
+    );
+    // A partial layer is compared with the prefixes that it may override.
+    const policies = own.some(({ partial }) => partial) ? await policiesAround(client, ['']) : own;
+    const values = new Map(suspects.map(({ key, value }) => [key, { value }]));
+    const entries = new Map(stored === null ? [] : suspects.map(({ key }) => [key, { value: stored }]));
+    return [...plan({ base: '', entries, policies }, { kind: 'edit', values, isVerbatim: true }).findings];
+  } catch (error) {
+    if (error instanceof ClientError) return [];
+    throw error;
+  }
+}
+
+function policiesAround(
+  client: Client,
+  keys: readonly string[],
+  options: CallOptions = {},
+): Promise<ListedPolicy[]> {
+  return new PolicyLoader(contextOfClient(client), new EncryptedPrefixes()).withoutSchemas(keys, options);
+}

@@ -1,0 +1,126 @@
+import { ReportedFindings } from '../../src/config/findings.ts';
+import { findingsOfKey } from '../../src/config/read.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { notifyListeners } from '../connection/notifications.ts';
+import type { ClientContext } from '../context/context.ts';
+import { warnOfFindings } from '../context/report.ts';
+import type { Entry } from '../results.ts';
+import { type CacheOptions, type Staleness, View } from './view.ts';
+import type { CacheChange } from './view-feed.ts';
+
+/**
+ * An in-memory copy of all keys with a prefix, kept current by a watch. It is always consistent at one revision. Reads
+ * are synchronous, and keep working during an outage. The cache lags slightly behind the cluster; for a linearizable
+ * read, use `client.get`.
+ */
+export class Cached {
+  readonly prefix: string;
+  /** Resolves when the cache is no longer kept up to date: it was closed, or `failure` says why. */
+  readonly ended: Promise<void>;
+  /** The revision and age of the entries while the cache is not current. Undefined before they are loaded. */
+  declare readonly stale?: Staleness | undefined;
+  readonly #view: View;
+  readonly #ready: Promise<void>;
+  readonly #entries: ReadonlyMap<string, Entry>;
+  readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
+  /** The entries that `get` has searched for ciphertext. */
+  readonly #checkedEntries = new WeakSet<Entry>();
+  readonly #reported = new ReportedFindings();
+  #isReadyAwaited = false;
+
+  /** `failsOnTimeout`: whether the timeout of the client limits the wait for `ready`. */
+  constructor(
+    context: ClientContext,
+    prefix: string,
+    failsOnTimeout = false,
+    { cacheFile }: CacheOptions = {},
+  ) {
+    const timesOut = () => failsOnTimeout && this.#isReadyAwaited;
+    const view = new View(context, { subject: excerpt(prefix), cacheFile, timesOut });
+    view.onChange(changes => {
+      view.checkpoint()();
+      if (changes.length > 0) notifyListeners(this.#listeners, changes);
+    });
+    const { ready, entries } = view.follow([prefix]);
+    this.prefix = prefix;
+    this.ended = view.ended;
+    this.#view = view;
+    this.#ready = ready;
+    this.#entries = entries[0] as ReadonlyMap<string, Entry>;
+    // Defined here, because a class getter cannot be optional in the exported type.
+    Object.defineProperty(this, 'stale', { get: () => view.stale });
+  }
+
+  /**
+   * Resolves when all entries are loaded, from the cluster or from the `cacheFile`. Rejects if a node rejects the watch,
+   * or the cache is closed first. If the client has an explicit `timeout` and there is no usable file, it also rejects
+   * when no node responds in that time, which ends the cache. A cache whose `ready` is never accessed keeps retrying,
+   * because nobody would handle that error.
+   */
+  get ready(): Promise<void> {
+    this.#isReadyAwaited = true;
+    return this.#ready;
+  }
+
+  /** The value of a key; undefined if it does not exist or is not loaded yet. */
+  get(key: string): string | undefined {
+    const entry = this.#entries.get(key);
+    const value = entry?.value ?? undefined;
+    if (entry === undefined || this.#checkedEntries.has(entry)) return value;
+    this.#checkedEntries.add(entry);
+    warnOfFindings(this.#reported.add(findingsOfKey(key, value)));
+    return value;
+  }
+
+  /** A key with its value and revisions; undefined if it does not exist or is not loaded yet. */
+  entry(key: string): Entry | undefined {
+    return this.#entries.get(key);
+  }
+
+  /** All entries, in the order of keys. */
+  entries(): readonly Entry[] {
+    return sortByKey(this.#entries.values());
+  }
+
+  /** The number of keys. */
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  /** The latest revision that the cache contains. */
+  get rev(): number {
+    return this.#view.rev;
+  }
+
+  /**
+   * Whether the watch is connected and caught up. False before the initial load, while no node is reachable, and after
+   * `close`; the entries may then be stale.
+   */
+  get isCurrent(): boolean {
+    return this.#view.isCurrent;
+  }
+
+  /** The permanent error that ended the updates, such as DENIED, if any. */
+  get failure(): Error | undefined {
+    return this.#view.failure;
+  }
+
+  /**
+   * Calls the listener after each revision that changed something, with all its changes. The initial load counts as a
+   * change too. Returns a function that removes the listener.
+   */
+  onChange(listener: (changes: readonly CacheChange[]) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Stops the updates. The entries can still be read. */
+  close(): void {
+    this.#view.close();
+  }
+}
+
+export function sortByKey(entries: Iterable<Entry>): Entry[] {
+  return [...entries].sort((a, b) => byCodePoint(a.key, b.key));
+}

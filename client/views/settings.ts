@@ -1,0 +1,179 @@
+import { isDeepStrictEqual } from 'node:util';
+import { getOwn } from '../../src/collections/get-own.ts';
+import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
+import { type Layer, mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
+import { parentsOf } from '../../src/document/paths.ts';
+import { trimName } from '../../src/document/shape.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { notifyListeners, warn } from '../connection/notifications.ts';
+import type { ClientContext } from '../context/context.ts';
+import { warnOfFindings } from '../context/report.ts';
+import { localError } from '../errors.ts';
+import { SettingReader } from './setting-reader.ts';
+import type { SettingProblem, Validator } from './setting-values.ts';
+import { type CacheOptions, type Staleness, View } from './view.ts';
+import type { CacheChange } from './view-feed.ts';
+
+/** A setting whose value has changed. */
+export type SettingChange<Values> = {
+  readonly [Name in keyof Values]: {
+    readonly name: Name;
+    readonly value: Values[Name];
+    readonly before: Values[Name];
+  };
+}[keyof Values];
+
+export interface SettingsOptions<Values> extends CacheOptions {
+  /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
+  readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> };
+  /** Called when a key has an invalid value. Default: emit a process warning. */
+  readonly onInvalid?: (problem: SettingProblem) => void;
+}
+
+/**
+ * An object with one property per setting, which holds the value of its key, or the default if the key does not exist.
+ * The other members start with `$`.
+ */
+export type Settings<Values> = Readonly<Values> & {
+  /** Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults. */
+  readonly $ready: Promise<void>;
+  /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
+  readonly $isCurrent: boolean;
+  /** The revision and age of the settings while they are not current. Undefined before they are loaded. */
+  readonly $stale?: Staleness | undefined;
+  /** The permanent error that ended the updates, such as DENIED, if any. */
+  readonly $failure?: Error | undefined;
+  /**
+   * The prefix that each value came from, by its path, such as `pageSize` or `db/host`. A value that has its default is
+   * not listed.
+   */
+  readonly $sources?: Readonly<Record<string, string>>;
+  /**
+   * Calls the listener with all settings that a revision has changed. The initial load counts as a change too. Returns a
+   * function that removes the listener.
+   */
+  $onChange(listener: (changes: readonly SettingChange<Values>[]) => void): () => void;
+  /** The keys whose stored values are currently invalid. */
+  readonly $problems: readonly SettingProblem[];
+  /** Stops the updates. The settings keep their values. */
+  $close(): void;
+};
+
+export function settings<Values extends object>(
+  context: ClientContext,
+  prefixes: string | readonly string[],
+  defaults: Values,
+  { validate = {}, onInvalid = ({ message }) => warn(message), cacheFile }: SettingsOptions<Values>,
+): Settings<Values> {
+  for (const [name, value] of Object.entries(defaults)) checkDefault(name, value);
+  const directories = directoriesOf(prefixes);
+  const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
+  const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
+  const current: Record<string, unknown> = {};
+  const defineSetting = (name: string, value: unknown) =>
+    Object.defineProperty(current, name, { value, enumerable: true, configurable: true });
+  for (const [name, value] of Object.entries(defaults)) defineSetting(name, value);
+
+  const readers = new Map<string, SettingReader>();
+  for (const [name, value] of Object.entries(defaults))
+    readers.set(name, new SettingReader(name, value, getOwn(validators, name)));
+
+  const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined) =>
+    read(
+      directories.map((prefix, index) => ({ prefix, entries: entriesOf(prefix, index) ?? new Map() })),
+      READERS.settings,
+    );
+  const view = new View(context, {
+    subject: directories.map(name => excerpt(name)).join(', '),
+    cacheFile,
+    mayRead: key => readersOf([key]).size > 0,
+    findSecrets(entriesOf, keys) {
+      const reading = readLayers(entriesOf);
+      return [...readersOf(keys).values()].flatMap(reader => reader.findSecrets(reading));
+    },
+    findInvalidKeys(entriesOf) {
+      const reading = readLayers(prefix => entriesOf({ prefix }));
+      return [...readers.values()].flatMap(reader => reader.findInvalidKeys(reading));
+    },
+  });
+  const { ready, entries } = view.follow(directories);
+  const reported = new ReportedFindings();
+
+  const namesByPath = new Map<string, string[]>();
+  for (const name of readers.keys())
+    for (const path of [name, trimName(name)])
+      namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
+
+  /** The settings that these keys may affect. */
+  function readersOf(keys: readonly string[]): ReadonlyMap<string, SettingReader> {
+    // The key `a/b` has the paths `a` and `a/b`.
+    const paths = directories.flatMap(prefix =>
+      keys.flatMap(key => (key.startsWith(prefix) ? parentsOf(`${key.slice(prefix.length)}/`) : [])),
+    );
+    if (paths.some(mayAffectAnyMember)) return readers;
+    const names = [...new Set(paths)].flatMap(path => namesByPath.get(path) ?? []);
+    return new Map(names.map(name => [name, readers.get(name) as SettingReader]));
+  }
+
+  const allProblems = () => [...readers.values()].flatMap(({ problems }) => problems);
+  const applyChanges = (changes: readonly CacheChange[]) => {
+    const changedKeys = new Set(changes.map(({ key }) => key));
+    const changed: { name: string; value: unknown; before: unknown }[] = [];
+    const problems: SettingProblem[] = [];
+    const reading = readLayers((_, index) => entries[index]);
+    const findings: Finding[] = [];
+    for (const [name, reader] of readersOf([...changedKeys])) {
+      const knownProblems = new Set(reader.problems.map(({ message }) => message));
+      const value = reader.read(reading, context.ageIdentity !== undefined);
+      findings.push(...reader.findings);
+      problems.push(
+        ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),
+      );
+      if (isDeepStrictEqual(value, current[name])) continue;
+      changed.push({ name, value, before: current[name] });
+      defineSetting(name, value);
+    }
+    warnOfFindings(reported.add(findings));
+    if (cacheFile !== undefined) view.checkpoint()({ invalidKeys: allProblems().map(({ key }) => key) });
+    if (changed.length > 0)
+      notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
+    for (const problem of problems) notifyListeners([onInvalid], problem);
+  };
+  view.onChange(applyChanges);
+
+  return Object.defineProperties(current, {
+    $ready: { value: ready },
+    $isCurrent: { get: () => view.isCurrent },
+    $stale: { get: () => view.stale },
+    $failure: { get: () => view.failure },
+    $sources: { get: () => Object.fromEntries([...readers.values()].flatMap(({ sources }) => sources)) },
+    $problems: { get: allProblems },
+    $onChange: {
+      value: (listener: (changes: readonly SettingChange<Values>[]) => void) => {
+        listeners.add(listener);
+        return () => listeners.delete(listener);
+      },
+    },
+    $close: { value: () => view.close() },
+  }) as Settings<Values>;
+}
+
+function directoriesOf(prefixes: string | readonly string[]): string[] {
+  const list: readonly unknown[] = [prefixes].flat();
+  if (list.length === 0 || !list.every(prefix => typeof prefix === 'string')) {
+    const message = 'settings need a prefix, or a list of one or more prefixes, and each must be a string';
+    throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'prefix' });
+  }
+  return list.map(prefix => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`));
+}
+
+/** Rejects a default from which no type can be inferred. */
+function checkDefault(name: string, value: unknown): void {
+  const rejectDefault = (problem: string) => {
+    const message = `the setting ${excerpt(name)} ${problem}`;
+    throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: name });
+  };
+  if (name.startsWith('$')) rejectDefault('needs a name that does not begin with $');
+  if (['bigint', 'function', 'symbol'].includes(typeof value))
+    rejectDefault(`has a ${typeof value} as its default: use a string, a number, a boolean, or a JSON value`);
+}

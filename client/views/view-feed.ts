@@ -1,0 +1,275 @@
+import { sleep } from '../../src/ports/clock.ts';
+import type { ClientContext } from '../context/context.ts';
+import { type ClientError, isQuotaExceeded } from '../errors.ts';
+import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
+import type { StoredEntries, ViewSecrets } from './view-secrets.ts';
+import { type WatchHooks, type WatchTarget, watch } from './watch.ts';
+
+/** The pause before a node that is behind is asked again for the same revision. */
+const PROGRESS_RETRY_DELAY_MS = 50;
+
+/** The revision of a feed that has not been read yet. An empty store is at revision 0. */
+const UNREAD_REV = -1;
+
+/** A change of one key in a cache. */
+export interface CacheChange {
+  readonly key: string;
+  /** The new entry; undefined if the key was removed. */
+  readonly entry: Entry | undefined;
+  /** The previous entry; undefined if the key did not exist. */
+  readonly before: Entry | undefined;
+  /** The revision of the cache after this change. */
+  readonly rev: number;
+}
+
+export interface FeedOwner {
+  /** `rev`, `isCurrent` or `refusal` may have changed. After an update, the feed waits for `resume`. */
+  onUpdate(): void;
+  /** The store is at an earlier revision than the feed had reached. */
+  onRewind(): void;
+  /** An attempt has failed. The feed retries until it is stopped. */
+  onRetry(error: ClientError): void;
+  onFailure(error: Error): void;
+}
+
+/**
+ * One key or prefix of a view, with its watch. A revision takes three steps: the feed *holds* it until all feeds have
+ * reached it, *stages* its changes, and *publishes* them together with the other feeds.
+ *
+ * It holds one revision at most. Later ones wait in the watch, which bounds their memory.
+ */
+export class Feed {
+  readonly target: WatchTarget;
+  /** The published entries. The map is updated in place. */
+  readonly entries = new Map<string, Entry>();
+  /** The same entries as the cluster stores them, which differ only if the feed decrypts. */
+  readonly storedEntries: Map<string, Entry>;
+  isLoaded = false;
+  /** The feed knows every change up to this revision. */
+  rev = UNREAD_REV;
+  /** The staged changes must not be published at an earlier revision than this. */
+  dueRev = 0;
+  /** Whether the watch is connected and caught up. */
+  isCurrent = false;
+  /** Why the node has refused the watch, such as a quota. Until it accepts one, the view polls this feed. */
+  refusal: ClientError | undefined;
+  readonly #context: ClientContext;
+  readonly #owner: FeedOwner;
+  readonly #secrets: ViewSecrets | undefined;
+  /** The published keys with a secret that cannot be decrypted, and that the reader has not needed so far. */
+  readonly #unreadableKeys = new Set<string>();
+  #stopController = new AbortController();
+  #held: EventsUpdate | undefined;
+  /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
+  #staged: { readonly changes: Map<string, Entry | undefined>; readonly isComplete: boolean } | undefined;
+  #resume = (): void => {};
+  /** Defined while the watch has caught up, and has no request for progress pending. */
+  #requestProgress: (() => void) | undefined;
+  #requestedRev = UNREAD_REV;
+
+  constructor(context: ClientContext, target: WatchTarget, owner: FeedOwner, secrets?: ViewSecrets) {
+    this.#context = context;
+    this.target = target;
+    this.#owner = owner;
+    this.#secrets = secrets;
+    this.storedEntries = secrets === undefined ? this.entries : new Map();
+  }
+
+  get isRead(): boolean {
+    return this.rev !== UNREAD_REV;
+  }
+
+  get heldRev(): number | undefined {
+    return this.#held?.rev;
+  }
+
+  get hasStagedChanges(): boolean {
+    return this.#staged !== undefined;
+  }
+
+  /** Reads the target from scratch, and follows it. The published entries stay until they are replaced. */
+  start(delayMs = 0): void {
+    this.stop();
+    this.#stopController = new AbortController();
+    const { signal } = this.#stopController;
+    this.#follow(delayMs, signal).catch(error => {
+      if (!signal.aborted) this.#owner.onFailure(error);
+    });
+  }
+
+  stop(): void {
+    this.#stopController.abort();
+    this.rev = UNREAD_REV;
+    this.dueRev = 0;
+    this.isCurrent = false;
+    this.#held = undefined;
+    this.#staged = undefined;
+    this.#requestProgress = undefined;
+    this.#resume();
+  }
+
+  async #follow(delayMs: number, signal: AbortSignal): Promise<void> {
+    if (delayMs > 0) await sleep(this.#context.clock, delayMs, signal);
+    let lastPageRev = 0;
+    const hooks: WatchHooks = {
+      onRead: rev => {
+        lastPageRev = rev;
+      },
+      onCurrent: (isCurrent, requestProgress) => {
+        if (signal.aborted) return;
+        this.isCurrent = isCurrent;
+        if (isCurrent) this.refusal = undefined;
+        this.#requestProgress = requestProgress;
+        this.#owner.onUpdate();
+      },
+      onRetry: error => {
+        if (signal.aborted) return;
+        // A connection that has too many watches gets BUSY.
+        const isRefusal = this.isRead && (isQuotaExceeded(error) || error.code === 'BUSY');
+        if (!isRefusal) return this.#owner.onRetry(error);
+        this.refusal = error;
+        this.#owner.onUpdate();
+      },
+    };
+    const options = { initial: true, progress: true, signal };
+    for await (const update of watch(this.#context, this.target, options, hooks)) {
+      if (signal.aborted) return;
+      if (update.rev < this.rev) return this.#owner.onRewind();
+      this.#receive(update, lastPageRev);
+      await new Promise<void>(resolve => {
+        this.#resume = resolve;
+        this.#owner.onUpdate();
+      });
+      if (signal.aborted) return;
+    }
+  }
+
+  #receive(update: WatchUpdate, lastPageRev: number): void {
+    this.rev = update.rev;
+    if (update.type === 'reset') {
+      // The pages may be from different revisions, so they are consistent only after the events up to `lastPageRev`.
+      this.dueRev = lastPageRev;
+      this.isCurrent = this.refusal === undefined;
+      this.stageAll(update.entries);
+    } else if (update.events.length > 0) this.#held = update;
+  }
+
+  /** Takes the next update of the watch, unless a revision is still held. */
+  resume(): void {
+    if (this.#held === undefined) this.#resume();
+  }
+
+  /** Whether the feed would stay behind this revision unless `requestProgress` is called. */
+  isIdleBefore(rev: number): boolean {
+    return this.rev < rev && this.#held === undefined && this.#requestProgress !== undefined;
+  }
+
+  requestProgress(rev: number): void {
+    const request = this.#requestProgress;
+    this.#requestProgress = undefined;
+    if (rev !== this.#requestedRev) request?.();
+    else void sleep(this.#context.clock, PROGRESS_RETRY_DELAY_MS, this.#stopController.signal).then(request);
+    this.#requestedRev = rev;
+  }
+
+  stageAll(entries: readonly Entry[]): void {
+    const changes = new Map<string, Entry | undefined>();
+    for (const entry of entries) {
+      // The entry that is already published may have been decrypted.
+      const published = this.storedEntries.get(entry.key);
+      changes.set(entry.key, isSameEntry(published, entry) ? published : entry);
+    }
+    this.#staged = { changes, isComplete: true };
+  }
+
+  stageUpTo(rev: number): void {
+    if (this.#held === undefined || this.#held.rev > rev) return;
+    for (const event of this.#held.events) {
+      const { key } = event;
+      this.#stage(key, entryAfter(event, this.#staged?.changes.get(key) ?? this.entries.get(key)));
+    }
+    this.dueRev = Math.max(this.dueRev, this.#held.rev);
+    this.#held = undefined;
+  }
+
+  /** The stored entries as they will be once the staged changes are published. */
+  get nextEntries(): StoredEntries {
+    const { changes = new Map<string, Entry | undefined>(), isComplete = false } = this.#staged ?? {};
+    const get = (key: string) =>
+      isComplete || changes.has(key) ? changes.get(key) : this.storedEntries.get(key);
+    return {
+      get,
+      values: () =>
+        [...new Set([...this.storedEntries.keys(), ...changes.keys()])].flatMap(key => get(key) ?? []),
+    };
+  }
+
+  /** The staged entries that have yet to be decrypted. */
+  get sealedEntries(): Entry[] {
+    return [...(this.#staged?.changes.values() ?? [])].flatMap(entry =>
+      entry && this.#secrets?.isSealed(entry) ? entry : [],
+    );
+  }
+
+  /** Those of `nextEntries` that could not be decrypted completely. */
+  get unreadableEntries(): Entry[] {
+    const { get } = this.nextEntries;
+    return [...new Set([...this.#unreadableKeys, ...(this.#staged?.changes.keys() ?? [])])]
+      .flatMap(key => get(key) ?? [])
+      .filter(entry => this.#secrets?.errorOf(entry));
+  }
+
+  /** Whether this key may be unreadable while the reader does not need it: only if it has been so from the start. */
+  toleratesUnreadable(key: string): boolean {
+    return !this.isLoaded || this.#unreadableKeys.has(key);
+  }
+
+  /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */
+  discard(entry: Entry): void {
+    const published = this.storedEntries.get(entry.key);
+    this.#stage(entry.key, published === entry ? undefined : published);
+  }
+
+  #stage(key: string, entry: Entry | undefined): void {
+    this.#staged ??= { changes: new Map(), isComplete: false };
+    this.#staged.changes.set(key, entry);
+  }
+
+  /** Applies the staged changes, and returns those that made a difference. */
+  publish(rev: number): CacheChange[] {
+    if (this.#staged === undefined) return [];
+    const { changes, isComplete } = this.#staged;
+    this.#staged = undefined;
+    this.isLoaded = true;
+    if (isComplete) for (const key of this.entries.keys()) if (!changes.has(key)) changes.set(key, undefined);
+    const published: CacheChange[] = [];
+    for (const [key, stored] of changes) {
+      const before = this.entries.get(key);
+      const entry = stored && (this.#secrets?.reveal(stored) ?? stored);
+      if (stored !== undefined && this.#secrets?.errorOf(stored)) this.#unreadableKeys.add(key);
+      else this.#unreadableKeys.delete(key);
+      if (isSameEntry(before, entry)) continue;
+      setOrDelete(this.storedEntries, key, stored);
+      setOrDelete(this.entries, key, entry);
+      published.push({ key, entry, before, rev });
+    }
+    return published;
+  }
+}
+
+function setOrDelete(entries: Map<string, Entry>, key: string, entry: Entry | undefined): void {
+  if (entry === undefined) entries.delete(key);
+  else entries.set(key, entry);
+}
+
+function entryAfter(event: WatchEvent, before: Entry | undefined): Entry | undefined {
+  if (event.type === 'remove') return undefined;
+  const { key, value, mod, version, lease } = event;
+  const create = event.create ?? (version === 1 ? mod : (before?.create ?? 0));
+  return { key, value, create, mod, version, ...(lease !== undefined && { lease }) };
+}
+
+/** Revisions alone are not enough: a replaced cluster may have different values at the same revisions. */
+function isSameEntry(a: Entry | undefined, b: Entry | undefined): boolean {
+  return a?.mod === b?.mod && a?.create === b?.create && a?.value === b?.value && a?.lease === b?.lease;
+}

@@ -1,0 +1,109 @@
+/*
+ * Decrypts the secrets of a view. That is asynchronous and publishing is not, so it comes first. An overridden secret is
+ * decrypted too, since its override takes its type, and a setting may fall back to its last valid value. But one that
+ * cannot be decrypted is an error only once the reader uses it.
+ */
+
+import type { Layer } from '../../src/config/read.ts';
+import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/secrets.ts';
+import type { Identity } from '../age/identity.ts';
+import type { Entry } from '../results.ts';
+
+/** Returns the ciphertexts that a reader would use, of which only those in `keys` matter. It must not throw. */
+export type SecretFinder = (
+  entriesOf: (prefix: string) => Layer['entries'],
+  keys: readonly string[],
+) => Iterable<Secret>;
+
+export interface SecretUse {
+  /** Default: the reader uses every secret. */
+  readonly findSecrets?: SecretFinder | undefined;
+  /** Other keys are never decrypted. Default: all may be read. */
+  readonly mayRead?: (key: string) => boolean;
+}
+
+/** The entries of one prefix, as the cluster stores them. */
+export interface StoredEntries {
+  get(key: string): Entry | undefined;
+  values(): Iterable<Entry>;
+}
+
+export class ViewSecrets {
+  readonly #identity: Identity;
+  readonly #use: SecretUse;
+  /** By stored entry. `errors` has the ciphertexts that are left, which in a JSON value may be only some members. */
+  readonly #decrypted = new WeakMap<Entry, { readonly entry: Entry; readonly errors?: Map<string, Error> }>();
+
+  constructor(identity: Identity, use: SecretUse) {
+    this.#identity = identity;
+    this.#use = use;
+  }
+
+  /** A stored entry, as far as it has been decrypted. */
+  reveal(entry: Entry): Entry {
+    return this.#decrypted.get(entry)?.entry ?? entry;
+  }
+
+  /** Whether a stored entry has yet to be passed to `decrypt`. */
+  isSealed(entry: Entry): boolean {
+    if (!mayHoldCiphertext(entry.value) || this.#decrypted.has(entry)) return false;
+    return this.#use.mayRead?.(entry.key) ?? true;
+  }
+
+  /** Why some part of a stored entry could not be decrypted. */
+  errorOf(entry: Entry): Error | undefined {
+    return this.#decrypted.get(entry)?.errors?.values().next().value;
+  }
+
+  /** Decrypts as much of a stored entry as it can, and records why the rest fails. */
+  async decrypt(entry: Entry): Promise<void> {
+    const { key } = entry;
+    const stored = entry.value ?? '';
+    try {
+      this.#decrypted.set(entry, { entry: { ...entry, value: await this.#identity.decrypt(key, stored) } });
+    } catch {
+      const errors = new Map<string, Error>();
+      for (const { ciphertext } of secretsInValue(key, stored)) {
+        const alone = this.#identity.decrypt(key, stored, text => text === ciphertext);
+        await alone.catch(error => errors.set(ciphertext, error));
+      }
+      const value = await this.#identity.decrypt(key, stored, text => !errors.has(text));
+      this.#decrypted.set(entry, { entry: { ...entry, value }, errors });
+    }
+  }
+
+  /** Those of these unreadable entries that the reader needs, each with the error of a part that it needs. */
+  findFailures(
+    unreadable: readonly Entry[],
+    storedAt: (prefix: string) => StoredEntries | undefined,
+  ): Map<Entry, Error> {
+    const { findSecrets } = this.#use;
+    if (unreadable.length === 0 || findSecrets === undefined)
+      return new Map(unreadable.map(entry => [entry, this.errorOf(entry) as Error]));
+    const entriesOf = (prefix: string) => this.#revealAll(storedAt(prefix) ?? new Map());
+    const keys = unreadable.map(({ key }) => key);
+    const used = new Set(Array.from(findSecrets(entriesOf, keys), ({ key, ciphertext }) => key + ciphertext));
+    return new Map(
+      unreadable.flatMap(entry =>
+        [...(this.#decrypted.get(entry)?.errors ?? [])]
+          .filter(([ciphertext]) => used.has(entry.key + ciphertext))
+          .map(([, error]) => [entry, error] as const),
+      ),
+    );
+  }
+
+  /** Rejects if one of the secrets cannot be decrypted. */
+  async checkReadable(secrets: readonly Secret[]): Promise<void> {
+    for (const { key, ciphertext } of secrets) await this.#identity.decrypt(key, ciphertext);
+  }
+
+  #revealAll(entries: StoredEntries): Layer['entries'] {
+    return {
+      get: key => {
+        const entry = entries.get(key);
+        return entry && this.reveal(entry);
+      },
+      values: () => [...entries.values()].map(entry => this.reveal(entry)),
+    };
+  }
+}

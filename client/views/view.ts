@@ -1,0 +1,462 @@
+import type { Secret } from '../../src/config/secrets.ts';
+import { formatAge, formatIsoTime } from '../../src/text/time.ts';
+import type { Identity } from '../age/identity.ts';
+import { backoffMs } from '../connection/backoff.ts';
+import { notifyListeners, warn } from '../connection/notifications.ts';
+import { onAbort } from '../connection/signals.ts';
+import { type ClientContext, SlowStartWarning } from '../context/context.ts';
+import { type ClientError, localError } from '../errors.ts';
+import type { Entry } from '../results.ts';
+import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
+import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
+import { type SecretUse, ViewSecrets } from './view-secrets.ts';
+import { idOfTarget, type WatchTarget } from './watch.ts';
+
+/** Feeds without a watch are reread until their revisions agree. After this many tries, the start counts as failed. */
+const MAX_REREADS_AT_START = 20;
+
+export interface CacheOptions {
+  /**
+   * A file in which to keep a copy of the keys. If the cluster is unavailable at the start, for the `timeout` of the
+   * client, that copy is used until the cluster is back. The file has mode 0600, and holds the values as the cluster
+   * does: in plain text, unless they are encrypted there.
+   */
+  readonly cacheFile?: string | undefined;
+}
+
+/** Describes values that may be out of date. */
+export interface Staleness {
+  /** The revision of the values. */
+  readonly rev: number;
+  /** When a node last confirmed them. */
+  readonly confirmedAt: Date;
+  /** The milliseconds since then. */
+  readonly ageMs: number;
+  /** Whether they are from the cache file, because this process has not reached the cluster yet. */
+  readonly isFromFile: boolean;
+}
+
+export interface ViewOptions extends CacheOptions, SecretUse {
+  /** Names the keys in warnings. */
+  readonly subject: string;
+  /** False for a view that is read only once. It opens a watch only if its reads saw different revisions. */
+  readonly isLive?: boolean;
+  /** Whether to fail, instead of waiting, if no node responds within the timeout of the client at the start. */
+  readonly timesOut?: () => boolean;
+  /** Reports the use and the problems of the cache file. Default: a process warning. */
+  readonly onWarning?: (message: string) => void;
+  /** Default: that of the client. */
+  readonly identity?: Identity | undefined;
+  /** The reader's `invalidKeys` among other entries, for a cache file that does not record them. */
+  readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
+}
+
+/** Returns the entries of a key or prefix; undefined if the view has not loaded them. */
+export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | undefined;
+
+/**
+ * A copy of several keys and prefixes that is always consistent at one revision (docs/design/watches.md).
+ *
+ * Each key or prefix has a `Feed` with its own read and watch, so the view needs no wider permission. The view
+ * publishes a revision once every feed has reached it. An idle feed learns that from a progress notification, which it
+ * requests. A feed whose watch was refused is reread instead.
+ */
+export class View {
+  /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
+  readonly ended: Promise<void>;
+  failure: Error | undefined;
+  /** The revision at which the entries were read, or have last changed. */
+  rev = 0;
+  isCurrent = false;
+  /** The notes in the cache file, if the view has started from it. */
+  notesFromFile: ReaderNotes | undefined;
+  readonly #context: ClientContext;
+  readonly #options: ViewOptions;
+  readonly #file: CacheFile | undefined;
+  readonly #secrets: ViewSecrets | undefined;
+  readonly #feeds = new Map<string, Feed>();
+  readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
+  readonly #stopController = new AbortController();
+  /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
+  #slowStartWarning: SlowStartWarning | undefined;
+  #reader: (entriesOf: EntryLookup) => unknown = () => {};
+  #wakeLoad = (): void => {};
+  /** The revision at which the staged changes can be published. */
+  #dueRev = 0;
+  /** The latest revision that a feed has events for. */
+  #latestEventRev = 0;
+  /** How often the feeds without a watch were read since the view was last consistent. */
+  #rereads = 0;
+  #isAdvanceScheduled = false;
+  #isProgressScheduled = false;
+  #isDecrypting = false;
+  /** When a node last confirmed the published entries, and for which cluster and revision. */
+  #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
+  #isFromFile = false;
+  /** Memoises what was saved to the cache file, so that unchanged entries are not copied again. Each change resets it. */
+  #content: { sections?: readonly SavedSection[]; notes?: ReaderNotes | undefined } = {};
+
+  constructor(context: ClientContext, options: ViewOptions) {
+    const { subject, cacheFile, onWarning = warn, findInvalidKeys } = options;
+    this.#context = context;
+    this.#options = options;
+    const identity = options.identity ?? context.ageIdentity;
+    this.#secrets = identity && new ViewSecrets(identity, options);
+    const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
+    this.#file =
+      cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
+    this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
+    const unregister = context.endOnClose(async () => this.close());
+    this.ended = new Promise<void>(resolve => onAbort(this.#stopController.signal, resolve)).then(() => {
+      unregister();
+    });
+    this.#restartWhenClusterIsReplaced();
+  }
+
+  /** Revisions of two clusters cannot be merged, so no feed may keep anything of the old one. */
+  #restartWhenClusterIsReplaced(): void {
+    const cancelOnStop = onAbort(this.#stopController.signal, () => cancel());
+    const cancel = onAbort(this.#context.clusterReplaced, () => {
+      cancelOnStop();
+      this.#restartWhenClusterIsReplaced();
+      this.#restart();
+    });
+  }
+
+  /** Undefined while the view is current, and before it has entries. */
+  get stale(): Staleness | undefined {
+    if (this.isCurrent || this.#confirmation === undefined) return undefined;
+    const { confirmedAt } = this.#confirmation;
+    const ageMs = Math.max(0, this.#context.clock.date() - confirmedAt);
+    return { rev: this.rev, confirmedAt: new Date(confirmedAt), ageMs, isFromFile: this.#isFromFile };
+  }
+
+  /** The keys whose published values have been decrypted, unless they are overridden. */
+  get decryptedKeys(): string[] {
+    if (this.#secrets === undefined) return [];
+    const keys = [...this.#feeds.values()].flatMap(({ entries, storedEntries }) =>
+      [...entries.values()].flatMap(({ key, value }) => (value === storedEntries.get(key)?.value ? [] : key)),
+    );
+    const { findSecrets } = this.#options;
+    if (keys.length === 0 || findSecrets === undefined) return keys;
+    const storedAt = (prefix: string) => this.#feeds.get(idOfTarget({ prefix }))?.storedEntries ?? new Map();
+    const usedKeys = new Set(Array.from(findSecrets(storedAt, keys), ({ key }) => key));
+    return keys.filter(key => usedKeys.has(key));
+  }
+
+  /** Rejects if the identity cannot read one of these secrets, whose use `findSecrets` could not foresee. */
+  async checkReadable(secrets: readonly Secret[]): Promise<void> {
+    await this.#secrets?.checkReadable(secrets);
+  }
+
+  /**
+   * Calls `reader` until the view has everything that it looks up, and resolves with its last result and the
+   * `checkpoint` of what it read. The view then consists of exactly those keys and prefixes. It may take several calls,
+   * since one value can name the next key. Only one `load` may be pending.
+   */
+  async load<Result>(
+    reader: (entriesOf: EntryLookup) => Result,
+  ): Promise<{ result: Result; saveCache: (notes?: ReaderNotes) => void }> {
+    this.#reader = reader;
+    for (;;) {
+      const { result, targets } = traceLookups(reader, target => {
+        const feed = this.#feeds.get(idOfTarget(target));
+        return feed?.isLoaded ? feed.entries : undefined;
+      });
+      const isClosed = this.#stopController.signal.aborted;
+      if (!isClosed) this.#select(targets);
+      if ([...targets.keys()].every(id => this.#feeds.get(id)?.isLoaded)) {
+        this.#slowStartWarning = undefined;
+        return { result, saveCache: this.checkpoint() };
+      }
+      if (isClosed)
+        throw this.failure ?? localError('SHUTTING_DOWN', 'this cache is closed', { op: 'watch' });
+      await new Promise<void>(resolve => {
+        this.#wakeLoad = resolve;
+      });
+    }
+  }
+
+  /** Loads a fixed list of prefixes. Their maps are empty until `ready` resolves, and are updated in place. */
+  follow(prefixes: readonly string[]): { ready: Promise<void>; entries: ReadonlyMap<string, Entry>[] } {
+    const ready = this.load(entriesOf => {
+      for (const prefix of prefixes) entriesOf({ prefix });
+    }).then(() => {});
+    // The application need not await it, since `failure` also reports the error.
+    ready.catch(() => {});
+    return {
+      ready,
+      entries: prefixes.map(prefix => (this.#feeds.get(idOfTarget({ prefix })) as Feed).entries),
+    };
+  }
+
+  /** Calls the listener with the changes of each published revision. There may be none, as after a reload. */
+  onChange(listener: (changes: readonly CacheChange[]) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /**
+   * Returns a function that saves the present entries to the cache file, if there is one. Call it once they have
+   * proved usable, so that the file always has the last good revision.
+   */
+  checkpoint(): (notes?: ReaderNotes) => void {
+    const [file, confirmation, content] = [this.#file, this.#confirmation, this.#content];
+    if (file === undefined || confirmation === undefined) return () => {};
+    const sections =
+      content.sections ??
+      [...this.#feeds.values()].map(({ target, storedEntries }) => ({
+        target,
+        entries: [...storedEntries.values()],
+      }));
+    return (notes = content.notes) => {
+      Object.assign(content, { sections, notes });
+      file.save({ ...confirmation, sections, notes });
+    };
+  }
+
+  /** Stops the updates. The entries can still be read. */
+  close(): void {
+    this.isCurrent = false;
+    this.#stopController.abort();
+    for (const feed of this.#feeds.values()) feed.stop();
+    this.#file?.close();
+    this.#wakeLoad();
+  }
+
+  // ---- Feeds ----
+
+  #select(targets: ReadonlyMap<string, WatchTarget>): void {
+    for (const [id, feed] of this.#feeds) {
+      if (targets.has(id)) continue;
+      feed.stop();
+      this.#feeds.delete(id);
+      this.#content = {};
+    }
+    for (const [id, target] of targets) {
+      if (this.#feeds.has(id)) continue;
+      const feed = new Feed(this.#context, target, this.#feedOwner, this.#secrets);
+      this.#feeds.set(id, feed);
+      feed.start();
+    }
+    this.#scheduleAdvance();
+  }
+
+  #restart(): void {
+    this.isCurrent = false;
+    this.#dueRev = 0;
+    for (const feed of this.#feeds.values()) feed.start();
+  }
+
+  readonly #feedOwner: FeedOwner = {
+    onUpdate: () => this.#scheduleAdvance(),
+    onRewind: () => this.#restart(),
+    onRetry: error => this.#handleRetry(error),
+    onFailure: error => this.#fail(error),
+  };
+
+  #fail(error: Error): void {
+    this.failure = error;
+    this.close();
+    // Warn, because nobody may be awaiting the view, and stale values look like current ones.
+    if (!this.#context.failFast)
+      warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}`);
+  }
+
+  // ---- Merging ----
+
+  /** Coalesces updates into one `#advance`. It visits every feed, so one call per update would take quadratic time. */
+  #scheduleAdvance(): void {
+    if (this.#isAdvanceScheduled) return;
+    this.#isAdvanceScheduled = true;
+    void Promise.resolve().then(() => {
+      this.#isAdvanceScheduled = false;
+      if (!this.#stopController.signal.aborted && !this.#isDecrypting) this.#advance();
+    });
+  }
+
+  #advance(): void {
+    const feeds = [...this.#feeds.values()];
+    const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
+    for (const feed of feeds) feed.stageUpTo(reachedRev);
+    this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
+    this.#latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
+    const isWhole = reachedRev >= this.#dueRev;
+    const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
+    // The feeds are not resumed meanwhile, so that the next revision does not join this one.
+    if (hasChanges && this.#startDecrypting(feeds)) return;
+    if (hasChanges) this.#discardUnreadable(feeds);
+    if (this.#stopController.signal.aborted) return;
+    for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
+    if (feeds.some(feed => feed.isIdleBefore(this.#latestEventRev))) this.#scheduleProgressRequests();
+
+    this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
+    if (isWhole) this.#rereads = 0;
+    if (feeds.length > 0 && (hasChanges || this.isCurrent)) {
+      const { identity, clock } = this.#context;
+      this.#confirmation = { cluster: identity.cluster, rev: reachedRev, confirmedAt: clock.date() };
+      this.#isFromFile = false;
+      if (hasChanges) this.#publish(this.#dueRev);
+      else if (this.#content.sections !== undefined) this.checkpoint()();
+    }
+    // Rereading drops a feed's staged changes, so reread for later events only once those changes are published.
+    this.#rereadUnwatchedBefore(isWhole ? this.#latestEventRev : this.#dueRev);
+  }
+
+  /** Rereads all feeds without a watch if any is behind, since reads sent together usually see the same revision. */
+  #rereadUnwatchedBefore(rev: number): void {
+    const unwatched = [...this.#feeds.values()].filter(({ refusal }) => refusal !== undefined);
+    const refusal = unwatched.find(feed => feed.rev < rev)?.refusal;
+    if (refusal === undefined || !unwatched.every(({ isRead }) => isRead)) return;
+    this.#rereads += 1;
+    const delayMs = backoffMs(this.#rereads, this.#context.random);
+    for (const feed of unwatched) feed.start(delayMs);
+    if (this.#rereads > MAX_REREADS_AT_START) this.#handleRetry(refusal);
+  }
+
+  /** Runs after pending socket input, which often brings the other feeds to the same revision without a request. */
+  #scheduleProgressRequests(): void {
+    if (this.#isProgressScheduled) return;
+    this.#isProgressScheduled = true;
+    this.#context.clock.soon(() => {
+      this.#isProgressScheduled = false;
+      for (const feed of this.#feeds.values())
+        if (feed.isIdleBefore(this.#latestEventRev)) feed.requestProgress(this.#latestEventRev);
+    });
+  }
+
+  #publish(rev: number): void {
+    const changes = [...this.#feeds.values()].flatMap(feed => feed.publish(rev));
+    this.rev = rev;
+    this.#content = {};
+    this.#wakeLoad();
+    notifyListeners(this.#listeners, changes);
+  }
+
+  // ---- Decrypting ----
+
+  /** Returns false if no entry has to be decrypted. Otherwise the view advances again once they are. */
+  #startDecrypting(feeds: readonly Feed[]): boolean {
+    const secrets = this.#secrets;
+    const sealed = secrets === undefined ? [] : feeds.flatMap(feed => feed.sealedEntries);
+    if (sealed.length === 0) return false;
+    const decryptAll = async () => {
+      for (const entry of sealed) if (!this.#stopController.signal.aborted) await secrets?.decrypt(entry);
+    };
+    this.#isDecrypting = true;
+    decryptAll().then(
+      () => {
+        this.#isDecrypting = false;
+        this.#scheduleAdvance();
+      },
+      error => this.#fail(error),
+    );
+    return true;
+  }
+
+  /**
+   * A needed value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates.
+   * It is then left out even if it is unused, since the reader may yet fall back to its key.
+   */
+  #discardUnreadable(feeds: readonly Feed[]): void {
+    const secrets = this.#secrets;
+    if (secrets === undefined) return;
+    const owners = new Map(
+      feeds.flatMap(feed => feed.unreadableEntries.map(entry => [entry, feed] as const)),
+    );
+    const storedAt = (prefix: string) => this.#feeds.get(idOfTarget({ prefix }))?.nextEntries;
+    const failures = secrets.findFailures([...owners.keys()], storedAt);
+    let hasDiscarded = false;
+    for (const [entry, feed] of owners) {
+      const error = feed.toleratesUnreadable(entry.key) ? failures.get(entry) : secrets.errorOf(entry);
+      if (error === undefined) continue;
+      if (!feed.isLoaded) {
+        this.#fail(error);
+        return;
+      }
+      feed.discard(entry);
+      hasDiscarded = true;
+      (this.#options.onWarning ?? warn)(`${error.message}; this change of the key is ignored`);
+    }
+    // The reader may now need another secret.
+    if (hasDiscarded && !this.#stopController.signal.aborted) this.#discardUnreadable(feeds);
+  }
+
+  async #decryptSaved(secrets: ViewSecrets, { sections }: SavedView): Promise<void> {
+    const entries = sections.flatMap(section => section.entries);
+    for (const entry of entries) if (secrets.isSealed(entry)) await secrets.decrypt(entry);
+    const entriesOf = lookupIn(sections);
+    const unreadable = entries.filter(entry => secrets.errorOf(entry));
+    const [error] = secrets.findFailures(unreadable, prefix => entriesOf({ prefix })).values();
+    if (error !== undefined) throw error;
+  }
+
+  // ---- Starting without the cluster ----
+
+  #handleRetry(error: ClientError): void {
+    if (this.#slowStartWarning === undefined) return;
+    // The cache file is for outages, and an exceeded quota or rate limit is not one.
+    const saved = error.code === 'LIMIT_REACHED' ? undefined : this.#file?.load();
+    const isStarting = () => this.#slowStartWarning !== undefined && !this.#stopController.signal.aborted;
+    const start = () => {
+      if (!isStarting() || (saved !== undefined && this.#startFromFile(saved, error))) return;
+      if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
+      else this.#slowStartWarning?.recordFailure(error);
+    };
+    if (saved === undefined || this.#secrets === undefined) start();
+    else
+      this.#decryptSaved(this.#secrets, saved)
+        .then(start)
+        .catch(failure => isStarting() && this.#fail(failure));
+  }
+
+  /** Returns false if the file is for other keys. */
+  #startFromFile(saved: SavedView, cause: ClientError): boolean {
+    const file = this.#file as CacheFile;
+    const { sections, notes, ...confirmation } = saved;
+    const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
+    const { targets } = traceLookups(this.#reader, lookupIn(sections, this.#secrets));
+    if (!hasTargets(saved, [...targets.values()])) {
+      file.warnOfOtherTargets();
+      return false;
+    }
+
+    this.#slowStartWarning = undefined;
+    this.#select(targets);
+    this.#restart();
+    for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
+    this.#confirmation = confirmation;
+    this.#isFromFile = true;
+    this.notesFromFile = notes;
+    const { onWarning = warn, subject } = this.#options;
+    const age = `${formatAge(this.stale?.ageMs ?? 0)} ago (${formatIsoTime(saved.confirmedAt)})`;
+    onWarning(
+      `${subject} may be stale: using revision ${saved.rev} from ${file.name}, last confirmed ${age}, because the cluster is unavailable: ${cause.message}`,
+    );
+    this.#publish(saved.rev);
+    return true;
+  }
+}
+
+function lookupIn(sections: readonly SavedSection[], secrets?: ViewSecrets): EntryLookup {
+  const entriesById = new Map(
+    sections.map(({ target, entries }) => [
+      idOfTarget(target),
+      new Map(entries.map(entry => [entry.key, secrets?.reveal(entry) ?? entry])),
+    ]),
+  );
+  return target => entriesById.get(idOfTarget(target));
+}
+
+/** Calls a reader, and records what it looks up, by id. */
+function traceLookups<Result>(
+  reader: (entriesOf: EntryLookup) => Result,
+  entriesOf: EntryLookup,
+): { result: Result; targets: ReadonlyMap<string, WatchTarget> } {
+  const targets = new Map<string, WatchTarget>();
+  const result = reader(target => {
+    targets.set(idOfTarget(target), target);
+    return entriesOf(target);
+  });
+  return { result, targets };
+}

@@ -1,0 +1,64 @@
+import { expect } from 'chai';
+import { type ClientError, type ClientOptions, connect } from '../../../client/client.ts';
+import { freePort } from '../../../tools/shared/free-ports.ts';
+import { startNode } from '../../shared/nodes.ts';
+import { failureOf } from '../../shared/scripted-server.ts';
+import { simulated, simulation } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { closeAfterEach } from '../closing.ts';
+
+/** One host name for several nodes, as with a Kubernetes headless service. */
+describe(
+  'a host name with several addresses',
+  simulated(() => {
+    const closeLater = closeAfterEach();
+    const [FIRST_HOST, SECOND_HOST, THIRD_HOST] = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
+    const cluster = TestCluster.forEachTest();
+    let port: number;
+
+    beforeEach(async () => {
+      port = await freePort();
+    });
+
+    /** Starts a stage 1 node on this host. All nodes share one port. */
+    const nodeAt = async (host: string) => closeLater(await startNode(1, { listen: { host, port } }));
+    const publish = (...hosts: string[]) => simulation().network.names.set('nodes.test', hosts);
+    const connectByName = (options: ClientOptions = {}) => closeLater(connect(`nodes.test:${port}`, options));
+
+    it('the client tries the next address if one refuses connections or does not respond', async () => {
+      const hungNode = cluster.node('n1');
+      hungNode.address = `${SECOND_HOST}:${port}`;
+      await hungNode.start({ stage: 1 });
+      hungNode.pause();
+      await nodeAt(THIRD_HOST);
+      publish(FIRST_HOST, SECOND_HOST, THIRD_HOST);
+      const client = connectByName({ failFast: true, shuffle: false });
+      expect(await client.set('/a', '1')).to.include({ rev: 1 });
+      expect(client.address).to.equal(`${THIRD_HOST}:${port}`);
+    });
+
+    it('the client tries the next address if one belongs to a node without a cluster', async () => {
+      await cluster.start('n1', { listen: { host: FIRST_HOST, port } });
+      await nodeAt(SECOND_HOST);
+      const client = connectByName({
+        lookup: async () => [FIRST_HOST, SECOND_HOST],
+        failFast: true,
+        shuffle: false,
+      });
+      expect((await client.get('/a')).value).to.equal(null);
+    });
+
+    it('the host name is resolved again on each retry round, and the error lists all its addresses', async () => {
+      publish(FIRST_HOST, SECOND_HOST);
+      const client = connectByName();
+      const error = await failureOf<ClientError>(client.get('/a', { timeout: 200 }));
+      expect(error.message)
+        .to.include(`${FIRST_HOST}:${port} (nodes.test:${port}) refused the connection`)
+        .and.include(`${SECOND_HOST}:${port} (nodes.test:${port}) refused the connection`);
+      await nodeAt(THIRD_HOST);
+      const pendingGet = client.get('/a');
+      publish(THIRD_HOST);
+      expect((await pendingGet).value).to.equal(null);
+    });
+  }),
+);
