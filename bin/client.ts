@@ -1,4 +1,4 @@
-import { isClientCommand, runProgram } from '../cli/program/program.ts';
+import { isClientCommand, runProgram } from '../cli/main.ts';
 import { printLibraryWarnings } from '../cli/program/warnings.ts';
 
 /** Runs the CLI. Client commands start quickly, because they load neither the server nor the lab. */

@@ -1,4 +1,4 @@
-import type { Health } from '../cluster/health.ts';
+import type { Health } from '../health/health.ts';
 
 /**
  * The contract between the console's page and its server. Each method is `POST /api/NAME` with a JSON body. The server

@@ -1,8 +1,8 @@
 import type { Client } from '../../client/client.ts';
 import { compareStates } from '../../client/keys/diff.ts';
 import { loadStateAt } from '../../client/tooling/states.ts';
-import { describeOutlines, unchanged } from '../changes/outline-diff.ts';
-import { keyPrefix } from '../keys/prefix.ts';
+import { keyPrefix } from '../options/prefix.ts';
+import { describeOutlines, unchanged } from '../review/outline-diff.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
 import { diffOf, listedDiffs, type ValueChange } from './diffs.ts';
 import { readMasking } from './masks.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { decodeBinaryValue } from '../../src/wire/binary-value.ts';
-import { diffLines } from '../changes/line-diff.ts';
+import { diffLines } from '../review/line-diff.ts';
 import type { Diff, DiffLine } from './api.ts';
 
 /** A change of a value. null means that the key does not exist. */

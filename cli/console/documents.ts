@@ -1,14 +1,14 @@
 import type { Client } from '../../client/client.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import { planDocument } from '../files/document-edit.ts';
+import { planDocument } from '../documents/document-edit.ts';
 import {
   checkDocumentSize,
   type DocumentFormat,
   describeOmissions,
   readDocument,
-} from '../files/prefix-document.ts';
-import { KEPT_VALUE } from '../files/settings.ts';
-import { keyPrefix } from '../keys/prefix.ts';
+} from '../documents/prefix-document.ts';
+import { KEPT_VALUE } from '../formats/settings.ts';
+import { keyPrefix } from '../options/prefix.ts';
 import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';
 import type { LocatedPlan } from './pending-plans.ts';
 

@@ -5,7 +5,7 @@ import { constantsOf } from '../../src/schema/assertions.ts';
 import type { SchemaObject } from '../../src/schema/keywords.ts';
 import type { SchemaShape } from '../../src/schema/schema-shape.ts';
 import { closureOf, intersectionOf, type Subschema, type Types } from '../../src/schema/subschema.ts';
-import { schemaOf } from '../changes/schemas.ts';
+import { schemaOf } from '../review/schemas.ts';
 import type { KeyRules } from './api.ts';
 
 const LIMIT_PHRASES: Readonly<Record<string, (limit: unknown) => string>> = {

@@ -3,8 +3,8 @@ import { type Client, ClientError, type Violation } from '../../client/client.ts
 import { ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { policiesOf } from '../changes/policies.ts';
-import { type Masking, maskingOf } from '../changes/sensitive.ts';
+import { policiesOf } from '../review/policies.ts';
+import { type Masking, maskingOf } from '../review/sensitive.ts';
 
 const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';

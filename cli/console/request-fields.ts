@@ -1,6 +1,6 @@
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { parseJson } from '../../src/wire/json.ts';
-import { parsePatterns } from '../changes/patterns.ts';
+import { parsePatterns } from '../options/patterns.ts';
 import { UsageError } from '../program/command-spec.ts';
 import type { ConsoleApi } from './api.ts';
 

@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { textLines } from '../../src/files/text-stream.ts';
 import { VERSION } from '../../src/wire/version.ts';
-import { loadClientCommands } from '../program/client-commands.ts';
+import { loadClientCommands } from '../commands/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
 import { CONNECTION_FLAGS, defineCommand, resolveAlias, subcommandsIn } from '../program/command-spec.ts';
 import { reportError } from '../program/error-report.ts';

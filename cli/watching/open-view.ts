@@ -2,7 +2,7 @@ import type { Client } from '../../client/client.ts';
 import { openView } from '../../client/tooling/reader.ts';
 import type { View } from '../../client/views/view.ts';
 import type { SecretFinder } from '../../client/views/view-secrets.ts';
-import { IDENTITY_FLAG, identityOptionOf } from '../keys/identity.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../options/identity.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { CLIENT_COMMANDS, loadClientCommands } from '../../cli/program/client-commands.ts';
+import { CLIENT_COMMANDS, loadClientCommands } from '../../cli/commands/client-commands.ts';
 import { closeClient } from '../../cli/program/command-context.ts';
 import { DEFAULT_ADDRESS } from '../../cli/program/command-spec.ts';
 import { saveLabAddresses } from '../../cli/program/lab-addresses.ts';

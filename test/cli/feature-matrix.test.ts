@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
-import { CLIENT_COMMANDS } from '../../cli/program/client-commands.ts';
+import { CLIENT_COMMANDS } from '../../cli/commands/client-commands.ts';
 import type { Client } from '../../client/client.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';

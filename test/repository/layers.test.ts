@@ -43,11 +43,11 @@ describe('the import rules of the source directories', () => {
       ['src/node/host.ts', "const a: import('../../client/a.ts').A = 1;", 'client/a.ts'],
       ['src/attic/a.ts', "import '../wire/a.ts';", 'src/wire/a.ts'],
       ['client/client.ts', "import {\n  a,\n  b,\n} from '../src/kv/a.ts';", 'src/kv/a.ts'],
-      ['cli/keys/get.ts', "await import('../../lab/cluster/a.ts');", 'lab/cluster/a.ts'],
-      ['cli/keys/get.ts', "import { a } from '../../src/document/outline.ts';", 'src/document/outline.ts'],
-      ['cli/keys/get.ts', "import { a } from '../../client/age/age.ts';", 'client/age/age.ts'],
+      ['cli/review/a.ts', "await import('../../lab/cluster/a.ts');", 'lab/cluster/a.ts'],
+      ['cli/review/a.ts', "import { a } from '../../src/document/outline.ts';", 'src/document/outline.ts'],
+      ['cli/review/a.ts', "import { a } from '../../client/age/age.ts';", 'client/age/age.ts'],
       [
-        'cli/keys/get.ts',
+        'cli/review/a.ts',
         "import { a } from '../../client/context/context.ts';",
         'client/context/context.ts',
       ],
@@ -58,15 +58,15 @@ describe('the import rules of the source directories', () => {
       ],
       ['src/replica/a.ts', "import { a } from '../document/outline.ts';", 'src/document/outline.ts'],
       ['client/config/a.ts', "import '../../src/config/reading/a.ts';", 'src/config/reading/a.ts'],
-      ['cli/keys/get.ts', "import '../../src/config/sixth.ts';", 'src/config/sixth.ts'],
-      ['client/lock.ts', "import { a } from '../cli/keys/a.ts';", 'cli/keys/a.ts'],
+      ['cli/review/a.ts', "import '../../src/config/sixth.ts';", 'src/config/sixth.ts'],
+      ['client/lock.ts', "import { a } from '../cli/review/a.ts';", 'cli/review/a.ts'],
       ['sim/world/world.ts', "import { a } from '../../lab/web/a.ts';", 'lab/web/a.ts'],
       ['lab/cluster/a.ts', "import { a } from '../../stages/2-two/server.ts';", 'stages/2-two/server.ts'],
       ['lab/cluster/a.ts', "import { a } from '../../src/node/a.ts';", 'src/node/a.ts'],
       ['stages/2-two/a.ts', "import { a } from '../4-four/a.ts';", 'stages/4-four/a.ts'],
       ['stages/4-four/raft.ts', "import { a } from '../2-two/raft.ts';", 'stages/2-two/raft.ts'],
       ['stages/4-four/raft.ts', "import { a } from '../stages.ts';", 'stages/stages.ts'],
-      ['cli/nodes/serve.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
+      ['cli/program/a.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
       ['tools/chaos/a.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
       ['lab/cluster/a.ts', "import { a } from '../web/a.ts';", 'lab/web/a.ts'],
       ['src/raft/log.ts', "import { a } from '../../lab/web/a.ts';", 'lab/web/a.ts'],
@@ -95,8 +95,8 @@ describe('the import rules of the source directories', () => {
       write('stages/stages.ts', "import './4-four/server.ts';\nimport type { A } from '../src/node/a.ts';");
       write('lab/cluster/lab.ts', "import '../../stages/stages.ts';\nimport '../../cli/program/verb.ts';");
       write('lab/web/page/page.ts', "import '../../../src/raft/a.ts';\nimport '../../cluster/commands.ts';");
-      write('bin/raftline.ts', "import '../lab/cluster/lab.ts';\nimport '../cli/nodes/a.ts';");
-      write('cli/nodes/serve.ts', "import '../../src/node/a.ts';\nimport '../../client/a.ts';");
+      write('bin/raftline.ts', "import '../lab/cluster/lab.ts';\nimport '../cli/main.ts';");
+      write('cli/program/a.ts', "import '../../src/node/a.ts';\nimport '../../client/a.ts';");
       write('test/a/b.test.ts', "import '../../src/raft/a.ts';\nimport '../../stages/4-four/raft.ts';");
       expect(findViolations(tree)).to.deep.equal([]);
     });

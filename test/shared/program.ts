@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
 import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
-import { runProgram } from '../../cli/program/program.ts';
+import { runProgram } from '../../cli/main.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import type { SimHost } from '../../sim/system/host.ts';
 import { eventually } from './cluster.ts';

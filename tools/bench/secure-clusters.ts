@@ -5,7 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { makeCertificates } from '../../cli/access/certificates.ts';
+import { makeCertificates } from '../../cli/commands/access/certificates.ts';
 import { until } from '../../lab/cluster/poll.ts';
 import { freeAddresses } from '../shared/free-ports.ts';
 import type { Etcd } from './etcd.ts';

@@ -1,7 +1,7 @@
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { makeCertificates } from '../../cli/access/certificates.ts';
+import { makeCertificates } from '../../cli/commands/access/certificates.ts';
 import { type Client, connect } from '../../client/client.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';

@@ -73,7 +73,7 @@ export const allSpecs = () =>
 const NEEDED_BY = [
   ['program', /^dist\/test\/(examples|repository|tools|windows)\//],
   ['page', /^dist\/test\/(lab\/|repository\/package|windows\/)/],
-  ['console', /^dist\/test\/(cli\/console\/|repository\/package)/],
+  ['console', /^dist\/test\/(cli\/(console|commands\/ui)\/|repository\/package)/],
   ['package', /^dist\/test\/(repository\/(package|bundlers)|tools\/docs)/],
 ];
 

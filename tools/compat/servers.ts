@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { makeCertificates } from '../../cli/access/certificates.ts';
+import { makeCertificates } from '../../cli/commands/access/certificates.ts';
 import { requestOnce } from '../../lab/cluster/node-process.ts';
 import { until } from '../../lab/cluster/poll.ts';
 import { type Etcd, postToEtcd, startEtcd } from '../bench/etcd.ts';

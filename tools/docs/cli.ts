@@ -1,5 +1,5 @@
 /** The references of the command line and of the server flags, from the same definitions as `--help`. */
-import { envVariableFor } from '../../cli/nodes/settings.ts';
+import { envVariableFor } from '../../cli/commands/nodes/settings.ts';
 import { flagPlaceholder } from '../../cli/program/arguments.ts';
 import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from '../../cli/program/command-spec.ts';
 import { EXIT_STATUS_HELP } from '../../cli/program/exit-status.ts';

@@ -44,7 +44,8 @@ export const TARGETS: readonly Target[] = [
   {
     name: 'node',
     sources: /^src\/node\//,
-    testFiles: /^test\/(src\/(node|api\/http)|stages\/[4-8]-[^/]+|cli\/cluster|examples\/runbooks)\//,
+    testFiles:
+      /^test\/(src\/(node|api\/http)|stages\/[4-8]-[^/]+|cli\/commands\/cluster|examples\/runbooks)\/|^test\/cli\/(commands\/nodes\/(join|discovery)|options\/above-rev)/,
     includesSimulated: true,
     minPercent: 80,
   },

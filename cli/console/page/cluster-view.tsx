@@ -1,4 +1,4 @@
-import type { Health } from '../../cluster/health.ts';
+import type { Health } from '../../health/health.ts';
 import type { Query } from './hooks.ts';
 import { Pending } from './parts.tsx';
 

@@ -2,7 +2,7 @@
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import type { Health } from '../../cluster/health.ts';
+import type { Health } from '../../health/health.ts';
 import type { Session, Target } from '../api.ts';
 import type { KeyTree } from '../key-tree.ts';
 import { ClusterView } from './cluster-view.tsx';

@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { expect } from 'chai';
 import type { Browser, Page } from 'playwright-core';
 import { ConsoleServer } from '../../../cli/console/server.ts';
-import { KEPT_VALUE } from '../../../cli/files/settings.ts';
+import { KEPT_VALUE } from '../../../cli/formats/settings.ts';
 import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import type { KeyChange, PolicyTexts } from '../../../cli/console/api.ts';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { policyTextsOf } from '../../../cli/console/policy-texts.ts';
-import { KEPT_VALUE } from '../../../cli/files/settings.ts';
+import { KEPT_VALUE } from '../../../cli/formats/settings.ts';
 import type { Client } from '../../../client/client.ts';
 import { backUpAndRestore, clientAs, logIn, waitForLatestLevel } from '../../shared/features.ts';
 import { long, slow } from '../../shared/long.ts';

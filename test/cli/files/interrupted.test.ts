@@ -3,7 +3,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { makeCertificates } from '../../../cli/access/certificates.ts';
+import { makeCertificates } from '../../../cli/commands/access/certificates.ts';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { openJournal } from '../../../src/disk/journal-open.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { get, list, set } from '../../../cli/keys/keys.ts';
+import { get, list, set } from '../../../cli/commands/keys/keys.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { type Command, type Flags, UsageError } from '../../../cli/program/command-spec.ts';
 import { splitWords } from '../../../cli/program/split-words.ts';

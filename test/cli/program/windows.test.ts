@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { isFileName } from '../../../cli/commands/import-export/key-directory.ts';
+import { restoreLineEndings } from '../../../cli/commands/keys/edit.ts';
 import { replaceFile } from '../../../cli/files/atomic-file.ts';
-import { isFileName } from '../../../cli/files/key-directory.ts';
-import { restoreLineEndings } from '../../../cli/keys/edit.ts';
 import { UsageError } from '../../../cli/program/command-spec.ts';
 import {
   escapeNonAscii,

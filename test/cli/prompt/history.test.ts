@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { loadClientCommands } from '../../../cli/program/client-commands.ts';
+import { loadClientCommands } from '../../../cli/commands/client-commands.ts';
 import { History, hasSecret } from '../../../cli/prompt/history.ts';
 import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';

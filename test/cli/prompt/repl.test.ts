@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { loadClientCommands } from '../../../cli/program/client-commands.ts';
+import { loadClientCommands } from '../../../cli/commands/client-commands.ts';
 import { History } from '../../../cli/prompt/history.ts';
 import { complete } from '../../../cli/prompt/repl.ts';
 import { connect } from '../../../client/client.ts';

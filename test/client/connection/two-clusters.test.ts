@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { joinCluster } from '../../../cli/cluster/join.ts';
+import { joinCluster } from '../../../cli/commands/nodes/join.ts';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import {
   ClusterSurvey,

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
-import { manageMembership, serve } from '../../../cli/nodes/serve.ts';
-import { readClusterBootstrap, readOptions, readStage } from '../../../cli/nodes/serve-options.ts';
-import { withSettings } from '../../../cli/nodes/settings.ts';
+import { manageMembership, serve } from '../../../cli/commands/nodes/serve.ts';
+import { readClusterBootstrap, readOptions, readStage } from '../../../cli/commands/nodes/serve-options.ts';
+import { withSettings } from '../../../cli/commands/nodes/settings.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { splitWords, withoutComment } from '../../../cli/program/split-words.ts';
 import type { SimHost } from '../../../sim/system/host.ts';

@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers';
 import { setImmediate } from 'node:timers/promises';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { expect } from 'chai';
-import { makeCertificates } from '../../../cli/access/certificates.ts';
+import { makeCertificates } from '../../../cli/commands/access/certificates.ts';
 import { connect } from '../../../client/client.ts';
 import { TLS_HANDSHAKE } from '../../../src/net/tls.ts';
 import type { RunningNode } from '../../../src/node/options.ts';

@@ -1,5 +1,5 @@
-import { formCluster } from '../../../cli/cluster/discovery.ts';
-import { joinCluster, rejoinCluster } from '../../../cli/cluster/join.ts';
+import { formCluster } from '../../../cli/commands/nodes/discovery.ts';
+import { joinCluster, rejoinCluster } from '../../../cli/commands/nodes/join.ts';
 import type { NodeAddress } from '../../../src/wire/address.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../../src/wire/limits.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';

@@ -1,4 +1,4 @@
-import { schemaOf } from '../../../cli/changes/schemas.ts';
+import { schemaOf } from '../../../cli/review/schemas.ts';
 import { flatten } from '../../../src/document/flatten.ts';
 import { type ConfigMap, treeOf } from '../../../src/document/tree.ts';
 import { addedViolations } from '../../../src/schema/document-validation.ts';

@@ -1,0 +1,58 @@
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
+import { currentPlatform } from '../../../client/connection/platform.ts';
+import { DataDirectory } from '../../../src/disk/data-directory.ts';
+import { FILE_MODE, REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
+import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
+import { hashPassword } from '../../../src/net/logins.ts';
+import { resetFilePath } from '../../../src/node/user-reset.ts';
+import { accountName } from '../../../src/wire/fields.ts';
+import { AtomicFile } from '../../files/atomic-file.ts';
+import { defineCommand, UsageError } from '../../program/command-spec.ts';
+import { exitOnOutputError, print, printError } from '../../program/output.ts';
+import { readNewPassword } from './access.ts';
+
+export const resetUser = defineCommand({
+  name: 'reset-user',
+  about: 'restores administrator access when the password is lost',
+  usage: 'reset-user NAME --data DIR',
+  details: `Run this on a node's machine, as the owner of its data directory. It prompts for a password, or reads the first line of standard
+input. When the node restarts, it creates the user cluster-wide, with all permissions. Access control stays on, and other users are
+not affected.
+
+  raftline reset-user me --data /var/lib/raftline
+  systemctl restart raftline`,
+  flags: { data: { type: 'string', value: 'DIR', about: 'the data directory of any member' } },
+  arity: [1, 1],
+  async run({ args: [name], flags: { data } }) {
+    exitOnOutputError();
+    if (!data) throw new UsageError('reset-user: missing option --data: give the data directory of a node');
+    const user = accountName.check(name, 'NAME', 0);
+    try {
+      const identity = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity();
+      if (identity === undefined)
+        throw new UsageError(`reset-user: ${data} is not the data directory of a node`);
+      const password = await readNewPassword(user);
+      if (password === '') throw new UsageError('reset-user: the password is empty: nothing was changed');
+      const request = {
+        op: 'set-user',
+        user,
+        hash: await hashPassword(currentPlatform(), password),
+        all: true,
+      };
+      const atomicFile = new AtomicFile(resetFilePath(data), FILE_MODE);
+      atomicFile.write(Buffer.from(JSON.stringify(request)));
+      // The node may run as another system user than this command, and must be able to read the file.
+      atomicFile.copyOwnerAndMode(statSync(join(data, 'node.json')));
+      atomicFile.commit();
+      await print(
+        `start ${identity.node} again: then ${user} can log in with this password, and has all rights`,
+      );
+      return 0;
+    } catch (error) {
+      if (!isSystemError(error)) throw error;
+      printError(`reset-user: ${describeSystemError(error, data)}`);
+      return 2;
+    }
+  },
+});

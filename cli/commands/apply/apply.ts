@@ -1,0 +1,251 @@
+import type { Client } from '../../../client/client.ts';
+import { hasCode, ignoring } from '../../../client/errors.ts';
+import {
+  changesPolicy,
+  checkLayers,
+  commitLayers,
+  diffIdOfLayers,
+  writesOf,
+} from '../../../client/tooling/apply/commit-layers.ts';
+import { type LayerPlan, planLayers } from '../../../client/tooling/apply/plan-layers.ts';
+import type { RunSource } from '../../../client/tooling/apply/provenance.ts';
+import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/tooling/apply/record.ts';
+import { rejectRequest } from '../../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { quoteForShell } from '../../../src/wire/shell.ts';
+import { loadJsonParser } from '../../formats/settings.ts';
+import { type LayerFile, locateKey, readLayerFiles } from '../../manifest/layer-files.ts';
+import { type Manifest, readManifest } from '../../manifest/manifest.ts';
+import { Problems, warn } from '../../manifest/problems.ts';
+import { checkSchemas, describeUntypedJson } from '../../manifest/schema-checks.ts';
+import {
+  clientCommand,
+  printConfirmation,
+  printNote,
+  reportNoResult,
+  sendRequest,
+} from '../../program/command-context.ts';
+import { UsageError } from '../../program/command-spec.ts';
+import { hasFeatureLevel } from '../../program/feature-level.ts';
+import { formatCount, print, printError } from '../../program/output.ts';
+import { findingPrinter } from '../../program/warnings.ts';
+import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
+import { isInteractive, promptYesNo } from '../../review/confirm.ts';
+import { toClusterPolicies } from '../../review/policies.ts';
+import { reviewDrift } from './drift.ts';
+import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
+import { readCheckout } from './git-checkout.ts';
+import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
+import { findMisplacedTokens } from './misplaced-tokens.ts';
+import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
+import { describeRecipientChanges } from './recipients.ts';
+import {
+  hasFile,
+  type SelectedLayer,
+  type SelectedPlan,
+  selectDeclaredLayers,
+  selectRemovedLayers,
+} from './selection.ts';
+import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
+
+type Plans = readonly SelectedPlan[];
+
+export const apply = clientCommand({
+  name: 'apply',
+  hasSession: true,
+  about: 'makes prefixes and their policies equal to the files of raftline.yaml',
+  usage:
+    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--overwrite] [--prune] [-m TEXT] [--yes]',
+  details: `raftline.yaml names a file for each layer, with paths relative to itself. Without a PREFIX, all layers are applied.
+
+  name: shop
+  schema: schema.json
+  encrypt: ['*password', '*_TOKEN']
+  layers:
+    /common/:     { file: common.yaml, partial: true }
+    /production/: { file: production.yaml, base: /common/, recipients: [age1…] }
+
+The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It removes the
+keys that a file lacks, and leaves keys with a lease alone. A secret in a file is a token from raftline secrets encrypt, so apply needs
+no secret key.
+
+It writes nothing and exits with 2 if a file has a problem, such as plain text in place of a token, or a violation of the schema once
+the layer is merged over its bases. It writes nothing and exits with 1 if it would undo a change that was made in the store. Put that
+change into the file, or pass --overwrite. With a name, it also exits with 1 if it would change a layer that was last applied under
+another name, or from a git commit that this checkout lacks.
+
+To recognise such changes, it keeps a record of each layer under ${RECORD_PREFIX}. So applying /app/ needs write permission for /app/
+and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both. Only a changed policy needs all permissions.
+
+  raftline apply --check
+  raftline apply --dry-run
+  raftline apply /staging/ -m 'pull request 12'`,
+  flags: APPLY_FLAGS,
+  arity: [0, Number.POSITIVE_INFINITY],
+  contactsNode: ({ flags }) => !flags.check,
+  async perform(invocation, context) {
+    const { flags } = invocation;
+    checkDiffId('apply', flags['diff-id']);
+    if (flags.check && (flags['dry-run'] || flags['diff-id'] !== undefined))
+      throw new UsageError('apply: --check cannot be combined with --dry-run or --diff-id');
+    if (flags.check && flags.prune)
+      throw new UsageError('apply: --prune needs a cluster; use --dry-run in place of --check');
+    const problems = new Problems('apply');
+    const manifest = await readManifest(invocation, problems);
+    const selected = selectDeclaredLayers(invocation, manifest);
+    const files = await readLayerFiles(selected, problems);
+    for (const file of files.values()) checkMisspeltPatterns(file, problems);
+    for (const { location, message } of findMisplacedTokens(files)) {
+      if (manifest.name === undefined) warn(`${location}: ${message}`);
+      else problems.add(location, message);
+    }
+    checkSchemas(files, problems);
+    const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
+    if (flags.check) {
+      for (const file of wanted) printFileWarnings(file, [...file.values.keys()]);
+      await printConfirmation(invocation, `${formatCount(wanted.length, 'layer')} checked: no problems`);
+      return 0;
+    }
+    const { client } = context;
+    const layers = [...wanted, ...(await selectRemovedLayers(invocation, client, manifest))];
+    try {
+      const plans = await planAndShow(invocation, client, layers, manifest, problems);
+      if (!(await reviewDrift(invocation, client, manifest, plans))) return 1;
+      return await carryOut(invocation, client, plans);
+    } catch (error) {
+      if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
+        const directories = layers.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
+        printError(
+          `apply: a role needs the same permission for the records of layers as for the layers; add ${quoteForShell(directories)} with raftline role set`,
+        );
+      }
+      throw error;
+    }
+  },
+});
+
+function readSource({ args, flags }: ApplyInvocation, { name, path }: Manifest): RunSource {
+  const checkout = readCheckout(path, reason =>
+    warn(`git cannot read the repository of ${path} (${reason}), so an old checkout would go unnoticed`),
+  );
+  // An --overwrite that is meant for one layer must not take over the others.
+  return { name, checkout, takesOver: Boolean(flags.overwrite) && args.length > 0 };
+}
+
+async function planAndShow(
+  invocation: ApplyInvocation,
+  client: Client,
+  wanted: readonly SelectedLayer[],
+  manifest: Manifest,
+  problems: Problems,
+): Promise<Plans> {
+  const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
+  const { plans, policies: listed } = await planLayers(
+    client,
+    wanted,
+    readSource(invocation, manifest),
+    await loadJsonParser(),
+    onWait,
+  );
+  if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))
+    throw new UsageError(
+      `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
+    );
+  const policies = await toClusterPolicies(client, listed);
+  const filePlans = plans.filter(hasFile);
+  checkBlankFiles(filePlans, problems);
+  checkSize(client, plans, problems);
+  await checkOtherPolicies(client, plans, policies, problems);
+  await checkUnselectedLayers(client, filePlans, manifest.layers, problems);
+  problems.stopIfAny();
+  for (const plan of plans) await printLayerDiff(invocation, plan, policies);
+  printPlanWarnings(filePlans);
+  for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
+  return plans;
+}
+
+function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
+  for (const { layer, writes, leased = [] } of plans) {
+    if (writes.length > 0)
+      printFileWarnings(
+        layer,
+        writes.map(({ key }) => key),
+      );
+    for (const key of leased.filter(key => layer.values.has(key)))
+      warn(
+        `${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
+      );
+  }
+  for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
+  // Plain secrets are reported above. Their finding advises `policy set`, which would be a change in the store.
+  findingPrinter('apply')(
+    plans.flatMap(({ findings }) => findings).filter(({ code }) => code !== 'plain-secret'),
+  );
+}
+
+function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
+  for (const warning of [...file.source.warnings, ...describeUntypedJson(file, keys)])
+    warn(`${file.source.path}: ${warning}`);
+  for (const warning of describeLikelySecrets(file, keys)) warn(warning);
+}
+
+/** Resolves with the exit status. */
+async function carryOut(invocation: ApplyInvocation, client: Client, plans: Plans): Promise<number> {
+  const { 'dry-run': isDryRun, 'diff-id': approvedId, yes, json } = invocation.flags;
+  const id = diffIdOfLayers(plans);
+  if (approvedId !== undefined && approvedId !== id) return reportChangedDiff('apply', invocation);
+  const summary = plans.some(changesLayer) ? summariseLayers(plans) : undefined;
+  if (isDryRun) {
+    await checkLayers(client, plans).catch(ignoring('DENIED'));
+    await printConfirmation(
+      invocation,
+      `${summary ?? 'nothing'} would change (dry run: nothing was written)`,
+    );
+    printNote(invocation, `apply: to apply only this diff, use --diff-id ${id}`);
+    return 0;
+  }
+  if (writesOf(plans).length === 0) {
+    await printConfirmation(invocation, 'the store is up to date, and nothing was written');
+    return 0;
+  }
+  await checkMaySetPolicies(client, plans);
+  const asks = summary !== undefined && !yes && approvedId === undefined && isInteractive();
+  if (asks && !(await promptYesNo(`Change ${summary}? [y/N] `)))
+    return reportNoResult(invocation, 'apply: nothing was written');
+  const rev = await write(invocation, client, plans);
+  if (json) await print(JSON.stringify({ rev }));
+  const result =
+    summary === undefined ? 'the store already equals the files, which is recorded' : `${summary} changed`;
+  await printConfirmation(invocation, `${result} in revision ${rev}`);
+  return 0;
+}
+
+async function checkMaySetPolicies(client: Client, plans: Plans): Promise<void> {
+  const prefixes = plans.filter(changesPolicy).map(({ layer }) => layer.prefix);
+  if (prefixes.length === 0) return;
+  const { access, all, user } = await sendRequest({ client }, 'whoami', {});
+  if (access && !all)
+    rejectRequest(
+      'DENIED',
+      `${user} may not change the policy of ${prefixes.join(', ')}, so nothing was written; let an administrator apply this change`,
+    );
+}
+
+async function write({ flags }: ApplyInvocation, client: Client, plans: Plans): Promise<number> {
+  const options = { message: flags.message ?? 'applied from files' };
+  const withNewPolicy: string[] = [];
+  try {
+    return (await commitLayers(client, plans, options, prefix => withNewPolicy.push(prefix))).rev;
+  } catch (error) {
+    if (withNewPolicy.length > 0)
+      printError(
+        `apply: the policy of ${withNewPolicy.join(', ')} is already changed, and the next run completes the change`,
+      );
+    if (hasCode(error, 'CONFLICT'))
+      rejectRequest(
+        'CONFLICT',
+        'the layers have changed since they were compared, so no data was written; run apply again',
+      );
+    throw error;
+  }
+}

@@ -1,0 +1,148 @@
+/* Explains what `apply` would undo: the changes made in the store, by another manifest, or by a later commit. */
+import type { Change, Client } from '../../../client/client.ts';
+import { countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
+import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
+import type { ProvenanceConflict } from '../../../client/tooling/apply/provenance.ts';
+import { tokensOfStored } from '../../../client/tooling/apply/tokens.ts';
+import { isOutline } from '../../../src/config/read.ts';
+import { isJsonList } from '../../../src/document/json-members.ts';
+import { parentsOf } from '../../../src/document/paths.ts';
+import type { LayerFile } from '../../manifest/layer-files.ts';
+import type { Manifest } from '../../manifest/manifest.ts';
+import { warn } from '../../manifest/problems.ts';
+import { pagesOf } from '../../program/command-context.ts';
+import { printError } from '../../program/output.ts';
+import type { ApplyInvocation } from './flags.ts';
+import { hasFile, locateIn, type SelectedPlan } from './selection.ts';
+
+const SHORT_COMMIT_CHARS = 12;
+
+const REMEDIES = {
+  unnamed: 'pull if a later commit gives this manifest that name',
+  'other-name':
+    'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
+  'missing-commit': 'pull or merge those changes to keep them',
+  drift: 'put these changes into the files to keep them',
+};
+
+/** Prints what the run would undo, and resolves with whether it may go on. */
+export async function reviewDrift(
+  { flags }: ApplyInvocation,
+  client: Client,
+  manifest: Manifest,
+  plans: readonly SelectedPlan[],
+): Promise<boolean> {
+  // The branch of a pull request may lack a commit that its merge will have.
+  const requiresCommit = manifest.name !== undefined && !flags['dry-run'];
+  const remedies = new Set<string>();
+  for (const plan of plans) {
+    const { layer, conflict, drift } = plan;
+    if (conflict !== undefined) {
+      const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
+      const remedy = REMEDIES[conflict.code];
+      if (conflict.code === 'missing-commit' && !requiresCommit) warn(`${finding}; ${remedy}`);
+      else {
+        printError(`apply: ${finding}`);
+        if (manifest.name === undefined) remedies.add(REMEDIES.unnamed);
+        remedies.add(remedy);
+      }
+    }
+    if (countOf(drift) === 0) continue;
+    for (const line of await describeDrift(client, plan, !flags.overwrite)) printError(`apply: ${line}`);
+    remedies.add(REMEDIES.drift);
+  }
+  if (remedies.size === 0) return true;
+  printError(
+    flags.overwrite
+      ? 'apply: --overwrite undoes these changes'
+      : `apply: nothing was written; ${[...remedies].join('; ')}, or add --overwrite to undo them`,
+  );
+  return Boolean(flags.overwrite);
+}
+
+function describeConflict(conflict: ProvenanceConflict): string {
+  if (conflict.code === 'other-name')
+    return `was last applied by the manifest named ${JSON.stringify(conflict.name)}`;
+  const { id, time, isDirty } = conflict.commit;
+  const source = isDirty ? 'uncommitted changes to commit' : 'commit';
+  return `was last applied from ${source} ${id.slice(0, SHORT_COMMIT_CHARS)} of ${time}, which this checkout lacks`;
+}
+
+/** With `advises`, the lines also say how a file can keep a change. */
+async function describeDrift(client: Client, plan: SelectedPlan, advises: boolean): Promise<string[]> {
+  const { layer, drift, appliedRev } = plan;
+  const { prefix, location } = layer;
+  const history = await latestChanges(client, prefix, appliedRev + 1);
+  const lines = drift.settings.map(
+    change => `${location}: "${change.path}" in the policy of ${prefix} was ${verbOf(change)} the store`,
+  );
+  for (const change of drift.members) {
+    const { path, before, after } = change;
+    const key = prefix + path;
+    const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
+    lines.push(`${locateIn(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
+    if (advises && hasFile(plan)) lines.push(...adviseOnKeeping(plan, change));
+  }
+  if (drift.isReordered)
+    lines.push(
+      `${locateIn(layer, prefix)}: the members of ${prefix} were reordered in the store${byWhom(history.structure)}`,
+    );
+  return lines;
+}
+
+function adviseOnKeeping(
+  { layer, changes, appliedRev }: LayerPlan<LayerFile>,
+  { path, before }: MemberChange,
+): string[] {
+  const { prefix, values, recipients } = layer;
+  const key = prefix + path;
+  const list = parentsOf(key).find(parent => isJsonList(values.get(parent) ?? ''));
+  if (list !== undefined && before?.key === key)
+    return [
+      `${list} is a list, which hides that key from readers; change the item in the file, and add --overwrite`,
+    ];
+  // A token claims to be for the layer's recipients, which an age file does not name.
+  const knowsRecipients =
+    appliedRev > 0 &&
+    recipients.length > 0 &&
+    changes.settings.every(setting => setting.path !== 'recipients');
+  // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
+  const tokens = knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [];
+  const advice = tokens.map(token => `the token of the stored ${token.key} is ${token.text}`);
+  // The file's member has another key, so this one remains a difference even when their values are equal.
+  const nested = prefix + path.replaceAll('.', '/');
+  if (before?.key === key && !values.has(key) && values.has(nested))
+    advice.push(
+      `${key} is another spelling of ${nested}; put its value into ${locateIn(layer, nested)}, and add --overwrite`,
+    );
+  return advice;
+}
+
+function verbOf({ before }: MemberChange): string {
+  return before === undefined ? 'removed from' : 'set in';
+}
+
+interface LatestChanges {
+  readonly keys: Map<string, Change>;
+  /** The last change of an outline, which holds the order. */
+  structure?: Change;
+}
+
+async function latestChanges(client: Client, prefix: string, from: number): Promise<LatestChanges> {
+  const latest: LatestChanges = { keys: new Map() };
+  // `client.changes` would warn that the history lacks leased keys, which `apply` ignores.
+  for await (const { changes } of pagesOf({ client }, 'changes', 'after', { prefix, from }))
+    for (const change of changes) {
+      if (change.type === 'access') continue;
+      if (change.type === 'set' && isOutline(change.key, change.value)) latest.structure = change;
+      else latest.keys.set(change.key, change);
+    }
+  return latest;
+}
+
+function byWhom(change: Change | undefined): string {
+  if (change === undefined) return '';
+  const { user, rev, time } = change;
+  const message = 'message' in change ? ` (${JSON.stringify(change.message)})` : '';
+  return `${user ? ` by ${user}` : ''} in revision ${rev}${time ? ` at ${time}` : ''}${message}`;
+}

@@ -1,0 +1,20 @@
+import { MANIFEST_FLAG } from '../../manifest/manifest.ts';
+import type { Flags, Invocation } from '../../program/command-spec.ts';
+import { REVIEW_FLAGS } from '../../review/apply-plan.ts';
+
+export const APPLY_FLAGS = {
+  ...MANIFEST_FLAG,
+  check: { type: 'boolean', about: 'only validate the files, without a cluster' },
+  overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
+  prune: {
+    type: 'boolean',
+    about: 'remove the keys, policy and record of the layers that have left a manifest with a name',
+  },
+  ...REVIEW_FLAGS,
+  json: {
+    type: 'boolean',
+    about: 'print a JSON object for each difference, and one with the new revision',
+  },
+} satisfies Flags;
+
+export type ApplyInvocation = Invocation<typeof APPLY_FLAGS>;

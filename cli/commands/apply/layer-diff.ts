@@ -1,0 +1,92 @@
+/* Prints what `apply` would change in a layer. */
+import type { Difference } from '../../../client/client.ts';
+import { countOf, type FlatMember, type MemberChange } from '../../../client/tooling/apply/members.ts';
+import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
+import { leavesOf, looksSecret, mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { isSensitive } from '../../../src/document/sensitive.ts';
+import type { Invocation } from '../../program/command-spec.ts';
+import { colourise, formatCount, print, quoteIfNeeded } from '../../program/output.ts';
+import { formatDifference } from '../../review/diff-output.ts';
+import type { ClusterPolicy } from '../../review/policies.ts';
+import { hasFile, type SelectedPlan } from './selection.ts';
+
+/** False if at most the record of the layer changes. */
+export function changesLayer({ layer, writes, changes }: LayerPlan): boolean {
+  return layer.removal !== undefined || writes.length + countOf(changes) > 0;
+}
+
+export async function printLayerDiff(
+  { flags }: Invocation,
+  plan: SelectedPlan,
+  policies: readonly ClusterPolicy[],
+): Promise<void> {
+  if (flags.quiet || !changesLayer(plan)) return;
+  const { layer, changes } = plan;
+  const { prefix } = layer;
+  const show = (fields: object, lines: readonly string[]): Promise<void> =>
+    print(flags.json ? JSON.stringify({ prefix, ...fields }) : lines.join('\n'));
+  const file = hasFile(plan) ? quoteIfNeeded(plan.layer.file) : '(removed from the manifest)';
+  if (!flags.json) await print(colourise('heading', `--- ${quoteIfNeeded(prefix)}\n+++ ${file}`));
+  for (const difference of changes.settings.map(differenceOf)) {
+    const { path: setting, ...fields } = difference;
+    const isWholeSchema = setting === 'schema' && fields.type !== 'changed';
+    const sign = fields.type === 'added' ? '+' : '-';
+    await show(
+      { setting, ...fields },
+      isWholeSchema
+        ? [`${sign} (policy) schema`]
+        : formatDifference(difference, `(policy) ${setting}`, false),
+    );
+  }
+  for (const change of changes.members) {
+    const difference = differenceOf(change);
+    const { type, path } = difference;
+    const masked = [change.before, change.after].some(
+      member => member && isSecret([...policies, layer], prefix + path, member),
+    );
+    await show(
+      masked ? { type, path, masked } : difference,
+      formatDifference(withTypes(difference, change), path, masked),
+    );
+  }
+  if (!hasFile(plan)) await show({ type: 'pruned' }, ['- (record)']);
+  else if (changes.isReordered) await show({ type: 'reordered' }, ['~ (the order of members)']);
+  else if (changes.members.length === 0 && plan.writes.length > 0)
+    await show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
+}
+
+/** A diff ends up in the logs of a CI job, so it also masks what only looks like a secret. */
+function isSecret(
+  policies: readonly ClusterPolicy[],
+  name: string,
+  { key = name, text }: FlatMember,
+): boolean {
+  return (
+    mayHoldCiphertext(text) ||
+    [name, key].some(one => isSensitive(policies, one, text)) ||
+    leavesOf(name, text).some(looksSecret)
+  );
+}
+
+function differenceOf({ path, before, after }: MemberChange): Difference {
+  const type = before === undefined ? 'added' : after === undefined ? 'removed' : 'changed';
+  return { type, path, before: before?.text ?? null, after: after?.text ?? null };
+}
+
+/** The string "80" and the number 80 have the same text. */
+function withTypes(difference: Difference, { before }: MemberChange): Difference {
+  if (difference.before !== difference.after) return difference;
+  return { ...difference, [before?.isString ? 'before' : 'after']: `${difference.before} (a string)` };
+}
+
+/** Such as `3 members and 1 policy of 2 layers`. */
+export function summariseLayers(plans: readonly LayerPlan[]): string {
+  const members = plans.reduce((sum, { changes }) => sum + changes.members.length, 0);
+  const policies = plans.filter(({ changes }) => changes.settings.length > 0).length;
+  const counts = [
+    members > 0 && formatCount(members, 'member'),
+    policies > 0 && formatCount(policies, 'policy', 'policies'),
+  ].filter(Boolean);
+  const layers = formatCount(plans.filter(changesLayer).length, 'layer');
+  return counts.length === 0 ? layers : `${counts.join(' and ')} of ${layers}`;
+}

@@ -1,0 +1,54 @@
+/* Finds the secrets that the patterns of `encrypt` miss, or have missed until now. */
+import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
+import { isSecretKey } from '../../../client/tooling/apply/tokens.ts';
+import {
+  ciphertextsOf,
+  isArmoured,
+  isBlankText,
+  leavesOf,
+  looksSecret,
+} from '../../../src/config/secrets.ts';
+import { quoteForShell } from '../../../src/wire/shell.ts';
+import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
+import type { Problems } from '../../manifest/problems.ts';
+
+/** Whoever writes `*password` or `db.password` expects it to protect `DB_PASSWORD` or `db/password`. */
+export function checkMisspeltPatterns(file: LayerFile, problems: Problems): void {
+  const normalise = (text: string): string => text.toLowerCase().replaceAll('.', '/');
+  for (const key of likelySecretsOf(file, [...file.values.keys()])) {
+    const path = key.slice(file.prefix.length);
+    const pattern = file.encrypt.find(text =>
+      isSecretKey({ prefix: '', encrypt: [normalise(text)] }, normalise(path)),
+    );
+    if (pattern !== undefined)
+      problems.add(
+        locateKey(file, key),
+        `${key} is plain text, and the pattern ${pattern} misses it only by case or by a dot; add ${path} to "encrypt" and use a token, or narrow the pattern if this is no secret`,
+      );
+  }
+}
+
+/** Only a warning, since a name alone does not prove that a value is secret. */
+export function describeLikelySecrets(file: LayerFile, keys: readonly string[]): string[] {
+  if (file.encrypt.length === 0 && file.recipients.length === 0) return [];
+  return likelySecretsOf(file, keys).map(
+    key =>
+      `${locateKey(file, key)}: ${key} looks like a secret, but is plain text; if it is one, add its path to "encrypt", and use the token from raftline secrets encrypt ${quoteForShell(key)}`,
+  );
+}
+
+export function describeNewlyEncrypted({ layer, changes }: LayerPlan<LayerFile>): string[] {
+  return changes.members.flatMap(({ path, before, after }) => {
+    const encrypted = new Set(ciphertextsOf(layer.prefix + path, after?.text).map(({ key }) => key));
+    return leavesOf(layer.prefix + path, before?.text)
+      .filter(({ key, text }) => encrypted.has(key) && !isArmoured(text) && !isBlankText(text))
+      .map(
+        ({ key }) =>
+          `${locateKey(layer, key)}: ${key} was plain text, which stays readable in its history and in backups; change the secret if the token has the same one`,
+      );
+  });
+}
+
+function likelySecretsOf({ values }: LayerFile, keys: readonly string[]): string[] {
+  return keys.flatMap(key => leavesOf(key, values.get(key), looksSecret)).map(({ key }) => key);
+}

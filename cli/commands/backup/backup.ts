@@ -1,0 +1,353 @@
+import { type BigIntStats, constants, createWriteStream, fstatSync, openSync, statSync } from 'node:fs';
+import { sep } from 'node:path';
+import { finished } from 'node:stream/promises';
+import { createGzip } from 'node:zlib';
+import { ClientError, connect } from '../../../client/client.ts';
+import { resolveAddress, type Targets } from '../../../client/connection/addresses.ts';
+import { type BackupReply, streamBackup } from '../../../client/tooling/backup.ts';
+import { loadBackup } from '../../../src/disk/backup-file.ts';
+import { errorCodeOf } from '../../../src/disk/disk-errors.ts';
+import { FILE_MODE } from '../../../src/disk/file-system.ts';
+import { NULL_STATE_BUILDER, SnapshotReader } from '../../../src/disk/snapshot-format.ts';
+import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
+import { type Address, formatAddress } from '../../../src/wire/address.ts';
+import { OPS } from '../../../src/wire/ops.ts';
+import { AtomicFile, withFileErrors } from '../../files/atomic-file.ts';
+import { clientFor, targetsOf } from '../../program/command-context.ts';
+import {
+  CONNECTION_FLAGS,
+  defineCommand,
+  type Invocation,
+  QUIET_FLAG,
+  UsageError,
+} from '../../program/command-spec.ts';
+import {
+  exitOnOutputError,
+  formatCount,
+  ignoreWriteErrors,
+  print,
+  printError,
+  quoteIfNeeded,
+} from '../../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
+import { formatLocalTime } from '../../program/times.ts';
+
+const DEFAULT_BACKUP_TIMEOUT_MS = 3_600_000;
+const PING_TIMEOUT_MS = 5_000;
+/** The shorter timeout used when there are other nodes to try. */
+const FAILOVER_PING_TIMEOUT_MS = 2_000;
+
+export const backup = defineCommand({
+  name: 'backup',
+  about: 'saves a consistent snapshot of the whole store to a file',
+  usage: 'backup FILE | backup --check FILE',
+  details: `The first reachable node streams the backup while it keeps serving requests. The backup contains every write that was
+acknowledged before it started. The file appears under its name only once it is complete and synced to disk, and is compressed if
+the name ends with .gz. With -, the backup goes to standard output, and is complete only if the exit status is 0. Use raftline
+restore to create a cluster from it.
+
+--check verifies every record of FILE without contacting a node, and prints a summary. If the file is corrupt, the error gives the
+position, and the exit status is 2. The check loads the data, and needs about as much memory as the store does in a node.
+
+  raftline backup "backup-$(date +%F).ndjson.gz"
+  raftline backup --check backup-2026-12-24.ndjson.gz
+  raftline backup - | ssh archive 'cat > backup.ndjson'`,
+  flags: {
+    check: { type: 'boolean', about: 'verify a backup file and print a summary' },
+    ...CONNECTION_FLAGS,
+    timeout: {
+      type: 'milliseconds',
+      about: `timeout in milliseconds (default: ${DEFAULT_BACKUP_TIMEOUT_MS})`,
+    },
+    quiet: QUIET_FLAG,
+    json: { type: 'boolean', about: 'print the reply, with the hash, as JSON' },
+    ...PROGRESS_FLAG,
+  },
+  arity: [1, 1],
+  contactsNode: ({ flags }) => !flags.check,
+  async run(invocation) {
+    const [file = ''] = invocation.args;
+    if (invocation.flags.check) return verifyBackupFile(file, invocation);
+    const timeout = invocation.flags.timeout ?? DEFAULT_BACKUP_TIMEOUT_MS;
+    /** Prints messages. They must not go to standard output when the backup is written there. */
+    let printMessage = print;
+    try {
+      await assertSingleCluster(invocation);
+      const output = openOutput(file);
+      if (output.isStandardOutput) printMessage = async line => void process.stderr.write(`${line}\n`);
+      else exitOnOutputError();
+      // At a terminal, the progress would be printed in the middle of the backup.
+      const hidesProgress = output.isStandardOutput && process.stdout.isTTY === true;
+      const progress = hidesProgress ? undefined : new ProgressReporter(invocation.flags.progress);
+      const { reply, bytes } = await writeOrDiscard(output, () =>
+        fetchFromAnyNode(targetsOf(invocation), timeout, output, progress),
+      ).finally(() => progress?.end()); // clears the progress line for the result
+      await recordBackup(invocation);
+      const message = `${file}: revision ${reply.rev}, ${formatCount(bytes, 'byte')}, hash ${reply.hash}`;
+      if (invocation.flags.json) await printMessage(JSON.stringify(reply));
+      else if (!invocation.flags.quiet) await printMessage(message);
+      return 0;
+    } catch (error) {
+      if (error instanceof ClientError && error.line !== undefined && invocation.flags.json)
+        await printMessage(error.line);
+      if (error instanceof ClientError || !isSystemError(error)) throw error;
+      if (errorCodeOf(error) !== 'ENOENT') error.path = file;
+      printError(`backup: ${describeSystemError(error, file)}`);
+      return 2;
+    }
+  },
+});
+
+/** Records the backup in the cluster, for monitoring. A failure does not affect the backup. */
+async function recordBackup(invocation: Invocation): Promise<void> {
+  await using client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
+  try {
+    // During an upgrade, the cluster's feature level may be too low to record backups.
+    const { level = 0 } = await client.status();
+    if (level >= OPS['note-backup'].level) await client.request('note-backup', {});
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+    printError(
+      `backup: the backup is complete, but the cluster did not record its completion: ${error.message}`,
+    );
+  }
+}
+
+async function verifyBackupFile(file: string, { flags }: Invocation): Promise<number> {
+  exitOnOutputError();
+  const { state, hash, bytes } = await withFileErrors('backup', file, () =>
+    loadBackup(file, 'Use another backup.'),
+  );
+  const { rev, size: keys } = state;
+  const { date } = state.history.attributionOf(rev);
+  const time = date === undefined ? undefined : new Date(date).toISOString();
+  if (flags.json) await print(JSON.stringify({ rev, time, keys, bytes, sha256: hash }));
+  else if (!flags.quiet) {
+    const name = file === '-' ? 'standard input' : file;
+    const parts = [`revision ${rev}`, formatCount(keys, 'key'), formatCount(bytes, 'byte')];
+    if (time !== undefined) parts.push(`last change ${formatLocalTime(time)}`);
+    await print(`${name}: ${parts.join(', ')}`);
+  }
+  return 0;
+}
+
+/** Writes the backup to the output and commits it, or discards it on failure. */
+async function writeOrDiscard(
+  output: BackupOutput,
+  download: () => Promise<FetchResult>,
+): Promise<FetchResult> {
+  try {
+    const fetched = await download();
+    await output.commit();
+    return fetched;
+  } catch (error) {
+    output.discard();
+    throw error;
+  }
+}
+
+interface FetchResult {
+  readonly reply: BackupReply;
+  readonly bytes: number;
+}
+
+/** Fetches the backup from the first node that can serve it. If a node fails midway, restarts with the next. */
+async function fetchFromAnyNode(
+  { addresses, isGrpc, login, tls }: Targets,
+  timeout: number,
+  output: BackupOutput,
+  progress: ProgressReporter | undefined,
+): Promise<FetchResult> {
+  let lastError: unknown;
+  const resolved = await Promise.all(
+    addresses.map(async address => {
+      const candidatesForName = await resolveAddress(address);
+      return candidatesForName.length === 0 ? [address] : candidatesForName;
+    }),
+  );
+  const candidates = resolved.flat();
+  const hasSingleAddress = candidates.length === 1;
+  const pingTimeoutMs = Math.min(timeout, hasSingleAddress ? PING_TIMEOUT_MS : FAILOVER_PING_TIMEOUT_MS);
+  for (const address of candidates) {
+    try {
+      await pingNode(address, isGrpc, pingTimeoutMs);
+      return await verifyAndWriteChunks(
+        streamBackup(address, timeout, { isGrpc, login, tls }),
+        output,
+        progress,
+      );
+    } catch (error) {
+      const mayTryAnother =
+        error instanceof ClientError && (error.retry || error.code === 'NODE_UNREACHABLE');
+      if (!mayTryAnother || output.isIrreversible) throw error;
+      output.restart?.();
+      // Retry the only address once: the connection may have dropped, or a load balancer may pick another node.
+      if (hasSingleAddress && lastError === undefined && error.code === 'LEADER_LOST')
+        candidates.push(address);
+      // Prefer a node's reply over a connection error from another node.
+      const hasNodeError = lastError instanceof ClientError && lastError.code !== 'NODE_UNREACHABLE';
+      if (!hasNodeError || error.code !== 'NODE_UNREACHABLE') lastError = error;
+    }
+  }
+  throw lastError;
+}
+
+/** Throws if the addresses belong to two clusters. The download's own connections do not check for that. */
+async function assertSingleCluster(invocation: Invocation): Promise<void> {
+  const { addresses } = targetsOf(invocation);
+  if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length < 2) return;
+  await using client = clientFor(invocation);
+  try {
+    await client.ping();
+  } catch (error) {
+    if (!(error instanceof ClientError) || error.code === 'CLUSTER_MISMATCH') throw error;
+  }
+}
+
+/** Throws if a node does not respond. Without this ping, a hung node would block the backup until its timeout. */
+async function pingNode(address: Address, isGrpc: boolean, timeout: number): Promise<void> {
+  await using client = connect(`${isGrpc ? 'grpc://' : ''}${formatAddress(address)}`, {
+    failFast: true,
+    timeout,
+  });
+  await client.ping();
+}
+
+async function verifyAndWriteChunks(
+  chunks: ReturnType<typeof streamBackup>,
+  output: BackupOutput,
+  progress: ProgressReporter | undefined,
+): Promise<FetchResult> {
+  const verifier = new SnapshotReader(NULL_STATE_BUILDER);
+  let bytes = 0;
+  try {
+    for (;;) {
+      const { done, value } = await chunks.next();
+      if (done === true) {
+        if (verifier.loaded === undefined) throw new Error('the backup stream is truncated; try again');
+        return { reply: value, bytes };
+      }
+      const chunk = Buffer.from(value);
+      verifier.add(chunk);
+      await output.write(chunk);
+      bytes += chunk.length;
+      progress?.update(() => `${(bytes / 1_048_576).toFixed(1)} MiB`);
+    }
+  } finally {
+    // Close the stream even if it was not fully read, or its connection would keep this process alive.
+    await chunks.return(undefined as never);
+  }
+}
+
+const STDOUT_FD = 1;
+export interface BackupOutput {
+  /** Whether the backup goes to standard output, in which case messages must go elsewhere. */
+  readonly isStandardOutput?: boolean;
+  /** Whether something was written that cannot be taken back, so that the download cannot restart. */
+  readonly isIrreversible?: boolean;
+  write(bytes: Buffer): Promise<void> | void;
+  /** Discards what was written. */
+  restart?(): void;
+  /** Finalises the output after a successful download. */
+  commit(): Promise<void> | void;
+  /** Cleans up after a failed download. */
+  discard(): void;
+}
+
+/** Opens the output before any node is contacted. Throws a UsageError or a system error. */
+function openOutput(path: string): BackupOutput {
+  if (path === '' || path.endsWith('/') || path.endsWith(sep))
+    throw new UsageError(`backup: ${quoteIfNeeded(path)} does not name a file`);
+  const stats = path === '-' ? undefined : statSync(path, { bigint: true, throwIfNoEntry: false });
+  if (stats?.isDirectory())
+    throw new UsageError(`backup: ${quoteIfNeeded(path)} is a directory: name a file`);
+  if (path === '-' || isStandardOutput(stats))
+    return new StreamOutput(process.stdout, { isStandardOutput: true });
+  if (stats === undefined || stats.isFile()) {
+    const file = new AtomicFile(path, FILE_MODE);
+    return path.endsWith('.gz') ? new GzipOutput(file) : file;
+  }
+  const fd = openSync(path, constants.O_WRONLY | constants.O_APPEND);
+  return new StreamOutput(createWriteStream(path, { fd }), { isStandardOutput: false });
+}
+
+function isStandardOutput(file: BigIntStats | undefined): boolean {
+  if (file === undefined) return false;
+  try {
+    const { dev, ino } = fstatSync(STDOUT_FD, { bigint: true });
+    return dev === file.dev && ino === file.ino;
+  } catch {
+    return false; // a program in the background of Windows may have no standard output
+  }
+}
+
+/** Compresses the backup into a file. */
+class GzipOutput implements BackupOutput {
+  readonly #file: AtomicFile;
+  #gzip = createGzip();
+  #pumping: Promise<void>;
+
+  constructor(file: AtomicFile) {
+    this.#file = file;
+    this.#pumping = this.#pump();
+  }
+
+  async #pump(): Promise<void> {
+    for await (const chunk of this.#gzip) this.#file.write(chunk);
+  }
+
+  async write(bytes: Buffer): Promise<void> {
+    // An error in writing the file must also end this wait.
+    const accepted = new Promise<void>(resolve => this.#gzip.write(bytes, () => resolve()));
+    await Promise.race([accepted, this.#pumping]);
+  }
+
+  restart(): void {
+    this.#file.restart();
+    this.#pumping.catch(() => {});
+    this.#gzip.destroy();
+    this.#gzip = createGzip();
+    this.#pumping = this.#pump();
+  }
+
+  async commit(): Promise<void> {
+    this.#gzip.end();
+    await this.#pumping;
+    this.#file.commit();
+  }
+
+  discard(): void {
+    this.#pumping.catch(() => {});
+    this.#gzip.destroy();
+    this.#file.discard();
+  }
+}
+
+/** An output that is not a regular file, such as a pipe. Lines are written as they arrive, and cannot be taken back. */
+class StreamOutput implements BackupOutput {
+  readonly isStandardOutput: boolean;
+  readonly #stream: NodeJS.WritableStream;
+  isIrreversible = false;
+
+  constructor(stream: NodeJS.WritableStream, { isStandardOutput }: { readonly isStandardOutput: boolean }) {
+    this.isStandardOutput = isStandardOutput;
+    this.#stream = stream;
+    // Ignore the event, because the failed write reports the same error.
+    ignoreWriteErrors(stream);
+  }
+
+  async write(bytes: Buffer): Promise<void> {
+    this.isIrreversible = true;
+    await new Promise<void>((resolve, reject) => {
+      this.#stream.write(bytes, error => (error ? reject(error) : resolve()));
+    });
+  }
+
+  async commit(): Promise<void> {
+    if (!this.isStandardOutput) await finished(this.#stream.end());
+  }
+
+  discard(): void {
+    if (!this.isStandardOutput) this.#stream.end();
+  }
+}

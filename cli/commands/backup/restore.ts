@@ -1,0 +1,74 @@
+import { restore as restoreTo } from '../../../src/disk/restore.ts';
+import { isNodeId, parseNodes } from '../../../src/wire/address.ts';
+import { withFileErrors } from '../../files/atomic-file.ts';
+import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from '../../options/above-rev.ts';
+import { readInput } from '../../program/arguments.ts';
+import { defineCommand, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
+import { exitOnOutputError, formatCount, print } from '../../program/output.ts';
+
+const RESTORE_FLAGS = {
+  data: {
+    type: 'string',
+    value: 'DIR',
+    about: 'the directory to create; it must be empty, or must not exist',
+  },
+  id: {
+    type: 'string',
+    value: 'ID',
+    about: 'the id of this node in --nodes; not needed for a single node',
+  },
+  nodes: {
+    type: 'string',
+    value: 'n1=…,n2=…',
+    about: 'all nodes of the new cluster; use the same list for each',
+  },
+  'above-rev': ABOVE_REV_FLAG,
+} satisfies Flags;
+
+export const restore = defineCommand({
+  name: 'restore',
+  about: 'creates the data directory of a new cluster from a backup',
+  usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [--above-rev REV]',
+  details: `Run this for each member of the new cluster, with the same file, the same list of nodes, and a new directory. Then start the
+nodes as usual. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
+it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
+
+Clients may have seen revisions, leases and sessions from after the backup, so the revision and the ids of new leases and sessions
+are raised by 10^12. Watches restart from the current keys, leases get their full TTL again, and all sessions expire.
+
+${ABOVE_REV_HELP}
+Use the same REV for each member.
+
+  raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
+  raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,
+  flags: RESTORE_FLAGS,
+  arity: [1, 1],
+  async run(invocation) {
+    exitOnOutputError();
+    const [backup = ''] = invocation.args;
+    const { data, id, nodes } = parseOptions(invocation);
+    const aboveRev = parseAboveRev('restore', invocation);
+    const restored = await withFileErrors('restore', backup, () =>
+      restoreTo({ backup, data, id, nodes, aboveRev }),
+    );
+    const { cluster, rev, keys, hash } = restored;
+    await print(
+      `${data}: ${id} of cluster ${cluster}, at revision ${rev} with ${formatCount(keys, 'key')}, hash ${hash}`,
+    );
+    return 0;
+  },
+});
+
+function parseOptions({ flags }: Invocation<typeof RESTORE_FLAGS>) {
+  const { data, nodes: nodesFlag } = flags;
+  if (!data) throw new UsageError('restore: missing option --data: give the directory to create');
+  if (nodesFlag === undefined)
+    throw new UsageError('restore: missing option --nodes: list every node of the new cluster');
+  const nodes = readInput('restore: --nodes: ', nodesFlag, parseNodes);
+  const id = flags.id ?? (nodes.length === 1 ? nodes[0]?.id : undefined);
+  if (id === undefined || !isNodeId(id) || !nodes.some(node => node.id === id)) {
+    const knownIds = nodes.map(node => node.id).join(', ');
+    throw new UsageError(`restore: --id must say which of ${knownIds} this directory is for`);
+  }
+  return { data, id, nodes };
+}

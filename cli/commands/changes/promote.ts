@@ -1,0 +1,59 @@
+import type { ReviewablePlan } from '../../../client/client.ts';
+import { planPromote } from '../../../client/config/promote-and-rollback.ts';
+import { baseOf } from '../../../client/keys/key-selection.ts';
+import { truncateText } from '../../../src/wire/text.ts';
+import { clientCommand } from '../../program/command-context.ts';
+import { printError } from '../../program/output.ts';
+import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
+import { describeUnprotected } from '../../review/lost-protection.ts';
+import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
+import { selectKeys } from './selection.ts';
+
+export const promote = clientCommand({
+  name: 'promote',
+  hasSession: true,
+  about: 'copies the keys of one prefix to another, in one revision',
+  usage: 'promote PREFIX TO [--exclude PATTERN] [--prune] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
+  details: `Writes the keys whose values differ. With --prune, also removes the keys under TO that PREFIX does not have.
+
+${PLAN_HELP}
+
+  raftline promote /staging/ /production/ --exclude 'db/*' --dry-run
+  raftline promote /staging/ /production/ --exclude 'db/*' --diff-id "$ID" -m 'release 12'`,
+  flags: {
+    prune: { type: 'boolean', about: 'remove the keys that PREFIX does not have' },
+    ...PLAN_FLAGS,
+  },
+  arity: [2, 2],
+  async perform(invocation, context) {
+    const { client } = context;
+    const [from = '', to = ''] = await selectKeys('promote', client, invocation.args);
+    const options = {
+      ...planOptionsOf('promote', invocation, context),
+      prune: invocation.flags.prune === true,
+    };
+    const planned = await planPromote(client, from, to, options);
+    const policies = await policiesOf(client);
+    await warnOfLostMasks(policies, planned.plan, baseOf(from), baseOf(to));
+    return applyPlan('promote', invocation, context, planned, policies, {
+      target: { keys: to },
+      source: { keys: from },
+      defaultMessage: `promoted from ${truncateText(baseOf(from))}`,
+    });
+  },
+});
+
+/** Warns if a sensitive value is copied to a key that is not masked. Other policy settings may differ on purpose. */
+async function warnOfLostMasks(
+  all: readonly ClusterPolicy[],
+  plan: ReviewablePlan,
+  from: string,
+  to: string,
+): Promise<void> {
+  const policies = all.map(({ prefix, sensitive = [], encrypt = [] }) => ({ prefix, sensitive, encrypt }));
+  const copied = plan.differences.flatMap(({ path, after }) =>
+    typeof after === 'string' ? [{ key: from + path, value: after }] : [],
+  );
+  const loss = await describeUnprotected({ prefix: from, policies }, { prefix: to, policies }, copied);
+  if (loss !== undefined) printError(`promote: warning: ${loss}`);
+}

@@ -1,0 +1,219 @@
+import type { Fields } from '../../../client/client.ts';
+import { ADDRESS_SEPARATORS } from '../../../client/connection/addresses.ts';
+import { parseNodes } from '../../../src/wire/address.ts';
+import { readInput } from '../../program/arguments.ts';
+import { monotonicNow } from '../../program/clock.ts';
+import { type CommandContext, clientCommand, sendRequest } from '../../program/command-context.ts';
+import { type Flag, type Invocation, UsageError } from '../../program/command-spec.ts';
+import { print, printTable } from '../../program/output.ts';
+
+export const members = clientCommand({
+  name: 'members',
+  about: 'lists the nodes of the cluster',
+  usage: 'members',
+  details: 'One line for each node: its id, its address, and whether it votes.',
+  perform: (_invocation, context) => requestMembers(context, 'members', {}),
+});
+
+export const init = clientCommand({
+  name: 'init',
+  about: 'bootstraps a cluster from uninitialised nodes',
+  usage: 'init --nodes n1=…,n2=… [--force]',
+  details: `The nodes must be running and empty. Send this to any one of them. If a node does not respond or belongs to another cluster,
+nothing is changed.
+
+Nodes that are started with --nodes need no init: they bootstrap once all of them have confirmed that they are empty. If one of
+them will never start, or all of them have lost their data, force the bootstrap with the same list:
+
+  raftline init --address 127.0.0.1:8001 --nodes a=127.0.0.1:8001,b=127.0.0.1:8002 --force
+
+A node that is down at that point keeps its data, but does not belong to the new cluster. Use --force only if no node has data
+that you want to keep.`,
+  flags: {
+    nodes: { type: 'string', value: 'n1=…,n2=…', about: 'all nodes of the cluster' },
+    force: { type: 'boolean', about: 'bootstrap even if some nodes do not respond or have lost their data' },
+  },
+  async perform(invocation, context) {
+    if (invocation.flags.nodes === undefined)
+      throw new UsageError('init: missing option --nodes: list all nodes of the cluster');
+    const listed = readInput('init: --nodes: ', invocation.flags.nodes, parseNodes);
+    const nodes = Object.fromEntries(listed.map(({ id, address }) => [id, address]));
+    return requestMembers(context, 'init', { nodes, ...forceField(invocation) });
+  },
+});
+
+export const snapshot = clientCommand({
+  name: 'snapshot',
+  about: 'takes a snapshot on one node and compacts its log',
+  usage: 'snapshot',
+  details: `The node writes a snapshot of its state and discards the log entries that it covers. Nodes do this automatically as the log
+grows. A large store may need a longer timeout:
+
+  raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
+  async perform(invocation, context) {
+    const { index, term } = await sendRequest(context, 'snapshot', {});
+    const message = `a snapshot replaces the log up to entry ${index} of term ${term}`;
+    if (!invocation.flags.json) await print(`${context.client.address}: ${message}`);
+    return 0;
+  },
+});
+
+export const transferLeader = clientCommand({
+  name: 'transfer-leader',
+  about: 'transfers leadership to another node',
+  usage: 'transfer-leader [ID]',
+  details: `Without an ID, the node with the longest log is chosen. The leader accepts no writes until the target has caught up and taken
+over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.
+
+  raftline transfer-leader n2`,
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [to] = invocation.args;
+    const { leader } = await sendRequest(context, 'transfer-leader', { to });
+    if (!invocation.flags.json) await print(`${leader.id} at ${leader.address} leads`);
+    return 0;
+  },
+});
+
+/** This timeout is long because a new voter must catch up with the log first. */
+const MEMBERSHIP_CHANGE_TIMEOUT_MS = 60_000;
+
+const FORCE_FLAG = {
+  type: 'boolean',
+  about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
+} satisfies Flag;
+
+/** Sends a request, and prints the member list from its reply. */
+async function requestMembers(
+  context: CommandContext,
+  op: 'add-learner' | 'change-membership' | 'remove-node' | 'members' | 'init',
+  fields: Fields,
+  timeout?: number,
+): Promise<number> {
+  const reply = await sendRequest(context, op, fields, timeout);
+  const rows = reply.members.map(({ id, address, role }) => [id, address, role]);
+  if (!context.isJson) await printTable(['MEMBER', 'ADDRESS', 'ROLE'], rows);
+  return 0;
+}
+
+export const addLearner = clientCommand({
+  name: 'add-learner',
+  about: 'adds a non-voting member',
+  usage: 'add-learner --node n4=HOST:PORT',
+  details: `The node must be running and empty. If it does not respond or belongs to another cluster, nothing is changed. To change the address of a member, give its id with the new address.
+
+  raftline serve --id n4 --listen 10.0.0.4:7001 --data data --secret-file ./secret      (on n4)
+  raftline add-learner --node n4=10.0.0.4:7001
+  raftline change-membership --members n1,n2,n3,n4`,
+  flags: { node: { type: 'string', value: 'n4=HOST:PORT', about: 'the id and address of the node' } },
+  async perform(invocation, context) {
+    if (invocation.flags.node === undefined)
+      throw new UsageError('add-learner: missing option --node, such as --node n4=HOST:PORT');
+    const [node, ...extra] = readInput('add-learner: --node: ', invocation.flags.node, parseNodes);
+    if (node === undefined || extra.length > 0)
+      throw new UsageError('add-learner: --node takes exactly one node, such as n4=HOST:PORT');
+    return requestMembers(context, 'add-learner', { node });
+  },
+});
+
+export const changeMembership = clientCommand({
+  name: 'change-membership',
+  about: 'sets which members vote',
+  usage: 'change-membership --members n1,n2,n3 [--expect n1,n2] [--force]',
+  details: `Replaces the whole set of voters in one step, while writes continue. New voters must already be members (see add-learner), and
+the change waits up to --timeout for them to catch up. Voters that are not listed are removed from the cluster; learners that are
+not listed remain learners.
+
+  raftline change-membership --members n1,n2,n4
+  raftline change-membership --members n1,n2,n4 --expect n1,n2`,
+  flags: {
+    members: { type: 'string', value: 'n1,n2,…', about: 'all members that should vote' },
+    expect: {
+      type: 'string',
+      value: 'n1,n2,…',
+      about: 'proceed only if these are the current voters, to guard against concurrent changes',
+    },
+    force: FORCE_FLAG,
+    timeout: {
+      type: 'milliseconds',
+      about: `milliseconds to wait for new voters to catch up (default: ${MEMBERSHIP_CHANGE_TIMEOUT_MS})`,
+    },
+  },
+  async perform(invocation, context) {
+    const { members: membersFlag, expect } = invocation.flags;
+    const members = parseIds(membersFlag);
+    if (members.length === 0)
+      throw new UsageError('change-membership: missing option --members: list all members that should vote');
+    const fields = {
+      members,
+      ...(expect !== undefined && { expect: parseIds(expect) }),
+      ...forceField(invocation),
+    };
+    const timeout = invocation.flags.timeout === undefined ? MEMBERSHIP_CHANGE_TIMEOUT_MS : undefined;
+    return requestMembers(context, 'change-membership', fields, timeout);
+  },
+});
+
+function parseIds(text = ''): string[] {
+  const ids = text.split(ADDRESS_SEPARATORS);
+  return ids.filter(id => id !== '');
+}
+
+function forceField({ flags }: Invocation<{ force: typeof FORCE_FLAG }>): { force?: true } {
+  return flags.force ? { force: true } : {};
+}
+
+export const removeNode = clientCommand({
+  name: 'remove-node',
+  about: 'removes a node from the cluster',
+  usage: 'remove-node ID [--force]',
+  details: `The node may be a voter or a learner, running or lost. A running node learns that it was removed and stops serving requests,
+but you must stop its process. It can be added again with add-learner. A node that has lost its data and runs with --nodes rejoins
+automatically.
+
+  raftline remove-node n3`,
+  flags: { force: FORCE_FLAG },
+  arity: [1, 1],
+  perform: (invocation, context) =>
+    requestMembers(context, 'remove-node', { node: invocation.args[0], ...forceField(invocation) }),
+});
+
+export const ping = clientCommand({
+  name: 'ping',
+  about: 'checks that a node responds, and prints the latency',
+  usage: 'ping',
+  details: `  raftline ping --address 127.0.0.1:7001`,
+  async perform(invocation, context) {
+    const startedAt = monotonicNow();
+    await sendRequest(context, 'ping', {});
+    const elapsedMs = (monotonicNow() - startedAt).toFixed(1);
+    if (!invocation.flags.json) await print(`pong from ${context.client.address} after ${elapsedMs} ms`);
+    return 0;
+  },
+});
+
+export const hello = clientCommand({
+  name: 'hello',
+  about: 'prints the identity, version and operations of a node',
+  usage: 'hello',
+  async perform(invocation, context) {
+    const node = await sendRequest(context, 'hello', {});
+    if (invocation.flags.json) return 0;
+    const { client } = context;
+    if (node.node === undefined) {
+      // An unauthenticated client gets only these fields.
+      await print(
+        `${client.address}: ${node.name}, protocol ${node.protocol}, stage ${node.stage}, ${node.role}`,
+      );
+      return 0;
+    }
+    const leader = node.leader === null ? 'none known' : `${node.leader.id} at ${node.leader.address}`;
+    await print(`${node.node} at ${client.address}: ${node.name} ${node.version}, protocol ${node.protocol}
+stage    ${node.stage}
+role     ${node.role}
+leader   ${leader}
+cluster  ${node.cluster ?? 'none'}
+ops      ${node.ops.join(' ')}`);
+    return 0;
+  },
+});

@@ -1,0 +1,335 @@
+import { spawn } from 'node:child_process';
+import type { Client } from '../../../client/client.ts';
+import type { Instance, Registration, Services } from '../../../client/coordination/services.ts';
+import { ClientError } from '../../../client/errors.ts';
+import { parseJson } from '../../../src/wire/json.ts';
+import { MAX_TIMER_MS } from '../../../src/wire/limits.ts';
+import { ChildCommand, tryKill, warnOfOrphans } from '../../program/child-command.ts';
+import { sleep } from '../../program/clock.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  rejectAtPrompt,
+  reportNoResult,
+  runUntilStopped,
+  whenAborted,
+} from '../../program/command-context.ts';
+import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
+import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
+import { killProcessTree, strippedQuotesHint } from '../../program/windows.ts';
+import { warnWhenStale } from '../../watching/stale-warning.ts';
+import { TTL_FLAG } from './lock.ts';
+
+const DEFAULT_CHECK_INTERVAL_MS = 10_000;
+const MIN_CHECK_TIMEOUT_MS = 10_000;
+/** How long a shutdown waits for deregistration before it signals the child. */
+const DEREGISTER_TIMEOUT_MS = 1_000;
+
+const REGISTER_FLAGS = {
+  meta: { type: 'string', value: 'JSON', about: 'metadata that clients receive with the instance' },
+  check: {
+    type: 'string',
+    value: 'COMMAND',
+    about: 'a health check; the instance is deregistered while this command fails',
+  },
+  every: { type: 'duration', about: 'the health check interval (default: 10s)' },
+  ttl: TTL_FLAG,
+  json: { type: 'boolean', about: 'print the instance as a JSON object' },
+} satisfies Flags;
+
+type RegisterInvocation = Invocation<typeof REGISTER_FLAGS>;
+
+export const register = clientCommand({
+  name: 'register',
+  staysConnected: true,
+  hasSession: true,
+  about: 'registers a service instance for discovery',
+  usage: 'register SERVICE ID ADDRESS [--check COMMAND] [-- COMMAND…]',
+  details: `The instance stays registered until Ctrl-C, or while COMMAND runs; raftline then exits with the status of COMMAND. If this
+process is killed, the instance expires after --ttl seconds. On shutdown, the instance is deregistered before COMMAND is
+signalled, so that clients stop using it first.
+
+--check runs a shell command periodically as a health check, and the instance is registered only while it exits with 0. A check
+times out after 10 s, or after --every if that is longer.
+
+After an outage, the instance is registered again automatically. If another process registers the same id, it replaces this
+instance; this process reports that, and registers again when the other one is gone.
+
+  raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
+  raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
+  raftline register web web-1 10.0.0.5:8080 -- ./web-server`,
+  flags: REGISTER_FLAGS,
+  arity: [3, 3],
+  takesCommand: true,
+  async perform(invocation, context) {
+    const { check, every } = invocation.flags;
+    if (every !== undefined && check === undefined)
+      throw new UsageError('register: --every requires --check');
+    if (invocation.childArgv.length > 0) rejectAtPrompt('register', context);
+    const registration = new ManagedRegistration(invocation, context.client);
+    return runUntilStopped(context, async stopSignal => {
+      try {
+        // Without a health check, register before starting the command, so that the command never starts if the
+        // registration fails. With a health check, the command must start first, or the check could not pass.
+        if (check === undefined) await registration.register(stopSignal);
+        if (invocation.childArgv.length === 0) {
+          await registration.maintain(stopSignal);
+          return 0;
+        }
+        return await runRegistered(invocation.childArgv, registration, stopSignal);
+      } catch (error) {
+        if (!stopSignal.aborted) throw error;
+        return 0;
+      } finally {
+        await registration.deregister();
+      }
+    });
+  },
+});
+
+/** Runs the command of a registered instance, and resolves with its exit status. */
+async function runRegistered(
+  argv: readonly string[],
+  registration: ManagedRegistration,
+  stopSignal: AbortSignal,
+): Promise<number> {
+  const child = new ChildCommand(argv, { commandName: 'register', forwardsSignals: false });
+  const exitController = new AbortController();
+  const status = child.waitForExit().finally(() => exitController.abort());
+  const maintenanceLoop = registration.maintain(AbortSignal.any([stopSignal, exitController.signal]));
+  try {
+    await maintenanceLoop;
+  } catch (error) {
+    await child.terminate(MIN_CHECK_TIMEOUT_MS);
+    throw error;
+  }
+  if (stopSignal.aborted && !exitController.signal.aborted) {
+    await Promise.race([registration.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
+    child.forwardSignals();
+    child.forwardSignal(stopSignal.reason);
+  }
+  return status;
+}
+
+/** Keeps an instance registered, either unconditionally or while its health check passes. */
+class ManagedRegistration {
+  readonly #client: Client;
+  readonly #service: string;
+  readonly #instance: Instance;
+  readonly #flags: RegisterInvocation['flags'];
+  #registration: Registration | undefined;
+  #lastProblem = '';
+
+  constructor({ args: [service = '', id = '', address = ''], flags }: RegisterInvocation, client: Client) {
+    const { meta } = flags;
+    this.#client = client;
+    this.#service = service;
+    this.#instance = { id, address, ...(meta !== undefined && { meta: parseMeta(meta) }) };
+    this.#flags = flags;
+  }
+
+  get #name(): string {
+    return `${quoteIfNeeded(this.#instance.id)} of ${quoteIfNeeded(this.#service)}`;
+  }
+
+  async register(signal: AbortSignal): Promise<void> {
+    const { ttl, json, quiet } = this.#flags;
+    const options = { signal, ...(ttl !== undefined && { ttl }) };
+    const registration = await this.#client.register(this.#service, this.#instance, options);
+    this.#registration = registration;
+    const confirmation = json
+      ? JSON.stringify({ service: this.#service, ...this.#instance, key: registration.key })
+      : `${this.#name} is registered at ${quoteIfNeeded(this.#instance.address)}`;
+    const printRegistered = () => (quiet ? Promise.resolve() : print(confirmation));
+    registration.onChange(() => {
+      if (registration.isThere) void printRegistered();
+      else printError(`register: ${this.#name} ${describeAbsence(registration)}`);
+    });
+    await printRegistered();
+  }
+
+  /** Keeps the instance registered while its check passes, until the signal is aborted. */
+  async maintain(signal: AbortSignal): Promise<void> {
+    const { check, every: intervalMs = DEFAULT_CHECK_INTERVAL_MS } = this.#flags;
+    if (check === undefined) return whenAborted(signal);
+    while (!signal.aborted) {
+      const problem = await runHealthCheck(check, Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
+      if (signal.aborted) return;
+      if (problem === undefined) await this.#tryRegister(signal);
+      else {
+        this.#reportProblem(`is not registered: its check ${problem}`);
+        await this.deregister();
+      }
+      await sleep(intervalMs, signal);
+    }
+  }
+
+  /** Registers the instance. If no node is reachable, the command keeps running and the next check retries. */
+  async #tryRegister(signal: AbortSignal): Promise<void> {
+    if (this.#registration !== undefined) return;
+    try {
+      await this.register(signal);
+      this.#lastProblem = '';
+    } catch (error) {
+      if (signal.aborted) return;
+      if (!(error instanceof ClientError && error.retry)) throw error;
+      this.#reportProblem(`is not registered yet: ${error.message}`);
+    }
+  }
+
+  /** Prints a problem, suppressing consecutive duplicates. */
+  #reportProblem(message: string): void {
+    if (this.#lastProblem !== message) printError(`register: ${this.#name} ${message}`);
+    this.#lastProblem = message;
+  }
+
+  /** Deregisters the instance. A failure is reported when the client is closed. */
+  async deregister(): Promise<void> {
+    const registration = this.#registration;
+    this.#registration = undefined;
+    await registration?.withdraw().catch(() => {});
+  }
+}
+
+/** Runs a check in a shell. Resolves with the reason for a failure, or with undefined if the check passes. */
+function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
+  return new Promise(resolve => {
+    const isWindows = process.platform === 'win32';
+    const child = spawn(check, { shell: true, stdio: 'ignore', detached: !isWindows, windowsHide: true });
+    let problem: string | undefined;
+    const killCheck = () => {
+      if (isWindows) killProcessTree(child);
+      else if (child.pid !== undefined) tryKill(-child.pid, 'SIGKILL');
+    };
+    const onTimeout = () => {
+      problem = `timed out after ${timeout / 1_000} s`;
+      killCheck();
+      warnOfOrphans('register');
+    };
+    const timer = setTimeout(onTimeout, Math.min(timeout, MAX_TIMER_MS));
+    signal.addEventListener('abort', killCheck);
+    const done = (exitProblem: string | undefined) => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', killCheck);
+      resolve(problem ?? exitProblem);
+    };
+    child.on('error', error => done(`cannot be run: ${error.message}`));
+    child.on('exit', (status, name) => {
+      if (status === 0) done(undefined);
+      else done(status === null ? `was killed by ${name}` : `exits with ${status}`);
+    });
+  });
+}
+
+/** Why an instance is not registered, as a phrase to print after its name. */
+function describeAbsence({ successor, failure }: Registration): string {
+  if (successor !== undefined) {
+    const successorAddress = quoteIfNeeded(successor.address);
+    return `was replaced by an instance at ${successorAddress}: it will be registered again once that one is gone`;
+  }
+  if (failure !== undefined) return `is no longer registered: ${failure.message}`;
+  return 'is not registered at the moment: no node could be reached in time; retrying';
+}
+
+function parseMeta(text: string): unknown {
+  const meta = parseJson(text);
+  if (meta !== undefined) return meta;
+  throw new UsageError(`register: --meta is not JSON: ${JSON.stringify(text)}${strippedQuotesHint(text)}`);
+}
+
+export const services = clientCommand({
+  name: 'services',
+  staysConnected: true,
+  about: 'lists the services, or the instances of one',
+  usage: 'services [SERVICE [--watch]]',
+  details: `Without a SERVICE, prints each service with its number of instances. With a SERVICE, prints one tab-separated line per
+instance: id, address, and metadata as JSON, if any. Exits with 1 if there are none. With --watch, prints a line whenever an
+instance is registered ("up" and the same fields) or removed ("down" and its id), until Ctrl-C.
+
+  raftline services
+  raftline services web
+  raftline services web --watch`,
+  flags: {
+    watch: { type: 'boolean', about: 'keep running, and print each change' },
+    json: { type: 'boolean', about: 'print JSON objects' },
+  },
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [service] = invocation.args;
+    const { watch, json } = invocation.flags;
+    if (service === undefined) {
+      if (watch) throw new UsageError('services: --watch requires a SERVICE');
+      return listServices(invocation, context);
+    }
+    const serviceList = context.client.services(service);
+    try {
+      if (watch) {
+        return await runUntilStopped(context, stopSignal =>
+          printInstanceChanges(serviceList, Boolean(json), stopSignal),
+        );
+      }
+      await serviceList.ready;
+      const instances = serviceList.list();
+      const subject = `services ${quoteIfNeeded(service)} at ${context.client.address}`;
+      if (instances.length === 0)
+        return reportNoResult(invocation, `${subject}: no instances are registered`);
+      if (json) for (const instance of instances) await print(JSON.stringify(instance));
+      else await printTable(['ID', 'ADDRESS', 'META'], instances.map(instanceColumns));
+      return 0;
+    } finally {
+      serviceList.close();
+    }
+  },
+});
+
+async function listServices(invocation: Invocation, { client, signal }: CommandContext): Promise<number> {
+  const counts = [...(await client.serviceCounts(signal && { signal }))];
+  if (counts.length === 0)
+    return reportNoResult(invocation, `services at ${client.address}: none is registered`);
+  if (invocation.flags.json)
+    for (const [service, instances] of counts) await print(JSON.stringify({ service, instances }));
+  else {
+    const rows = counts.map(([service, count]) => [quoteIfNeeded(service), formatCount(count, 'instance')]);
+    await printTable(['SERVICE', 'INSTANCES'], rows);
+  }
+  return 0;
+}
+
+/**
+ * Prints a line for each instance that is registered or removed. Writes are chained, so that the lines stay in order.
+ */
+async function printInstanceChanges(
+  serviceList: Services,
+  isJson: boolean,
+  stopSignal: AbortSignal,
+): Promise<number> {
+  let previous = new Map<string, string>();
+  let printQueue = Promise.resolve();
+  serviceList.onChange(instances => {
+    const current = new Map(instances.map(instance => [instance.id, formatInstance(instance)]));
+    const removedIds = [...previous.keys()].filter(id => !current.has(id));
+    const added = instances.filter(instance => previous.get(instance.id) !== formatInstance(instance));
+    previous = current;
+    const down = removedIds.map(id =>
+      isJson ? JSON.stringify({ type: 'down', id }) : `down\t${quoteIfNeeded(id)}`,
+    );
+    const up = added.map(instance =>
+      isJson ? JSON.stringify({ type: 'up', ...instance }) : `up\t${formatInstance(instance)}`,
+    );
+    for (const line of [...down, ...up]) printQueue = printQueue.then(() => print(line));
+  });
+  await Promise.race([serviceList.ready, whenAborted(stopSignal)]);
+  warnWhenStale(serviceList, `services ${quoteIfNeeded(serviceList.service)}`);
+  await Promise.race([serviceList.ended, whenAborted(stopSignal)]);
+  await printQueue;
+  if (serviceList.failure !== undefined) throw serviceList.failure;
+  return 0;
+}
+
+function formatInstance(instance: Instance): string {
+  return instanceColumns(instance).join('\t');
+}
+
+function instanceColumns({ id, address, meta }: Instance): string[] {
+  return [quoteIfNeeded(id), quoteIfNeeded(address), ...(meta === undefined ? [] : [JSON.stringify(meta)])];
+}

@@ -1,0 +1,295 @@
+import { existsSync, statSync } from 'node:fs';
+import { currentPlatform } from '../../../client/connection/platform.ts';
+import type { View } from '../../../client/views/view.ts';
+import { isOutline, type Layer } from '../../../src/config/read.ts';
+import { escapeInvisible } from '../../../src/wire/text.ts';
+import { standardOutputCheck } from '../../files/readable-file.ts';
+import { keyPrefix } from '../../options/prefix.ts';
+import { CHILD_COMMAND_HINT } from '../../program/arguments.ts';
+import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../../program/child-command.ts';
+import { sleep } from '../../program/clock.ts';
+import { clientCommand, reportNoResult } from '../../program/command-context.ts';
+import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
+import { print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
+import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
+import {
+  ChangeTracker,
+  SETTLE_FLAG,
+  settlePolicyOf,
+  waitForBulkWrites,
+} from '../../watching/change-tracker.ts';
+import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
+import { warnWhenStale } from '../../watching/stale-warning.ts';
+import { hasInterpolation, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
+import { Environment, type Variables } from './variables.ts';
+
+/** The grace period of the child before a restart. */
+const STOP_TIMEOUT_MS = 10_000;
+const EXIT_STATUS_TIMEOUT_MS = 1_000;
+const MAX_LISTED_NAMES = 10;
+
+interface WatchedKeys {
+  readonly view: View;
+  readonly layers: readonly Layer[];
+  readonly keepsCase: boolean;
+  /** The prefix of messages about these keys. */
+  readonly name: string;
+  readonly report: FindingPrinter;
+}
+
+const ENV_FLAGS = {
+  watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
+  ...SETTLE_FLAG,
+  splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
+  format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
+  'keep-case': { type: 'boolean', about: 'do not change the names to upper case' },
+  sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
+  ...VIEW_FLAGS,
+  json: { type: 'boolean', about: 'print the variables as one JSON object' },
+} satisfies Flags;
+
+type EnvInvocation = Invocation<typeof ENV_FLAGS>;
+
+export const env = clientCommand({
+  name: 'env',
+  staysConnected: true,
+  about: 'runs a command with keys as its environment',
+  usage:
+    'env PREFIX… [--format FORMAT | --json] [--sources] | env PREFIX… [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
+  details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
+but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_HOST, and with /app/web_, /app/web_port becomes
+PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
+A binary value is passed as its data URL. With --keep-case, /app/db/host becomes db_host.
+
+Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision, and some
+may be empty. A null that was imported with --exact removes the variables of earlier layers at and below its path.
+--sources prints the name, the layer and the key of each variable instead of its value.
+
+With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
+start, they are used instead, and a warning gives their revision and age. A denied login or permission is still an error.
+
+Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning names
+the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
+spelling of a value. Never pass that output to a shell.
+
+If no key matches, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
+PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
+
+With --watch, COMMAND is restarted when its variables have changed: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
+It keeps running with its current variables while the cluster is unreachable, the keys are invalid or all removed, or the system
+could not start it again, as with a value that is too large for a variable. --splay delays each restart by a random part of TIME,
+so that several machines do not restart at once. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
+(5 s), for the rest of a move or import.
+
+  raftline env /app/ -- ./server
+  raftline env /app/ --watch -- ./server
+  raftline env /common/ /production/ --cache-file /var/cache/app/env.json -- ./server
+  eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
+  raftline env /app/ --format dotenv > .env`,
+  flags: ENV_FLAGS,
+  arity: [1, Number.POSITIVE_INFINITY],
+  takesCommand: true,
+  async perform(invocation, { client }) {
+    const { args, flags, childArgv } = invocation;
+    const hasCommand = childArgv.length > 0;
+    rejectCommandAsLayer(args);
+    validateFlags(invocation);
+    const prefixes = args.map(keyPrefix);
+    const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
+    const keepsCase = flags['keep-case'] === true;
+    const view = openCommandView('env', subject, invocation, client, entriesOf => {
+      // `--sources` prints no values.
+      if (flags.sources) return [];
+      const stored = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
+      return new Environment(stored, keepsCase).secrets;
+    });
+    const { ready, entries } = view.follow(prefixes);
+    const layers = prefixes.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
+    await ready;
+    if (isEmpty(layers)) {
+      const problem = `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`;
+      return reportNoResult(invocation, `env ${subject} at ${client.address}: ${problem}`);
+    }
+    const environment = new Environment(layers, keepsCase);
+    // JSON output and sources override no shell variables, so no name is reserved.
+    environment.check({ allowsReserved: !hasCommand && Boolean(flags.json || flags.sources) });
+    const report = findingPrinter('env');
+    report(environment.findings.filter(({ code }) => !(flags.sources && code === 'not-decrypted')));
+    const { variables, sources } = environment;
+    if (flags.format === 'dotenv') checkDotenvQuoting(variables);
+    if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
+    if (flags.watch)
+      return runWithRestarts(
+        { view, layers, keepsCase, name: `env ${subject}`, report },
+        variables,
+        invocation,
+      );
+    // Close the connection, since the command may run for a long time.
+    await client.close();
+    if (hasCommand) return new ChildCommand(childArgv, { commandName: 'env', env: variables }).waitForExit();
+    report(standardOutputCheck()(view.decryptedKeys));
+    return flags.sources ? printSources(sources, invocation) : printVariables(variables, invocation);
+  },
+});
+
+function validateFlags({ flags, childArgv }: EnvInvocation): void {
+  if (flags.watch && childArgv.length === 0)
+    throw new UsageError('env: --watch needs a command to restart: put it after --');
+  for (const name of ['settle', 'splay'] as const)
+    if (flags[name] !== undefined && !flags.watch) throw new UsageError(`env: --${name} requires --watch`);
+  if (flags.sources && (flags.format !== undefined || childArgv.length > 0))
+    throw new UsageError('env: --sources cannot be combined with --format or a command');
+  if (flags.format === undefined) return;
+  if (flags.format !== 'shell' && flags.format !== 'dotenv')
+    throw new UsageError(`env: --format must be shell or dotenv, not ${quoteIfNeeded(flags.format)}`);
+  if (flags.json || childArgv.length > 0)
+    throw new UsageError('env: --format cannot be combined with --json or a command');
+}
+
+/** Catches a forgotten `--`: `env /app/ ./server` would otherwise print the variables, which may be secret. */
+function rejectCommandAsLayer([, ...layers]: readonly string[]): void {
+  const isFile = (path: string) => existsSync(path) && statSync(path).isFile();
+  const word = layers.find(arg => !arg.endsWith('/') && (!arg.startsWith('/') || isFile(arg)));
+  if (word === undefined) return;
+  const hint = `${CHILD_COMMAND_HINT}, or end a layer with /`;
+  throw new UsageError(`env: unexpected argument ${JSON.stringify(escapeInvisible(word))}: ${hint}`);
+}
+
+function isEmpty(layers: readonly Layer[]): boolean {
+  return layers.every(({ entries }) =>
+    [...entries.values()].every(({ key, value }) => isOutline(key, value)),
+  );
+}
+
+/** Runs a command until it exits by itself, and restarts it when its variables have changed. */
+async function runWithRestarts(
+  keys: WatchedKeys,
+  initial: Variables,
+  invocation: EnvInvocation,
+): Promise<number> {
+  // Wait for the end of a `move`. A restart halfway would leave the command with half of its variables for good,
+  // since an empty prefix causes no further restart.
+  const changeTracker = new ChangeTracker(settlePolicyOf(invocation, waitForBulkWrites));
+  changeTracker.track(keys.view);
+  warnWhenStale(keys.view, keys.name);
+  let variables = initial;
+  for (;;) {
+    const child = new ChildCommand(invocation.childArgv, { commandName: 'env', env: variables });
+    const exitController = new AbortController();
+    void child.status.then(() => exitController.abort());
+    let next = variables;
+    while (changedNames(variables, next).length === 0) {
+      const splayMs = currentPlatform().random() * (invocation.flags.splay ?? 0);
+      await changeTracker.waitForChange(exitController.signal, splayMs);
+      if (exitController.signal.aborted) return child.waitForExit();
+      next = latestVariables(keys, invocation.childArgv) ?? variables;
+    }
+    if (!invocation.flags.quiet) {
+      const command = quoteIfNeeded(invocation.childArgv[0] ?? '');
+      const names = listNames(changedNames(variables, next));
+      printError(`${keys.name}: restarting ${command} because ${names} changed`);
+    }
+    if (await stopChildAndCheckShutdown(child)) return child.status;
+    // Include changes made while the child was stopping, if they have settled. Otherwise they cause another restart.
+    variables = (changeTracker.hasSettledChanges && latestVariables(keys, invocation.childArgv)) || next;
+  }
+}
+
+/**
+ * Returns the current variables, and saves their keys to the cache file. If the command cannot be started with them,
+ * prints the reason and returns undefined.
+ */
+function latestVariables(
+  { view, layers, keepsCase, name, report }: WatchedKeys,
+  argv: readonly string[],
+): Variables | undefined {
+  try {
+    const problem = view.failure?.message ?? (isEmpty(layers) ? 'all keys were removed' : undefined);
+    if (problem !== undefined) throw new UsageError(`${name}: ${problem}`);
+    const environment = new Environment(layers, keepsCase);
+    environment.check();
+    const { variables } = environment;
+    const spawnProblem = findSpawnProblem(argv, variables);
+    if (spawnProblem !== undefined) throw new UsageError(`${name}: ${spawnProblem}`);
+    view.checkpoint()();
+    report(environment.findings);
+    return variables;
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+    printError(`${error.message}; the command keeps its current variables`);
+    return undefined;
+  }
+}
+
+function listNames(names: readonly string[]): string {
+  const omitted = names.length - MAX_LISTED_NAMES;
+  return names.slice(0, MAX_LISTED_NAMES).join(', ') + (omitted > 0 ? ` and ${omitted} more` : '');
+}
+
+function changedNames(before: Variables, current: Variables): string[] {
+  return Object.keys({ ...before, ...current }).filter(name => before[name] !== current[name]);
+}
+
+/**
+ * Stops the child, and resolves with whether this process was asked to shut down meanwhile. SIGHUP may mean "reload",
+ * which the restart does anyway; it counts as a shutdown only if it killed the child or the terminal was closed.
+ */
+async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> {
+  let gotSignal = false;
+  const onSignal = () => {
+    gotSignal = true;
+  };
+  for (const name of ['SIGINT', 'SIGTERM'] as const) process.on(name, onSignal);
+  await child.terminate(STOP_TIMEOUT_MS);
+  // An unkillable process never reports an exit status, so limit the wait.
+  const timerController = new AbortController();
+  const status = await Promise.race([child.status, sleep(EXIT_STATUS_TIMEOUT_MS, timerController.signal)]);
+  timerController.abort();
+  for (const name of ['SIGINT', 'SIGTERM'] as const) process.off(name, onSignal);
+  return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
+}
+
+async function printSources(sources: Environment['sources'], { flags }: EnvInvocation): Promise<number> {
+  const rows = [...sources].map(([name, { prefix, key }]) => ({ name, layer: prefix, key }));
+  if (flags.json)
+    await print(JSON.stringify(Object.fromEntries(rows.map(({ name, ...source }) => [name, source]))));
+  else
+    await printTable(
+      ['VARIABLE', 'LAYER', 'KEY'],
+      rows.map(row => Object.values(row).map(text => quoteIfNeeded(text))),
+    );
+  return 0;
+}
+
+function namesWhere(variables: Variables, matches: (value: string) => boolean): string {
+  return listNames(Object.keys(variables).filter(name => matches(variables[name] as string)));
+}
+
+function checkDotenvQuoting(variables: Variables): void {
+  const unquotableNames = namesWhere(variables, value => quoteForDotenv(value) === undefined);
+  if (unquotableNames !== '')
+    throw new UsageError(
+      `env: dotenv parsers share no way to quote the value of ${unquotableNames}; use --json, or pass the variables directly with env PREFIX -- COMMAND`,
+    );
+}
+
+async function printVariables(variables: Variables, { flags }: EnvInvocation): Promise<number> {
+  if (flags.json) {
+    await print(JSON.stringify(variables));
+    return 0;
+  }
+  const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteShellVariable;
+  for (const name of Object.keys(variables)) await print(`${name}=${quote(variables[name] as string)}`);
+  if (flags.quiet || flags.format === 'shell') return 0;
+  const misreadNames = namesWhere(variables, value => quote(value) !== quoteForDotenv(value));
+  if (misreadNames !== '')
+    printError(
+      `env: dotenv parsers may misread ${misreadNames}, because the output is quoted for a shell; choose --format dotenv or --format shell`,
+    );
+  const interpolatedNames = namesWhere(variables, hasInterpolation);
+  if (interpolatedNames !== '')
+    printError(
+      `env: some dotenv parsers, such as python-dotenv, expand the \${…} in ${interpolatedNames} unless interpolation is off`,
+    );
+  return 0;
+}

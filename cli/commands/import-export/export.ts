@@ -1,0 +1,340 @@
+import { once } from 'node:events';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { Transform } from 'node:stream';
+import ndjson from 'ndjson';
+import { hasCode } from '../../../client/errors.ts';
+import { describeMissingHistory, type MissingHistory } from '../../../client/keys/history.ts';
+import { decryptEach } from '../../../client/tooling/secret-keys.ts';
+import type { Finding } from '../../../src/config/findings.ts';
+import { findingsOfKey } from '../../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { loadBackup } from '../../../src/disk/backup-file.ts';
+import { isBinaryKey, keyToBytes } from '../../../src/wire/binary-key.ts';
+import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts';
+import type { Failure } from '../../../src/wire/errors.ts';
+import { escapeControls, escapeInvisible } from '../../../src/wire/text.ts';
+import {
+  type DocumentFormat,
+  describeOmissions,
+  documentOf,
+  parseDocumentFormat,
+  readPrefix,
+  type StoredEntry,
+} from '../../documents/prefix-document.ts';
+import { withFileErrors } from '../../files/atomic-file.ts';
+import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
+import { KEPT_VALUE, MAX_SETTINGS_CHARS } from '../../formats/settings.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
+import { resolvePast } from '../../options/past.ts';
+import { directoryPrefix, joinKey, keyPrefix } from '../../options/prefix.ts';
+import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
+import { type Command, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
+import { exitOnOutputError, formatCount, printError, quoteIfNeeded, write } from '../../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
+import { formatLocalTime } from '../../program/times.ts';
+import { findingPrinter } from '../../program/warnings.ts';
+import { escapeNonAscii } from '../../program/windows.ts';
+import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
+import { shapeOfPrefix } from '../../review/schemas.ts';
+import { documentMaskingOf, REVEAL_FLAG } from '../../review/sensitive.ts';
+import { isDetectedAsSettings } from './input-layout.ts';
+import { writeKeyDirectory } from './key-directory.ts';
+
+const EXPORT_FLAGS = {
+  ...PROGRESS_FLAG,
+  as: { type: 'string', value: 'PREFIX', about: 'print the keys under this prefix instead of their own' },
+  format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
+  ...REVEAL_FLAG,
+  ...IDENTITY_FLAG,
+  rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
+  at: { type: 'time', about: 'export the keys as of this time' },
+  from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
+  to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
+  bytes: { type: 'boolean', about: 'with --to: write binary values as raw bytes' },
+  prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
+  leased: {
+    type: 'boolean',
+    about: 'also print keys that have a lease, with the lease id; import skips them',
+  },
+  base64: { type: 'boolean', about: 'print the bytes of each value in base64, for other stores' },
+  json: { type: 'boolean', about: 'has no effect: the default output is JSON lines' },
+} satisfies Flags;
+
+type ExportInvocation = Invocation<typeof EXPORT_FLAGS>;
+
+const exportFromCluster = clientCommand({
+  name: 'export',
+  about: 'prints keys as JSON lines or as one document, or writes each to a file',
+  usage:
+    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --format FORMAT [--reveal] | --to DIRECTORY [--bytes] [--prune]]',
+  details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
+consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
+is printed on standard error. --as replaces PREFIX with another prefix in the output.
+
+A binary value is printed as its data URL, which import understands but other stores do not. To copy keys to another store, use
+--base64: each line then has the field "base64", with the exact bytes of the value, instead of "value". A key that is not
+UTF-8 also has its exact bytes in "keyBase64".
+
+With --format yaml or json, the keys are read at one revision and printed as one nested document. The schema of the prefix decides
+their types. Importing the document into PREFIX changes nothing. Sensitive values are printed as "${KEPT_VALUE}", for
+which import keeps the stored value; --reveal prints them.
+
+With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
+its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
+a directory has the same name, nothing is written, and the error names the key. A binary value is written as its data URL, with
+a warning. With --bytes, every file gets the exact bytes of its value, and import --bytes reads them back.
+
+--rev and --at export the keys as of that revision or time, within the retained history (see raftline serve --help). TIME is local
+time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
+memory. If the history does not reach back to that point, nothing is exported and the exit status is 1.
+
+With --identity or RAFTLINE_IDENTITY, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked
+in a document.
+
+--from reads the keys from a backup file, without contacting a node.
+
+To copy keys between environments, use raftline promote. To undo changes, use raftline rollback.
+
+  raftline export /app/ > app.ndjson
+  raftline export /app/ --format yaml > values.yaml
+  raftline export /app/ --at '2026-12-22 18:00' --format yaml
+  raftline export /app/ --from yesterday.ndjson.gz | raftline import
+  raftline export | jq -r .key
+  raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,
+  flags: EXPORT_FLAGS,
+  arity: [0, 1],
+  async perform(invocation, { client, signal }) {
+    const options = signal === undefined ? {} : { signal };
+    const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
+    const readPolicies = () => policiesOf(client);
+    async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
+      if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
+      else yield* (await readPrefix(client, prefix)).entries;
+    }
+    if (when === undefined) return exportAll(invocation, readNow, readPolicies);
+    try {
+      return await exportAll(invocation, prefix => client.listAt(prefix, when, options), readPolicies);
+    } catch (error) {
+      if (!hasCode(error, 'COMPACTED')) throw error;
+      const isFromNode = error.line !== undefined;
+      const missing = error.failure as Failure & MissingHistory;
+      // The user typed local time, so report local time.
+      const message = isFromNode ? error.message : describeMissingHistory(when, missing, formatLocalTime);
+      printError(`export: ${message}`);
+      return 1;
+    }
+  },
+});
+
+export const exportKeys: Command<typeof EXPORT_FLAGS> = {
+  ...exportFromCluster,
+  contactsNode: ({ flags }) => flags.from === undefined,
+  run: invocation =>
+    invocation.flags.from === undefined
+      ? exportFromCluster.run(invocation)
+      : exportFromBackup(invocation.flags.from, invocation),
+};
+
+async function exportFromBackup(file: string, invocation: ExportInvocation): Promise<number> {
+  if (invocation.flags.rev !== undefined || invocation.flags.at !== undefined)
+    throw new UsageError('export: --from cannot be combined with --rev or --at');
+  exitOnOutputError();
+  const { state } = await withFileErrors('export', file, () => loadBackup(file, 'Use another backup.'));
+  async function* read(prefix: string): AsyncGenerator<StoredEntry> {
+    for (const [key, entry] of state.entries(prefix)) {
+      if (!key.startsWith(prefix)) return;
+      yield { key, ...entry };
+    }
+  }
+  return exportAll(invocation, read, async () => state.policies.all());
+}
+
+/** Yields the entries under a prefix, in key order. */
+type EntryReader = (prefix: string) => AsyncIterable<StoredEntry>;
+
+type PolicyReader = () => Promise<readonly ClusterPolicy[]>;
+
+async function exportAll(
+  invocation: ExportInvocation,
+  readStored: EntryReader,
+  readPolicies: PolicyReader,
+): Promise<number> {
+  const { identity } = identityOptionOf(invocation);
+  const decryptedKeys: string[] = [];
+  const read: EntryReader =
+    identity === undefined ? readStored : prefix => decryptEach(identity, readStored(prefix), decryptedKeys);
+  const { to } = invocation.flags;
+  for (const name of ['bytes', 'prune'] as const)
+    if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
+  for (const output of ['to', 'format'] as const)
+    for (const name of ['as', 'leased', 'base64', 'format'] as const)
+      if (name !== output && invocation.flags[name] !== undefined && invocation.flags[output] !== undefined)
+        throw new UsageError(`export: --${name} and --${output} are mutually exclusive`);
+  const format = parseDocumentFormat('export', invocation.flags.format);
+  const checkOutput = standardOutputCheck();
+  const warnOfOutput = (keys: readonly string[]) => findingPrinter('export')(checkOutput(keys));
+  if (format !== undefined) {
+    const masked = new Set(
+      await exportDocument(invocation, format, read, readPolicies, identity !== undefined),
+    );
+    warnOfOutput(decryptedKeys.filter(key => !masked.has(key)));
+    return 0;
+  }
+  const progress = new ProgressReporter(invocation.flags.progress);
+  const leasedCount = await (to === undefined
+    ? printLines(invocation, read, progress)
+    : writeFiles(to, invocation, read, progress, decryptedKeys));
+  if (to === undefined) warnOfOutput(decryptedKeys);
+  if (decryptedKeys.length > 0 && invocation.flags.identity === undefined)
+    printNote(
+      invocation,
+      'export: secrets are in plain text; for a backup or a copy, unset RAFTLINE_IDENTITY',
+    );
+  if (leasedCount > 0 && !invocation.flags.quiet)
+    printError(
+      `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
+    );
+  return 0;
+}
+
+/** Prints the keys as one document. Resolves with those that it has masked. */
+async function exportDocument(
+  invocation: ExportInvocation,
+  format: DocumentFormat,
+  read: EntryReader,
+  readPolicies: PolicyReader,
+  decrypts: boolean,
+): Promise<readonly string[]> {
+  const prefix = keyPrefix(invocation.args[0] ?? '/');
+  const entries: StoredEntry[] = [];
+  for await (const entry of read(prefix)) entries.push(entry);
+  const escapeForPipe = (line: string) =>
+    escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
+  const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
+  const policies = await readPolicies();
+  const isMasked = documentMaskingOf(policies, invocation.flags.reveal === true, decrypts);
+  const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
+  const document = await documentOf(prefix, entries, view);
+  const { text, masked } = document;
+  await write(text);
+  const notes = describeOmissions(document);
+  if (entries.length === 0) notes.push(`no key starts with ${quoteIfNeeded(prefix)}`);
+  const hasCiphertext = entries.some(({ key, value }) => mayHoldCiphertext(value) && isMasked(key, value));
+  const advice = hasCiphertext
+    ? '--identity prints the encrypted ones, and --reveal any others'
+    : '--reveal prints them';
+  if (masked.length > 0) notes.push(`${formatCount(masked.length, 'value')} masked (${advice})`);
+  if (text.length > MAX_SETTINGS_CHARS)
+    notes.push('the document is too large for import; leave out --format');
+  else if (format === 'json' && !(await isDetectedAsSettings(text)))
+    notes.push('the document looks like a list of keys, so import it with --format json');
+  for (const note of notes) printNote(invocation, `export: ${note}`);
+  return masked;
+}
+
+/** Prints the keys as JSON lines. Resolves with the number of skipped keys. */
+async function printLines(
+  { args: [prefix = ''], flags }: ExportInvocation,
+  read: EntryReader,
+  progress: ProgressReporter,
+): Promise<number> {
+  const { as } = flags;
+  const from = as === undefined ? prefix : keyPrefix(prefix);
+  const exportedKeyOf = (key: string) => (as === undefined ? key : joinKey(as, key.slice(from.length)));
+  const lines = ndjson.stringify();
+  // On Windows, the library ends lines with CRLF, and PowerShell corrupts non-ASCII characters.
+  const windowsTransform = new Transform({
+    objectMode: true,
+    transform: (line: string, _, done) => {
+      const text = `${line.trimEnd()}\n`;
+      done(null, process.stdout.isTTY ? text : escapeNonAscii(text));
+    },
+  });
+  const output = process.platform === 'win32' ? lines.pipe(windowsTransform) : lines;
+  output.pipe(process.stdout, { end: false });
+  let keys = 0;
+  let binaryKeyCount = 0;
+  let leasedCount = 0;
+  try {
+    for await (const { key, value, lease } of read(from)) {
+      if (lease !== undefined && !flags.leased) {
+        leasedCount += 1;
+        continue;
+      }
+      const content = flags.base64
+        ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
+        : { value };
+      const exportedKey = exportedKeyOf(key);
+      const needsKeyBytes = flags.base64 && isBinaryKey(exportedKey);
+      const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(exportedKey)).toString('base64') : undefined;
+      if (needsKeyBytes) binaryKeyCount += 1;
+      if (!lines.write({ key: exportedKey, ...content, lease, keyBase64 })) await once(lines, 'drain');
+      keys += 1;
+      progress.update(() => `${formatCount(keys, 'key')} exported`);
+    }
+  } finally {
+    // Ending the stream also detaches it from standard output.
+    lines.end();
+    await once(output, 'end');
+  }
+  progress.end();
+  if (binaryKeyCount > 0 && !flags.quiet)
+    printError(
+      `export: ${formatCount(binaryKeyCount, 'key')} not in UTF-8: use "keyBase64", since most programs would misread "key"`,
+    );
+  return leasedCount;
+}
+
+/** Writes each key to a file. `read` adds to `decryptedKeys`. Resolves with the number of skipped keys. */
+async function writeFiles(
+  directory: string,
+  invocation: ExportInvocation,
+  read: EntryReader,
+  progress: ProgressReporter,
+  decryptedKeys: readonly string[],
+): Promise<number> {
+  const [prefixArg] = invocation.args;
+  const prefix = directoryPrefix(prefixArg ?? '/');
+  const { bytes, prune, quiet } = invocation.flags;
+  const values = new Map<string, string | Buffer>();
+  const findings: Finding[] = [];
+  let leasedCount = 0;
+  // Without a prefix all keys are exported, including those that do not begin with a slash.
+  for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
+    const value = entry.value ?? '';
+    if (entry.lease !== undefined) leasedCount += 1;
+    else values.set(pathOf(entry, prefix), bytes ? Buffer.from(decodeBinaryValue(value)) : value);
+    if (entry.lease === undefined) findings.push(...findingsOfKey(entry.key, value));
+    progress.update(() => `${formatCount(values.size, 'key')} read`);
+  }
+  progress.end();
+  const fileOf = (key: string) => join(directory, key.slice(prefix.length));
+  const newKeys = decryptedKeys.filter(key => !existsSync(fileOf(key)));
+  const counts = writeKeyDirectory(directory, values, prefix, prune === true);
+  findingPrinter('export')([
+    ...findings,
+    ...newKeys.flatMap(key => findReadableFile(fileOf(key), [key], directory)),
+  ]);
+  const parts = [`${formatCount(counts.written, 'file')} written`];
+  if (counts.unchanged > 0) parts.push(`${formatCount(counts.unchanged, 'file')} unchanged`);
+  if (counts.removed > 0) parts.push(`${formatCount(counts.removed, 'file')} removed`);
+  await printConfirmation(invocation, parts.join(', '));
+  const dataUrls = [...values.values()].filter(value => typeof value === 'string' && isDataUrl(value));
+  if (dataUrls.length > 0 && !quiet)
+    printError(
+      `export: ${formatCount(dataUrls.length, 'binary value')} written as ${dataUrls.length === 1 ? 'a data URL' : 'data URLs'} (--bytes writes the raw bytes)`,
+    );
+  if (counts.left > 0 && !quiet)
+    printError(
+      `export: ${formatCount(counts.left, 'file')} in ${quoteIfNeeded(directory)} with no key (--prune removes them)`,
+    );
+  return leasedCount;
+}
+
+function pathOf({ key }: StoredEntry, prefix: string): string {
+  if (key.startsWith(prefix)) return key.slice(prefix.length);
+  throw new UsageError(
+    `export: ${quoteIfNeeded(key)} does not begin with /: export such keys by themselves, with their prefix`,
+  );
+}

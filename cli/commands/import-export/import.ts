@@ -1,0 +1,462 @@
+import type { Client } from '../../../client/client.ts';
+import { ignoring } from '../../../client/errors.ts';
+import { Importer } from '../../../client/tooling/import.ts';
+import type { ImportPlan } from '../../../client/tooling/import-planner.ts';
+import type { ImportCounts, ImportWriter } from '../../../client/tooling/import-writer.ts';
+import type { TextChange } from '../../../src/document/outline-changes.ts';
+import { isBinaryKey, prefixesOverlap } from '../../../src/wire/binary-key.ts';
+import { RaftlineError } from '../../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import type { Violation } from '../../../src/wire/policy-ops.ts';
+import { KEPT_VALUE, loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
+import { identityOptionOf } from '../../options/identity.ts';
+import { containsName, keyPrefix } from '../../options/prefix.ts';
+import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
+import {
+  type Flags,
+  type Invocation,
+  MESSAGE_FLAG,
+  messageOf,
+  UsageError,
+} from '../../program/command-spec.ts';
+import { hasFeatureLevel } from '../../program/feature-level.ts';
+import { formatCount, print, printError, quoteIfNeeded } from '../../program/output.ts';
+import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
+import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
+import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
+import { formatMembers } from '../../review/diff-output.ts';
+import { describeOutlines, unchanged } from '../../review/outline-diff.ts';
+import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
+import { legacyShapeOfPrefix, rejectsEmptyValues, shapeOfPrefix } from '../../review/schemas.ts';
+import { loadMasking, MASK, type Masking, REVEAL_FLAG } from '../../review/sensitive.ts';
+import { findViolations, rejectViolations } from '../../review/violations.ts';
+import { FORMATS, type Format } from './input-layout.ts';
+import { type KeySource, openSource } from './key-sources.ts';
+import { keysToWrite, type SourceScan, scanSource } from './source-scan.ts';
+
+const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
+/** Outlines are ordinary keys, but only from this level on is every leader certain to know them. */
+const OUTLINE_AWARE_LEVEL = 10;
+
+const IMPORT_FLAGS = {
+  prefix: {
+    type: 'string',
+    value: 'PREFIX',
+    about: 'a prefix for each key (default for configuration files: /)',
+  },
+  format: {
+    type: 'string',
+    value: 'FORMAT',
+    about: `${FORMATS.join(', ')}; needed if the format cannot be detected`,
+  },
+  document: {
+    type: 'string',
+    value: 'N[,M…]',
+    about: 'the documents to read from a file that has several; later ones override earlier ones',
+  },
+  exact: {
+    type: 'boolean',
+    about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
+  },
+  'keep-order': { type: 'boolean', about: 'import exactly, and also keep the order of the names' },
+  'keep-secrets': {
+    type: 'boolean',
+    about: 'leave a stored secret alone if its value is blank, null or missing',
+  },
+  'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
+  bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
+  prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
+  compare: {
+    type: 'boolean',
+    about: 'print what would change, write nothing, and exit with 1 if anything differs',
+  },
+  'dry-run': {
+    type: 'boolean',
+    about: 'print what would change and the id of that diff, and write nothing',
+  },
+  'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
+  ...REVEAL_FLAG,
+  identity: {
+    type: 'string',
+    value: 'FILE',
+    about: 'the age identity to compare encrypted values, which are otherwise written again',
+  },
+  yes: { type: 'boolean', about: 'allow --prune for the whole store, as with the prefix /' },
+  'allow-empty': { type: 'boolean', about: 'accept an input of zero bytes' },
+  ...MESSAGE_FLAG,
+  ...PROGRESS_FLAG,
+  json: {
+    type: 'boolean',
+    about: 'print the key counts as JSON; with --compare or --dry-run, print a JSON object for each key',
+  },
+} satisfies Flags;
+
+type ImportInvocation = Invocation<typeof IMPORT_FLAGS>;
+
+export const importKeys = clientCommand({
+  name: 'import',
+  hasSession: true,
+  about: 'writes keys from a file, a directory or another store',
+  usage:
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--keep-order] [--keep-secrets] [--prune] [--compare | --dry-run] [--diff-id ID]',
+  details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
+etcdctl get -w json. The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply.
+
+In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
+the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value, and a setting
+that is null is skipped. JSON may have comments. If a YAML or Spring properties file has several documents, --document 2 reads the
+second, and --document 1,2 applies the second over the first. The value "${KEPT_VALUE}", which export --format prints for
+a secret, leaves its key as it is.
+
+With --exact, export --format prints the same document again, and schemas and settings see it too. The keys and values are the
+same, and each object also gets a key named .raftline-outline, which records types, nulls and names with slashes. Later imports
+into that prefix are exact as well. Without it, a note names the values that an export would change. A warning names any stored
+value that hides imported keys. --keep-order is --exact, and also records the order of the names, which export and render then follow.
+
+A warning names each stored secret that the import empties or removes, as a line such as 'password: ""' does. With --keep-secrets, a
+blank, null or missing value leaves such a secret alone. A secret is a value that a policy encrypts or marks as sensitive. In a
+list, a secret stays with the one item that has the same other members, or else the same name. A warning names each secret that has no
+such item, that a text in the file replaces, or that is created empty.
+
+In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
+as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
+
+The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written and the
+error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or in batches
+of ${LIMITS.operations} if they exceed about 1 MB. Keys that had a lease are skipped, because they would never expire. Empty input is an error,
+because the command feeding it may have failed; --allow-empty accepts it.
+
+PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. With --prune, keys under PREFIX
+that are not in the DIRECTORY or configuration file are removed, except those with a lease.
+
+--compare writes nothing. It prints a line for each key that would change, and exits with 1 if there is any. Each line has the state
+("missing", "different", "leased" if the value matches but the key has a lease, or "extra" with --prune), the key, its value in the
+cluster, and its value in the source.
+
+--dry-run prints the same lines, but exits with 0, and prints the id of the diff on standard error. With
+--diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
+
+  raftline import app.ndjson
+  raftline import config.yaml --prefix /app/ --exact
+  raftline import config/ --prefix /app/ --prune
+  raftline import config/ --prefix /app/ --prune --dry-run     what this would change
+  consul kv export app/ | raftline import --prefix /
+  etcdctl get --prefix / -w json | raftline import`,
+  flags: IMPORT_FLAGS,
+  arity: [0, 1],
+  async perform(invocation, { client }) {
+    const [from = '-'] = invocation.args;
+    const { flags } = invocation;
+    if (from === '-' && process.stdin.isTTY)
+      throw new UsageError('import: missing argument FILE or DIRECTORY, and standard input is a terminal');
+    if (flags.compare && (flags['dry-run'] || flags['diff-id'] !== undefined))
+      throw new UsageError('import: --compare cannot be combined with --dry-run or --diff-id');
+    checkDiffId('import', flags['diff-id']);
+    const importer = new Importer(client, identityOptionOf(invocation));
+    const isExact = flags.exact === true || flags['keep-order'] === true;
+    const source = await withNothingWrittenNote(
+      openSource(from, {
+        prefix: flags.prefix,
+        format: parseFormatFlag(invocation),
+        documents: parseDocumentFlag(invocation),
+        asBytes: flags.bytes === true,
+        async shapesOf(prefix) {
+          const policies = await policiesOf(client);
+          return {
+            shape: shapeOfPrefix(policies, prefix),
+            legacyShape: () => legacyShapeOfPrefix(policies, prefix),
+          };
+        },
+        isExact,
+        keepsOrder: flags['keep-order'] === true,
+        prunes: flags.prune === true,
+        hasEmptyStrings: flags['empty-strings'] === true,
+        readStored: (prefix, segments) => importer.readStored(prefix, segments, isExact),
+      }),
+    );
+    const progress = new ProgressReporter(flags.progress);
+    const run = { invocation, client, importer, source, isExact, progress, report: findingPrinter('import') };
+    try {
+      for (let isFirst = true; ; isFirst = false) {
+        const status = await attemptImport(run, isFirst);
+        if (status !== undefined) return status;
+        source.reparse?.();
+      }
+    } finally {
+      progress.end();
+      await source.close();
+    }
+  },
+});
+
+/** What the attempts of an import share. */
+interface ImportRun {
+  readonly invocation: ImportInvocation;
+  readonly client: Client;
+  readonly importer: Importer;
+  readonly source: KeySource;
+  readonly isExact: boolean;
+  readonly progress: ProgressReporter;
+  readonly report: FindingPrinter;
+}
+
+/** Resolves with the exit status, or with undefined if a concurrent change requires another attempt. */
+async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number | undefined> {
+  const { invocation, client, importer, source, progress } = run;
+  const { flags } = invocation;
+  const { plan, scan } = await planImport(run);
+  const printFindings = () => {
+    if (plan.findings.length > 0) progress.end();
+    run.report(plan.findings);
+  };
+  if (source.warnings.size > 0) progress.end();
+  if (isFirst)
+    for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
+  const policies = await policiesOf(client);
+  if (run.isExact) await checkSchemasReadOutlines(client, policies, keyPrefix(source.prefix ?? ''));
+  const keyViolations = await findViolations(client, policies, plan.results());
+  const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
+  printFindings();
+  if (violations.length > 0) return rejectViolations('import', violations);
+  if (isFirst && !flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
+  const writer = await plan.openWriter();
+  const approvedId = flags['diff-id'];
+  if (approvedId !== undefined && !(await hasDiffId(writer, approvedId))) {
+    progress.end();
+    return reportChangedDiff('import', invocation);
+  }
+  if (isDryRun(invocation)) {
+    progress.end();
+    return previewPlan(writer, invocation, client, scan.count).finally(printFindings);
+  }
+  const { counts } = writer.writes;
+  try {
+    if (!(await importer.apply(writer, messageOf(invocation)))) return undefined;
+  } catch (error) {
+    progress.end();
+    if (counts.imported + counts.removed > 0)
+      printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
+    throw error;
+  } finally {
+    // The findings of bulk data appear while it is written.
+    printFindings();
+  }
+  progress.end();
+  if (scan.leased > 0)
+    printNote(
+      invocation,
+      `import: ${formatCount(scan.leased, 'key')} skipped because of a lease in the source`,
+    );
+  if (flags.json) await print(JSON.stringify(counts));
+  else await printConfirmation(invocation, formatCounts(counts));
+  return 0;
+}
+
+/** Validates the source, and states its goal. */
+async function planImport({
+  invocation,
+  client,
+  importer,
+  source,
+  progress,
+}: ImportRun): Promise<{ readonly plan: ImportPlan; readonly scan: SourceScan }> {
+  const { flags } = invocation;
+  const prefix = prunedPrefix(source, invocation);
+  if (source.isZeroBytes && !flags['allow-empty'])
+    throw new UsageError(
+      `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
+    );
+  const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
+  await checkFeatureLevel(scan, client);
+  const missing = await importer.findMissing(scan.keptKeys);
+  if (missing !== undefined) rejectKeptValue(missing);
+  const isReviewed = flags['dry-run'] === true || flags['diff-id'] !== undefined;
+  const showsValues = isReviewed || flags.compare === true;
+  const describeProgress = ({ imported, unchanged }: ImportCounts) => {
+    const [done] = formatCount(imported + unchanged, 'key').split(' ');
+    return `${done} of ${formatCount(scan.count, 'key')} imported`;
+  };
+  const plan = await importer.plan({
+    prefix: source.prefix === undefined ? undefined : keyPrefix(source.prefix),
+    keys: () => keysToWrite(source, scan),
+    segments: source.segments ?? [],
+    maskedKeys: scan.keptKeys,
+    prune: prefix === undefined ? undefined : { sourceKeys: scan.keys, showsValues },
+    keepSecrets: flags['keep-secrets'] ? { parseJson: await loadJsonParser() } : undefined,
+    isReviewed,
+    onProgress: counts => isDryRun(invocation) || progress.update(() => describeProgress(counts)),
+  });
+  if (scan.isEmpty && prefix !== undefined && plan.prunesKeys)
+    throw new UsageError(
+      `import: ${quoteIfNeeded(source.name)} has no files or settings, and --prune would remove all keys below ${quoteIfNeeded(prefix)}`,
+    );
+  return { plan, scan };
+}
+
+function isDryRun({ flags }: ImportInvocation): boolean {
+  return flags.compare === true || flags['dry-run'] === true;
+}
+
+/** Warns if this cluster's revision is below etcd's, because a resumed etcd watch would silently miss events. */
+async function warnOfLowerRevision(
+  { etcdRev }: KeySource,
+  client: Client,
+  progress: ProgressReporter,
+): Promise<void> {
+  // An etcd cluster at revision 1 has never been written to.
+  if (etcdRev === undefined || etcdRev <= 1) return;
+  const { rev } = await client.ping();
+  if (rev >= etcdRev) return;
+  progress.end();
+  printError(
+    `import: etcd was at revision ${etcdRev}, and this cluster is at ${rev}, so etcd clients that resume a watch here will miss events. ` +
+      'Restart them, or import into a restored cluster: see "Replacing an etcd cluster" in docs/guides/etcd.md',
+  );
+}
+
+function parseFormatFlag({ flags: { format } }: ImportInvocation): Format | undefined {
+  if (format === undefined) return undefined;
+  const matched = FORMATS.find(name => name === format);
+  if (matched !== undefined) return matched;
+  throw new UsageError(`import: --format must be one of ${FORMATS.join(', ')}, not ${quoteIfNeeded(format)}`);
+}
+
+function parseDocumentFlag({ flags: { document } }: ImportInvocation): number[] | undefined {
+  if (document === undefined) return undefined;
+  if (/^[1-9]\d*(?:,[1-9]\d*)*$/.test(document)) return document.split(',').map(Number);
+  throw new UsageError(
+    `import: --document must be numbers starting at 1, such as 2 or 1,2, not ${quoteIfNeeded(document)}`,
+  );
+}
+
+/** The prefix below which other keys are removed; undefined without --prune. */
+function prunedPrefix({ prefix }: KeySource, { flags }: ImportInvocation): string | undefined {
+  if (!flags.prune) return undefined;
+  if (prefix === undefined) throw new UsageError('import: --prune needs a DIRECTORY or a configuration file');
+  if (containsName(prefix) || flags.yes || flags.compare || flags['dry-run']) return keyPrefix(prefix);
+  const message = `import: --prune would remove every other key under ${quoteIfNeeded(prefix)}, the whole store`;
+  throw new UsageError(`${message}: limit it with --prefix, such as /app/, or add --yes`);
+}
+
+async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
+  try {
+    return await work;
+  } catch (error) {
+    if (error instanceof UsageError) throw new UsageError(`${error.message}; nothing was written`);
+    if (!(error instanceof RaftlineError)) throw error;
+    throw new UsageError(`import: ${error.message}; nothing was written`);
+  }
+}
+
+/** Fails before the first write if the cluster would reject a later one. */
+async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): Promise<void> {
+  const needed = Math.max(FEATURE_LEVEL.largeValues, FEATURE_LEVEL.binaryKeys);
+  if (extendedKey === undefined || (await hasFeatureLevel(client, needed))) return;
+  const problem = isBinaryKey(extendedKey) ? 'is not UTF-8' : 'has a value of more than 1 MB';
+  throw new UsageError(
+    `import: ${quoteIfNeeded(extendedKey)} ${problem}, which requires feature level ${needed}; nothing was written`,
+  );
+}
+
+/** A leader of 0.6.0 would validate an outline as if it were a member. */
+async function checkSchemasReadOutlines(
+  client: Client,
+  policies: readonly ClusterPolicy[],
+  prefix: string,
+): Promise<void> {
+  const policy = policies.find(other => other.schema !== undefined && prefixesOverlap(other.prefix, prefix));
+  if (policy === undefined || (await hasFeatureLevel(client, OUTLINE_AWARE_LEVEL))) return;
+  throw new UsageError(
+    `import: --exact under the schema of ${quoteIfNeeded(policy.prefix)} requires raftline 0.7.0 on every node (feature level ${OUTLINE_AWARE_LEVEL}); nothing was written`,
+  );
+}
+
+function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
+  const parts = [`${formatCount(imported, 'key')} imported`];
+  if (unchanged) parts.push(`${formatCount(unchanged, 'key')} unchanged`);
+  if (removed) parts.push(`${formatCount(removed, 'key')} removed`);
+  return parts.join(', ');
+}
+
+/** The schema violations by nulls and empty objects that stop the import. The others are skipped with a note. */
+function rejectedMisfits(
+  misfits: readonly Violation[] = [],
+  policies: readonly ClusterPolicy[],
+  invocation: ImportInvocation,
+): Violation[] {
+  if (misfits.length === 0) return [];
+  const isRejected = rejectsEmptyValues(policies);
+  for (const { key } of misfits.filter(({ key }) => !isRejected(key)))
+    printNote(
+      invocation,
+      `import: ${quoteIfNeeded(key)} is left out: its schema does not allow an empty value`,
+    );
+  return misfits.filter(({ key }) => isRejected(key));
+}
+
+async function hasDiffId(plan: ImportWriter, id: string): Promise<boolean> {
+  if (!plan.isOneRevision) throw new UsageError(`import: ${NO_DIFF_ID}; nothing was written`);
+  return (await plan.diffId()) === id;
+}
+
+/** Prints what an import would change, for --compare or --dry-run, and resolves with the exit status. */
+async function previewPlan(
+  plan: ImportWriter,
+  invocation: ImportInvocation,
+  client: Client,
+  total: number,
+): Promise<number> {
+  const { compare, json, quiet } = invocation.flags;
+  const isMasked = await loadMasking(invocation, client);
+  // Scripts get outlines as the keys that they are. So does an import in batches, which may not fit in memory.
+  const showsMembers = process.stdout.isTTY && !json && !quiet && plan.isOneRevision;
+  const outlines = showsMembers ? await describeOutlinesOf(plan, client, isMasked) : undefined;
+  let count = 0;
+  for await (const { key, before, after } of plan.changes()) {
+    count += 1;
+    const members = outlines?.get(key);
+    if (members !== undefined) {
+      if (members.length > 0) await print(formatMembers(key, members).join('\n'));
+      continue;
+    }
+    const [now, value] = [before?.value ?? null, after?.value ?? null];
+    const state =
+      value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
+    const masked = isMasked(key, now, value);
+    const mask = (text: string | null) => (text !== null && masked ? MASK : text);
+    const fields = { key, now: mask(now), value: mask(value) };
+    const columns = Object.values(fields).map(text => (text === null ? '' : quoteIfNeeded(text)));
+    if (json) await print(JSON.stringify({ state, ...fields, ...(masked && { masked }) }));
+    else if (!quiet) await print([state, ...columns].join('\t'));
+  }
+  if (compare) {
+    if (count === 0) await printConfirmation(invocation, `${formatCount(total, 'key')} compared: equal`);
+    return count === 0 ? 0 : 1;
+  }
+  // A reviewer may have read-only access.
+  await plan.check().catch(ignoring('DENIED'));
+  await printConfirmation(
+    invocation,
+    `${formatCount(count, 'key')} would change (dry run: nothing was written)`,
+  );
+  const advice = plan.isOneRevision
+    ? `to apply only this diff, use --diff-id ${await plan.diffId()}`
+    : NO_DIFF_ID;
+  printNote(invocation, `import: ${advice}`);
+  return 0;
+}
+
+async function describeOutlinesOf(
+  plan: ImportWriter,
+  client: Client,
+  isMasked: Masking,
+): Promise<Map<string, string[]>> {
+  const changes = new Map<string, TextChange>();
+  for await (const { key, before, after } of plan.changes())
+    changes.set(key, { before: before?.value ?? null, after: after?.value ?? null });
+  return describeOutlines(changes, {
+    read: async key => unchanged((await client.get(key)).value),
+    isMasked: (key, { before, after }) => isMasked(key, before, after),
+  });
+}

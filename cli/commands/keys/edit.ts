@@ -1,0 +1,180 @@
+import type { Client } from '../../../client/client.ts';
+import { hasCode } from '../../../client/errors.ts';
+import { loadValue } from '../../../client/tooling/edit.ts';
+import { isArmoured } from '../../../src/config/secrets.ts';
+import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { decodeBinaryValue, encodeBinaryValue } from '../../../src/wire/binary-value.ts';
+import { planDocument } from '../../documents/document-edit.ts';
+import {
+  checkDocumentSize,
+  type DocumentFormat,
+  describeOmissions,
+  parseDocumentFormat,
+  readDocument,
+} from '../../documents/prefix-document.ts';
+import { KEPT_VALUE } from '../../formats/settings.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
+import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
+import {
+  type Flags,
+  type Invocation,
+  MESSAGE_FLAG,
+  messageOf,
+  UsageError,
+} from '../../program/command-spec.ts';
+import { printError, quoteIfNeeded } from '../../program/output.ts';
+import { findingPrinter } from '../../program/warnings.ts';
+import { summarise } from '../../review/diff-output.ts';
+import { REVEAL_FLAG } from '../../review/sensitive.ts';
+import { rejectViolations } from '../../review/violations.ts';
+import { editFile } from './editor.ts';
+
+const EDIT_FLAGS = {
+  bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
+  'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
+  format: {
+    type: 'string',
+    value: 'FORMAT',
+    about: 'edit all keys of PREFIX as one document, in yaml or json',
+  },
+  ...REVEAL_FLAG,
+  ...IDENTITY_FLAG,
+  ...MESSAGE_FLAG,
+} satisfies Flags;
+
+type EditInvocation = Invocation<typeof EDIT_FLAGS>;
+
+export const edit = clientCommand({
+  name: 'edit',
+  about: 'opens a key, or a prefix as one document, in an editor',
+  usage: 'edit KEY [--bytes] [--keep-lease] | edit PREFIX --format FORMAT [--reveal]',
+  details: `Opens the value in VISUAL or EDITOR (default: vi, or notepad on Windows), and writes it back when the editor exits. Nothing
+is written if the value is unchanged or the editor failed. If another client has modified the key in the meantime, nothing is
+written, the exit status is 1, and the error names a file that contains your edits.
+
+A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
+new value of a missing or an encrypted key is a single line. With --bytes, the editor gets the raw bytes of a binary value instead of its data URL, and
+the file is stored exactly as it was saved.
+
+Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
+your own unless you have all permissions.
+
+With --format yaml or json, the editor gets the document that export prints for PREFIX. Your changes, including removed settings, are
+validated and committed in one revision. If the text is invalid, or any key of the document has been modified in the meantime, nothing
+is written, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that
+text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
+
+With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.
+As a precaution, edit looks for secrets that would become plain text, as in a renamed member, and stops or warns. It cannot find
+every copy. A closed terminal removes that file, with your edits.
+
+  raftline edit /nginx/site.conf
+  raftline edit /app/ --format yaml -m 'move to the new database'`,
+  flags: EDIT_FLAGS,
+  arity: [1, 1],
+  perform(invocation, { client }) {
+    const format = parseDocumentFormat('edit', invocation.flags.format);
+    return format === undefined ? editKey(invocation, client) : editDocument(invocation, client, format);
+  },
+});
+
+async function editKey(invocation: EditInvocation, client: Client): Promise<number> {
+  const [key = ''] = invocation.args;
+  const { entry, text: original, review } = await loadValue(client, key, identityOptionOf(invocation));
+  const { value, mod, lease } = entry;
+  if (mod === 0 && key.endsWith('/'))
+    printNote(
+      invocation,
+      `edit: ${quoteIfNeeded(key)} is edited as one new key; to edit the keys with that prefix, add --format yaml`,
+    );
+  const isBinary = invocation.flags.bytes === true;
+  const initialBytes = Buffer.from(
+    isBinary ? decodeBinaryValue(original) : lacksFinalNewline(original) ? `${original}\n` : original,
+  );
+  const isDecrypted = original !== (value ?? '');
+  return editFile({ name: key, bytes: initialBytes, isDecrypted }, async (bytes, file) => {
+    const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
+    const isUnchanged = edited === original || bytes.equals(initialBytes);
+    const condition = mod === 0 ? { absent: true as const } : { mod };
+    const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
+    if (!isUnchanged) findingPrinter('edit')(review(edited));
+    try {
+      if (!isUnchanged)
+        await client.set(key, edited, {
+          if: condition,
+          ...(keepsLease && { lease }),
+          ...messageOf(invocation),
+        });
+    } catch (error) {
+      if (hasCode(error, 'LEASE_NOT_FOUND'))
+        printError('edit: the lease of the key has expired, or belongs to another user');
+      throw error;
+    }
+    if (!isUnchanged && lease !== undefined && !keepsLease)
+      printNote(
+        invocation,
+        `edit: ${quoteIfNeeded(key)} was detached from lease ${lease} and will not expire; --keep-lease prevents this`,
+      );
+    await printConfirmation(invocation, `${quoteIfNeeded(key)} is ${isUnchanged ? 'unchanged' : 'set'}`);
+    return 0;
+  });
+}
+
+async function editDocument(
+  invocation: EditInvocation,
+  client: Client,
+  format: DocumentFormat,
+): Promise<number> {
+  const { args, flags } = invocation;
+  for (const name of ['bytes', 'keep-lease'] as const)
+    if (flags[name]) throw new UsageError(`edit: --${name} and --format are mutually exclusive`);
+  const options = { format, reveal: flags.reveal === true, ...identityOptionOf(invocation) };
+  const document = await readDocument(client, args[0] ?? '', options);
+  checkDocumentSize(document.text);
+  for (const note of describeOmissions(document)) printNote(invocation, `edit: ${note}`);
+  const name = quoteIfNeeded(document.prefix);
+  const shown = {
+    name: `${document.prefix}document.${format}`,
+    bytes: Buffer.from(document.text),
+    isDecrypted: document.isDecrypted,
+  };
+  return editFile(shown, async (bytes, file) => {
+    const text = decodeTextFile(bytes, file);
+    const {
+      plan,
+      findings = [],
+      violations = [],
+      warnings = [],
+    } = text === document.text ? {} : await planDocument(client, document, text, options.identity);
+    for (const warning of warnings) printNote(invocation, `edit: ${warning}`);
+    findingPrinter('edit')(findings);
+    if (violations.length > 0) return rejectViolations('edit', violations);
+    if (plan === undefined || plan.differences.length === 0)
+      await printConfirmation(invocation, `${name} is unchanged`);
+    else {
+      const { rev } = await plan.apply(messageOf(invocation));
+      await printConfirmation(invocation, `${name}: ${summarise(plan.differences)} in revision ${rev}`);
+    }
+    return 0;
+  });
+}
+
+function lacksFinalNewline(value: string): boolean {
+  return value !== '' && !value.endsWith('\n');
+}
+
+/** Decodes the saved file, and undoes the changes that editors make automatically. */
+function editedText(bytes: Buffer, file: string, original: string): string {
+  // Drop a byte-order mark that the editor added, but keep one that was part of the value.
+  const bom = original.startsWith('\ufeff') && bytes.toString().startsWith('\ufeff') ? '\ufeff' : '';
+  const text = bom + restoreLineEndings(decodeTextFile(bytes, file), original);
+  // The final newline of ciphertext says nothing about the secret that replaces it.
+  const isNew = original === '' || isArmoured(original);
+  const isSingleLine = isNew && text.indexOf('\n') === text.length - 1;
+  return lacksFinalNewline(original) || isSingleLine ? text.replace(/\n$/, '') : text;
+}
+
+/** Many Windows editors write CRLF; restore the value's original line endings. */
+export function restoreLineEndings(text: string, original: string, platform = process.platform): string {
+  return platform !== 'win32' || original.includes('\r\n') ? text : text.replaceAll('\r\n', '\n');
+}

@@ -1,0 +1,502 @@
+import { isUtf8 } from 'node:buffer';
+import { fstatSync } from 'node:fs';
+import type { Client, ClientError, Fields } from '../../../client/client.ts';
+import type { Entry, PageReply, SetReply } from '../../../client/results.ts';
+import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../../client/tooling/secret-keys.ts';
+import { reviewSpelling } from '../../../client/tooling/spellings.ts';
+import { findingsOfKey } from '../../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { describeJsonFault } from '../../../src/text/json-fault.ts';
+import {
+  decodeBinaryValue,
+  encodeBinaryValue,
+  MAX_BINARY_VALUE_BYTES,
+} from '../../../src/wire/binary-value.ts';
+import { RaftlineError } from '../../../src/wire/errors.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { type LeaseId, parseLeaseId } from '../../../src/wire/fields.ts';
+import { isObject, parseJson } from '../../../src/wire/json.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { escapeInvisible } from '../../../src/wire/text.ts';
+import { standardOutputCheck } from '../../files/readable-file.ts';
+import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
+import { containsName, directoryPrefix } from '../../options/prefix.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  pagesOf,
+  printConfirmation,
+  reportNoResult,
+  sendRequest,
+} from '../../program/command-context.ts';
+import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../../program/command-spec.ts';
+import { hasFeatureLevel } from '../../program/feature-level.ts';
+import {
+  colourise,
+  formatCount,
+  print,
+  printError,
+  printTable,
+  quoteIfNeeded,
+  write,
+} from '../../program/output.ts';
+import { readStdin } from '../../program/stdin.ts';
+import { findingPrinter } from '../../program/warnings.ts';
+import { strippedQuotesHint } from '../../program/windows.ts';
+import { isInteractive, promptYesNo } from '../../review/confirm.ts';
+
+const MAX_UNCONFIRMED_REMOVALS = 10;
+
+const STALE_FLAG = {
+  type: 'boolean',
+  about: 'read local state, which works without a leader but may be stale',
+} as const;
+
+function readMode(isStale: boolean | undefined): string | undefined {
+  return isStale ? 'stale' : undefined;
+}
+
+export const get = clientCommand({
+  name: 'get',
+  about: 'prints the value of a key',
+  usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale] [--identity FILE]',
+  details: `Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default prints that
+VALUE and exits with 0. An unreachable cluster is an error even with --default.
+
+With --rev, prints the value at that revision, unless it has been compacted (see history). With --stale, the node reads its
+local state, which works without a leader but may be out of date.
+
+A binary value is printed as a data URL. --bytes writes the original bytes that were stored with set --bytes.
+
+  raftline get /app/db
+  raftline get /app/db --json        with its revisions
+  port=$(raftline get /app/port --default 80) || exit
+  raftline get /app/cert --raw > cert.pem
+  raftline get /app/keystore --bytes > keystore.p12`,
+  flags: {
+    raw: { type: 'boolean', about: 'print no newline after the value' },
+    bytes: { type: 'boolean', about: 'write a binary value as raw bytes' },
+    default: { type: 'string', value: 'VALUE', about: 'the value to print if the key does not exist' },
+    rev: { type: 'integer', value: 'REV', about: 'read at this revision', min: 1 },
+    stale: STALE_FLAG,
+    ...IDENTITY_FLAG,
+  },
+  arity: [1, 1],
+  async perform(invocation, context) {
+    const [key = ''] = invocation.args;
+    const { raw, bytes, rev, stale, json, default: fallback } = invocation.flags;
+    const { client, signal } = context;
+    if (stale && rev !== undefined) throw new UsageError('get: --rev and --stale are mutually exclusive');
+    if (json && fallback !== undefined)
+      throw new UsageError('get: --json and --default are mutually exclusive');
+    const { identity } = identityOptionOf(invocation);
+    const printsReply = context.isJson && rev === undefined && identity === undefined;
+    const stored: Entry = await (rev !== undefined
+      ? client.getAt(key, rev, signal && { signal })
+      : sendRequest({ ...context, isJson: printsReply }, 'get', { key, read: readMode(stale) }));
+    const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
+    if (entry.value !== stored.value) findingPrinter('get')(standardOutputCheck()([key]));
+    if (json && !printsReply) await print(JSON.stringify(entry));
+    const value = entry.value ?? fallback;
+    if (value === undefined) {
+      const notFoundMessage =
+        rev !== undefined
+          ? `there was no such key at revision ${rev}`
+          : `there is no such key${stale ? '' : await similarKeysHint(key, invocation, client)}`;
+      return reportNoResult(invocation, `get ${quoteIfNeeded(key)} at ${client.address}: ${notFoundMessage}`);
+    }
+    if (json) return 0;
+    if (identity === undefined && !invocation.flags.quiet)
+      findingPrinter('get')(findingsOfKey(key, entry.value));
+    if (bytes) await write(decodeBinaryValue(value));
+    else await (raw ? write(value) : print(value));
+    return 0;
+  },
+});
+
+/**
+ * A hint for a missing key: users often omit the leading slash or name a directory. Empty if there is no similar key
+ * that the user may read.
+ */
+async function similarKeysHint(key: string, { flags }: Invocation, client: Client): Promise<string> {
+  if (flags.quiet) return '';
+  const [curlyQuote] = /^[“”„‘’]|[“”„‘’]$/.exec(key) ?? [];
+  if (curlyQuote !== undefined) return `; ${curlyQuote} is treated as part of the key: use plain quotes (")`;
+  const keyWithToggledSlash = toggleLeadingSlash(key);
+  const directory = directoryPrefix(key);
+  try {
+    if (keyWithToggledSlash !== '' && (await client.get(keyWithToggledSlash)).value !== null)
+      return `, but there is ${quoteIfNeeded(keyWithToggledSlash)}`;
+  } catch (error) {
+    if (!(error instanceof RaftlineError)) throw error;
+  }
+  return (await hasKeys(directory, client)) ? `, but there are keys below ${quoteIfNeeded(directory)}` : '';
+}
+
+/** Consul keys have no leading slash; most others do. */
+function toggleLeadingSlash(name: string): string {
+  return name.startsWith('/') ? name.slice(1) : `/${name}`;
+}
+
+export const set = clientCommand({
+  name: 'set',
+  about: 'writes a key',
+  usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS]',
+  details: `Writes the key and prints its new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
+nothing is written and the exit status is 1. An empty pipe never overwrites a value, because the command feeding it may have
+failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes.
+
+With --if-changed, nothing is written if the key already has this VALUE, so there is no new revision and no watch event. This
+suits scripts that run repeatedly.
+
+With --ttl, the key expires after that time unless it is set again.
+
+  raftline set /app/db postgres
+  raftline set /app/db mysql --if-mod 1
+  raftline set /app/pageSize 50 -m "raise page size"
+  raftline set /app/owner me --if-absent
+  raftline set /app/cert - --if-changed < cert.pem
+  raftline set /app/keystore - --bytes < keystore.p12`,
+  flags: {
+    'if-changed': { type: 'boolean', about: 'write only if the value differs' },
+    'if-mod': {
+      type: 'integer',
+      value: 'N',
+      about: 'write only if the mod revision is N (0: the key is absent)',
+    },
+    'if-absent': { type: 'boolean', about: 'write only if the key does not exist' },
+    bytes: { type: 'boolean', about: 'read binary data from standard input' },
+    ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
+    lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
+    identity: {
+      type: 'string',
+      value: 'FILE',
+      about: 'with --if-changed: the age identity to compare an encrypted value',
+    },
+    ...MESSAGE_FLAG,
+  },
+  arity: [1, 2],
+  async perform(invocation, context) {
+    const [key = '', arg] = invocation.args;
+    const { 'if-mod': mod, 'if-absent': absent, 'if-changed': ifChanged, ttl, json } = invocation.flags;
+    const lease = parseLeaseFlag(invocation.flags.lease);
+    if ([mod !== undefined, absent, ifChanged].filter(Boolean).length > 1)
+      throw new UsageError('set: --if-changed, --if-mod and --if-absent are mutually exclusive');
+    if (ttl !== undefined && lease !== undefined)
+      throw new UsageError('set: --ttl and --lease are mutually exclusive');
+    const value = await resolveValueArg(arg, key, invocation.flags.bytes === true, context);
+    if (strippedQuotesHint(value) !== '')
+      printError(`set: the value is ${quoteIfNeeded(value)}${strippedQuotesHint(value)}`);
+    if (ifChanged) {
+      // An extra read is cheaper than a redundant write.
+      const entry = await context.client.get(key);
+      const isSame =
+        entry.value === value ||
+        (await isEncryptedFormOf(
+          context.client,
+          { key, stored: entry.value ?? '', value },
+          identityOptionOf(invocation),
+        ));
+      // Skip the write only if the lease is the same too, because a different lease changes when the key expires.
+      if (isSame && entry.lease === lease && ttl === undefined) {
+        if (json) await print(JSON.stringify(entry));
+        await printConfirmation(invocation, `${quoteIfNeeded(key)} has this value already`);
+        return 0;
+      }
+    }
+    const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
+    const write = (expiry: Fields) =>
+      sendRequest(context, 'set', {
+        key,
+        value,
+        if: condition,
+        ...expiry,
+        ...messageOf(invocation),
+      });
+    const replaced = mayHoldCiphertext(value)
+      ? await context.client.get(key).catch(() => undefined)
+      : undefined;
+    const written = await (ttl !== undefined ? writeWithTtl(context.client, ttl, write) : write({ lease }));
+    const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
+    await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
+    findingPrinter('set')(await reviewRequest(context.client, 'set', { key, value }, replaced?.value));
+    findingPrinter('set')(await reviewSpelling(context.client, key));
+    return 0;
+  },
+});
+
+/** Like `client.set` with a `ttl`, but `write` sends the request, so that `--json` can print its reply. */
+async function writeWithTtl(
+  client: Client,
+  ttl: number,
+  write: (expiry: Fields) => Promise<SetReply>,
+): Promise<SetReply> {
+  if (await hasFeatureLevel(client, FEATURE_LEVEL.implicitLeases)) return write({ ttl });
+  const { lease } = await client.grant(ttl);
+  try {
+    return await write({ lease });
+  } catch (error) {
+    // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
+    if ((error as ClientError).definite) await client.revoke(lease).catch(() => {});
+    throw error;
+  }
+}
+
+async function resolveValueArg(
+  arg: string | undefined,
+  key: string,
+  isBinary: boolean,
+  context: CommandContext,
+): Promise<string> {
+  if (arg === undefined)
+    throw new UsageError(
+      'set: missing argument VALUE. Usage: set KEY VALUE, or set KEY - to read it from standard input',
+    );
+  if (arg !== '-' && isBinary)
+    throw new UsageError('set: --bytes requires standard input: set KEY - --bytes < FILE');
+  if (arg !== '-') return arg;
+  if (context.isPrompt)
+    throw new UsageError(
+      'set: cannot read a value from standard input at the prompt; pass it as an argument',
+    );
+  const bytes = await readStdin('set', LIMITS.value);
+  // Keep every byte, including a byte-order mark, so that `get --raw` returns the same file.
+  if (!isBinary && !isUtf8(bytes))
+    throw new UsageError('set: standard input is not UTF-8; for binary data, add --bytes');
+  const value = isBinary ? encodeBinaryValue(bytes) : bytes.toString();
+  if (value.length > LIMITS.value)
+    throw new UsageError(
+      `set: standard input has ${bytes.length} bytes, but the limit for a binary value is ${MAX_BINARY_VALUE_BYTES}`,
+    );
+  // An empty pipe may come from a failed command, and must not overwrite a value. An empty file is deliberate.
+  if (bytes.length > 0 || !isPipe(STDIN_FD) || !(await context.client.get(key)).value) return value;
+  throw new UsageError(
+    'set: standard input is empty, and nothing was written; to store an empty value, use set KEY ""',
+  );
+}
+
+const STDIN_FD = 0;
+
+function isPipe(descriptor: number): boolean {
+  // `isFIFO` of Node.js is always false on Windows, although the mode bits are right.
+  const type = fstatSync(descriptor).mode & 0o170000;
+  return type === 0o010000 || type === 0o140000;
+}
+
+export const add = clientCommand({
+  name: 'add',
+  about: 'atomically increments the number in a key',
+  usage: 'add KEY [BY] [--ttl SECONDS | --window SECONDS]',
+  details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0. Concurrent increments are never
+lost.
+
+With --ttl, a newly created key expires after that time, which restarts the count. An existing key keeps its expiry,
+or stays without one. --window also makes an existing key expire, which is what a rate limiter needs.
+
+  raftline add /visits
+  raftline add /stock -3
+  raftline add /limits/ann --window 60     counts requests per minute`,
+  flags: {
+    ttl: { type: 'seconds', about: 'expire a new key after this time', min: 1 },
+    window: {
+      type: 'seconds',
+      about: 'expire the key after this time, unless it has an expiry already',
+      min: 1,
+    },
+    ...MESSAGE_FLAG,
+  },
+  arity: [1, 2],
+  async perform(invocation, context) {
+    const [key = '', arg = '1'] = invocation.args;
+    const delta = /^[+-]?\d+$/.test(arg) ? Number(arg) : Number.NaN;
+    if (!Number.isSafeInteger(delta))
+      throw new UsageError(`add: BY must be an integer within ±(2^53-1), not ${quoteIfNeeded(arg)}`);
+    const { ttl, window } = invocation.flags;
+    const { value } = await sendRequest(context, 'add', {
+      key,
+      by: delta,
+      ttl,
+      window,
+      ...messageOf(invocation),
+    });
+    if (!invocation.flags.json) await print(String(value));
+    return 0;
+  },
+});
+
+export const remove = clientCommand({
+  name: 'remove',
+  about: 'removes a key, or all keys with a prefix',
+  usage: 'remove KEY [--prefix [--yes]]',
+  details: `Exits with 1 when there was nothing to remove.
+
+With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not asked, but a prefix
+such as "" or "/" requires --yes, because it may come from an unset variable.
+
+  raftline remove /app/db
+  raftline remove /app/ --prefix     everything that begins with /app/`,
+  flags: {
+    prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
+    yes: { type: 'boolean', about: 'do not ask for confirmation' },
+    ...MESSAGE_FLAG,
+  },
+  arity: [1, 1],
+  async perform(invocation, context) {
+    const [key = ''] = invocation.args;
+    const { prefix, yes } = invocation.flags;
+    if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
+      return reportNoResult(invocation, 'remove: nothing was removed');
+    const reply = await sendRequest(context, 'remove', {
+      ...(prefix ? { prefix: key } : { key }),
+      ...messageOf(invocation),
+    });
+    if (reply.removed === 0) {
+      const { client } = context;
+      const reason = prefix
+        ? `no key begins with ${quoteIfNeeded(key)}`
+        : `there is no such key${await similarKeysHint(key, invocation, client)}`;
+      return reportNoResult(invocation, `remove ${quoteIfNeeded(key)} at ${client.address}: ${reason}`);
+    }
+    const subject = prefix ? formatCount(reply.removed, 'key') : `${quoteIfNeeded(key)} is`;
+    await printConfirmation(invocation, `${subject} removed`);
+    return 0;
+  },
+});
+
+/** Asks for confirmation at a terminal. A script needs `--yes` if the prefix is empty or only slashes. */
+async function confirmPrefixRemoval(
+  prefix: string,
+  { client, signal, isPrompt }: CommandContext,
+): Promise<boolean> {
+  const prefixHasName = containsName(prefix);
+  const isAtTerminal = isInteractive();
+  if (prefixHasName && !isAtTerminal) return true;
+  let keys = 0;
+  for await (const _ of client.list(prefix, { limit: LIMITS.list, ...(signal && { signal }) })) keys += 1;
+  if (keys === 0 || (prefixHasName && keys <= MAX_UNCONFIRMED_REMOVALS)) return true;
+  const message = `${formatCount(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoteIfNeeded(prefix)}`;
+  if (isAtTerminal && !isPrompt)
+    return promptYesNo(`${message}. Remove ${keys === 1 ? 'it' : 'them all'}? [y/N] `);
+  const warning = prefixHasName ? '' : ' (is a shell variable unset?)';
+  throw new UsageError(`remove: ${message}${warning}. Nothing was removed; add --yes to remove them`);
+}
+
+export const list = clientCommand({
+  name: 'list',
+  about: 'lists keys in order',
+  usage: 'list [PREFIX] [--depth N] [--values] [--stale]',
+  details: `Prints one key per line, and with --values a tab and the value. A key or value is printed as a JSON string if it is empty,
+contains control characters such as a newline, starts or ends with a space, or starts with a quote; everything else is printed
+verbatim. With --depth, deeper keys are collapsed into their directory, which ends in /. With --json, prints one line per page.
+
+  raftline list
+  raftline list /app/ --values
+  raftline list / --depth 1          the top of the tree`,
+  flags: {
+    depth: { type: 'integer', value: 'N', about: 'show only N levels below the prefix', min: 1 },
+    values: { type: 'boolean', about: 'show values too' },
+    stale: STALE_FLAG,
+  },
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [prefix = ''] = invocation.args;
+    const { depth, values, stale, json } = invocation.flags;
+    const fields = { depth, values, read: readMode(stale) };
+    let isEmpty = true;
+    for await (const page of pagesOf(context, 'list', 'after', { prefix, ...fields })) {
+      if (!json) await printPage(page);
+      isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
+    }
+    const fallback = toggleLeadingSlash(prefix);
+    const needsHint = isEmpty && containsName(prefix) && !stale && !invocation.flags.quiet;
+    if (needsHint && (await hasKeys(fallback, context.client)))
+      printError(
+        `list ${quoteIfNeeded(prefix)}: no key begins with it, but some begin with ${quoteIfNeeded(fallback)}`,
+      );
+    return 0;
+  },
+});
+
+/** Whether any key has this prefix. Returns false if the user may not read it. */
+async function hasKeys(prefix: string, client: Client): Promise<boolean> {
+  try {
+    for await (const _ of client.list(prefix, { depth: 1, limit: 1 })) return true;
+  } catch (error) {
+    if (!(error instanceof RaftlineError)) throw error;
+  }
+  return false;
+}
+
+async function printPage({ entries, keys = [] }: PageReply): Promise<void> {
+  const formatKey = (key: string) =>
+    key.endsWith('/') ? colourise('directory', quoteIfNeeded(key)) : quoteIfNeeded(key);
+  if (entries === undefined) {
+    if (keys.length > 0) await print(keys.map(formatKey).join('\n'));
+    return;
+  }
+  const rows = entries.map(({ key, value }) =>
+    value === null ? [quoteIfNeeded(key)] : [quoteIfNeeded(key), quoteIfNeeded(value)],
+  );
+  await printTable(['KEY', 'VALUE'], rows);
+}
+
+export const txn = clientCommand({
+  name: 'txn',
+  about: 'runs several operations atomically',
+  usage: 'txn [JSON]',
+  details: `Takes a transaction as an argument, or reads it from standard input. If all "if" conditions hold, the "then" operations run
+in one revision; otherwise the "else" operations do. Prints each result as a line of JSON. Exits with 1 if a condition failed.
+
+  raftline txn <<'END'
+  { "if": {"key":"/stock","value":"1"},
+    "then": [{"op":"set","key":"/stock","value":"0"}, {"op":"set","key":"/orders/17","value":"me"}],
+    "else": [{"op":"get","key":"/stock"}] }
+  END`,
+  flags: MESSAGE_FLAG,
+  arity: [0, 1],
+  async perform(invocation, context) {
+    const [jsonArg] = invocation.args;
+    const arg = jsonArg === '-' ? undefined : jsonArg;
+    if (arg === undefined && context.isPrompt) {
+      throw new UsageError(
+        `txn: at the prompt, pass the transaction as a quoted argument: txn '{"then":[…]}'`,
+      );
+    }
+    const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
+    const reply = await sendRequest(context, 'txn', { ...fields, ...messageOf(invocation) });
+    if (!invocation.flags.json) {
+      for (const result of reply.results) await print(JSON.stringify(result));
+      const outcome = fields.else === undefined ? ', and nothing was done' : '; "else" was done';
+      if (!reply.succeeded)
+        printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
+    }
+    const executed = { ...fields, [reply.succeeded ? 'else' : 'then']: undefined };
+    findingPrinter('txn')(await reviewRequest(context.client, 'txn', executed));
+    return reply.succeeded ? 0 : 1;
+  },
+});
+
+function parseTxn(text: string): Readonly<Record<string, unknown>> {
+  const input = parseJson(text);
+  if (input === undefined)
+    throw new UsageError(`txn: invalid JSON${describeJsonFault(text)}${strippedQuotesHint(text)}`);
+  if (!isObject(input)) {
+    throw new UsageError('txn: a transaction must be an object with "then", and optionally "if" and "else"');
+  }
+  const { op = 'txn', ...fields } = input as Record<string, unknown>;
+  if (op !== 'txn')
+    throw new UsageError(
+      `txn: expected a transaction, not the operation ${JSON.stringify(op)}: wrap it as {"then":[{"op":…}]}`,
+    );
+  return fields;
+}
+
+function parseLeaseFlag(lease: string | undefined): LeaseId | undefined {
+  if (lease === undefined) return undefined;
+  const id = parseLeaseId(lease.replace(/^\+?0*(?=\d)/, ''));
+  if (id !== undefined) return id;
+  throw new UsageError(
+    `set: --lease must be a non-zero 64-bit integer, not ${JSON.stringify(escapeInvisible(lease))}`,
+  );
+}

@@ -1,0 +1,341 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { Client } from '../../../client/client.ts';
+import type { Policy, PolicyChange } from '../../../client/config/policies.ts';
+import { reviewRecipients } from '../../../src/config/secrets.ts';
+import { readSmallFile } from '../../../src/files/small-file.ts';
+import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { checkSchemaText } from '../../../src/schema/schema-text.ts';
+import { runToCompletion } from '../../../src/state/work.ts';
+import { describeJsonFault } from '../../../src/text/json-fault.ts';
+import { parseJson } from '../../../src/wire/json.ts';
+import { MAX_KEPT_VERSIONS } from '../../../src/wire/limits.ts';
+import type { Violation } from '../../../src/wire/policy-ops.ts';
+import { recipientProblem } from '../../../src/wire/recipients.ts';
+import { quoteForShell } from '../../../src/wire/shell.ts';
+import { endsWithName } from '../../../src/wire/text.ts';
+import { parsePatterns } from '../../options/patterns.ts';
+import { containsName, keyPrefix } from '../../options/prefix.ts';
+import { readInput } from '../../program/arguments.ts';
+import {
+  commandGroup,
+  pagesOf,
+  printConfirmation,
+  printNote,
+  sendRequest,
+} from '../../program/command-context.ts';
+import { type Flags, type Invocation, namesOf, UsageError } from '../../program/command-spec.ts';
+import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
+import { findingPrinter } from '../../program/warnings.ts';
+import { describeDiscarded, describeUnmasked } from '../../review/lost-protection.ts';
+import { policiesOf } from '../../review/policies.ts';
+import { printViolations } from '../../review/violations.ts';
+
+const SETTING_FLAGS = {
+  'keep-versions': {
+    type: 'string',
+    value: 'N',
+    about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}); the word none removes the setting`,
+  },
+  'keep-leased': {
+    type: 'boolean',
+    about: 'also keep versions of keys with a lease, such as --ttl keys and locks',
+  },
+  'skip-leased': { type: 'boolean', about: 'undo --keep-leased, also that of an enclosing prefix' },
+  schema: {
+    type: 'string',
+    value: 'FILE',
+    about: 'reject values that violate this JSON Schema; the word none removes the schema',
+  },
+  partial: {
+    type: 'boolean',
+    about: 'PREFIX is a layer: its schema does not require the keys that it lacks',
+  },
+  complete: { type: 'boolean', about: 'undo --partial' },
+  sensitive: {
+    type: 'string',
+    value: 'GLOB[,GLOB…]',
+    isRepeatable: true,
+    about:
+      'mask the values of the keys that match these globs, relative to PREFIX; the word none clears the list',
+  },
+  encrypt: {
+    type: 'string',
+    value: 'GLOB[,GLOB…]',
+    isRepeatable: true,
+    about: 'reject plain text at the keys that match these globs; the word none clears the list',
+  },
+  recipient: {
+    type: 'string',
+    value: 'KEY[,KEY…]',
+    isRepeatable: true,
+    about: 'the age public keys (age1…) for which values are encrypted; the word none clears the list',
+  },
+  pinned: {
+    type: 'string',
+    value: 'GLOB[,GLOB…]',
+    isRepeatable: true,
+    about: 'promote never overwrites the keys that match these globs; the word none clears the list',
+  },
+} satisfies Flags;
+
+type SettingFlag = keyof typeof SETTING_FLAGS;
+
+const PURGE_NOTE =
+  'policy purge: this does not erase the values. The current ones stay, and the recent history shows old ones, also in new backups, until later writes or a "compact" request displace them. Earlier backups and the files of the nodes may keep them, so replace a secret that has leaked';
+
+const PLAIN_TEXT_NOTE =
+  'policy set: the old values remain in the history and the kept versions, in the log and snapshots of every node, and in backups and cache files. Encrypting does not erase them, so replace these secrets';
+
+export const policy = commandGroup(
+  {
+    name: 'policy',
+    about: 'sets, removes or lists the policies of prefixes',
+    usage:
+      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
+removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
+says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
+
+Kept versions are not subject to the limits of the history, and count toward memory and quotas even after their key is removed.
+"policy purge" discards them for a key and all keys under it. Lowering or removing --keep-versions discards the excess at once.
+None of this erases a value from the recent history, or from backups.
+
+The schema is a JSON Schema of draft 4 to 2020-12 for the document that the keys below PREFIX form. A write must meet the schemas of
+all policies above its key. Stored keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
+A layer that holds only a few overrides needs --partial. The schema of its policy then checks the keys that it has, and does not
+ask for others. A JSON object in one key must still be complete, because it replaces that of earlier layers.
+
+--sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs also match the members
+of a JSON object, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
+
+--encrypt takes the same globs, and needs a --recipient. Clients then encrypt these keys and members before they send them, and nodes
+reject plain text. Keys that are still plain are reported and left unchanged. --encrypt, --recipient and --pinned each replace their list.
+
+  raftline policy set /production/ --keep-versions 50
+  raftline policy set /production/ --schema schema.json
+  raftline policy set /canary/ --schema schema.json --partial
+  raftline policy set /production/ --sensitive 'db/password,tls/*'
+  raftline policy set /production/ --encrypt '*password,*PASSWORD' --recipient age1…
+  raftline policy list
+  raftline policy purge /production/old/`,
+    flags: { ...SETTING_FLAGS, yes: { type: 'boolean', about: 'allow policy purge for the whole store' } },
+    arity: [1, 2],
+  },
+  {
+    async set(invocation, { client }) {
+      const change = parseSettings(invocation);
+      const prefix = await resolvePrefix(invocation, client);
+      const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
+      if (invocation.flags.json) await print(JSON.stringify(reply));
+      await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);
+      if (change.partial && !(await client.policies()).some(own => own.prefix === prefix && own.schema))
+        printNote(
+          invocation,
+          'policy set: --partial has no effect until this policy has a --schema of its own',
+        );
+      if (invocation.flags.json) return 0;
+      const { violations = [] } = reply;
+      reportInvalidKeys(violations.filter(({ rule }) => rule !== 'encrypt'));
+      reportPlainKeys(
+        prefix,
+        violations.filter(({ rule }) => rule === 'encrypt'),
+      );
+      return 0;
+    },
+    async remove(invocation, context) {
+      rejectSettings(invocation);
+      const prefix = await resolvePrefix(invocation, context.client);
+      await notingLosses(invocation, context.client, prefix, () =>
+        sendRequest(context, 'remove-policy', { prefix }),
+      );
+      await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is removed`);
+      return 0;
+    },
+    async purge(invocation, context) {
+      rejectSettings(invocation);
+      const [, name] = invocation.args;
+      if (name === undefined) throw new UsageError('policy purge: missing argument KEY or PREFIX');
+      if (!containsName(name) && !invocation.flags.yes)
+        throw new UsageError(
+          `policy purge: add --yes to purge ${quoteIfNeeded(name)} (is a shell variable unset?)`,
+        );
+      const purgeTarget = async (target: { key: string } | { prefix: string }) =>
+        (await sendRequest(context, 'purge', target)).purged;
+      let purged = await purgeTarget({ prefix: keyPrefix(name) });
+      if (endsWithName(name)) purged += await purgeTarget({ key: name });
+      await printConfirmation(invocation, `${formatCount(purged, 'kept version')} discarded`);
+      printNote(invocation, PURGE_NOTE);
+      return 0;
+    },
+    async list(invocation, context) {
+      rejectSettings(invocation);
+      const [, prefix] = invocation.args;
+      for await (const { policies } of pagesOf(context, 'policies', 'after', { prefix })) {
+        const rows = policies.map(({ prefix, keepVersions, keepLeased, sensitive, schema, partial }) => [
+          quoteIfNeeded(prefix),
+          [keepVersions, keepLeased && 'leased'].filter(Boolean).join(','),
+          sensitive?.map(glob => quoteIfNeeded(glob)).join(',') ?? '',
+          schema === undefined ? '' : partial ? 'partial' : 'yes',
+        ]);
+        if (invocation.flags.json) continue;
+        await printTable(['PREFIX', 'KEEP VERSIONS', 'SENSITIVE', 'SCHEMA'], rows);
+        // Scripts rely on the columns of the table, so these settings are notes.
+        for (const note of policies.flatMap(describeEncryption))
+          printNote(invocation, `policy list: ${note}`);
+      }
+      return 0;
+    },
+  },
+);
+
+function reportInvalidKeys(violations: readonly Violation[]): void {
+  if (violations.length === 0) return;
+  printViolations('policy set', violations);
+  printError(
+    `policy set: the schema rejects the current value of ${formatCount(violations.length, 'key')}, which stays until you write or remove it`,
+  );
+}
+
+function reportPlainKeys(prefix: string, violations: readonly Violation[]): void {
+  if (violations.length === 0) return;
+  for (const { key } of violations) printError(`policy set: ${quoteIfNeeded(key)} is still plain text`);
+  printError(
+    `policy set: to encrypt ${formatCount(violations.length, 'key')}, run raftline secrets rotate ${quoteForShell(prefix)}`,
+  );
+  printError(PLAIN_TEXT_NOTE);
+}
+
+function describeEncryption({ prefix, encrypt, recipients, pinned }: Policy): string[] {
+  return Object.entries({ encrypt, recipient: recipients, pinned }).flatMap(([flag, list]) =>
+    list === undefined
+      ? []
+      : [`${quoteIfNeeded(prefix)} has --${flag} ${list.map(item => quoteIfNeeded(item)).join(',')}`],
+  );
+}
+
+/** `--encrypt` and `--pinned` replace their whole list, so a typo can leave a secret unprotected. */
+function describeRemovedGlobs(prefix: string, before: readonly Policy[], after: readonly Policy[]): string[] {
+  const [old, current] = [before, after].map(policies => policies.find(policy => policy.prefix === prefix));
+  return (
+    [
+      ['encrypt', 'encrypts'],
+      ['pinned', 'pins'],
+    ] as const
+  ).flatMap(([setting, verb]) => {
+    const removed = old?.[setting]?.filter(glob => !current?.[setting]?.includes(glob)) ?? [];
+    return removed.length === 0
+      ? []
+      : [`the policy no longer ${verb} ${removed.map(glob => JSON.stringify(glob)).join(', ')}`];
+  });
+}
+
+/** Changes the policy of a prefix, and says if that has discarded versions, or removed globs or recipients. */
+async function notingLosses<Reply>(
+  invocation: Invocation,
+  client: Client,
+  prefix: string,
+  change: () => Promise<Reply>,
+): Promise<Reply> {
+  const before = await policiesOf(client);
+  const reply = await change();
+  const after = await policiesOf(client);
+  for (const loss of [
+    describeDiscarded(prefix, before, after),
+    describeUnmasked(prefix, before, after),
+    ...describeRemovedGlobs(prefix, before, after),
+  ])
+    if (loss !== undefined) printNote(invocation, `policy ${invocation.args[0]}: ${loss}`);
+  const [old, current] = [before, after].map(policies => policies.find(policy => policy.prefix === prefix));
+  if (!isDeepStrictEqual(old?.recipients, current?.recipients))
+    findingPrinter(`policy ${invocation.args[0]}`)(reviewRecipients(prefix, before, after));
+  return reply;
+}
+
+/** `/app` means `/app/`, unless a client has created a policy for exactly `/app`. */
+async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client: Client): Promise<string> {
+  if (prefix === undefined) throw new UsageError(`policy ${subcommand}: missing argument PREFIX`);
+  if (keyPrefix(prefix) === prefix) return prefix;
+  return (await client.policies()).some(policy => policy.prefix === prefix) ? prefix : keyPrefix(prefix);
+}
+
+function parseSettings(invocation: Invocation<typeof SETTING_FLAGS>): PolicyChange {
+  const { args, flags } = invocation;
+  const names = namesOf(SETTING_FLAGS);
+  if (names.every(name => flags[name] === undefined))
+    throw new UsageError(`policy set: give at least one of ${names.map(name => `--${name}`).join(', ')}`);
+  const { 'keep-versions': count, recipient, schema } = flags;
+  const partial = parseSwitch(invocation, 'partial', 'complete');
+  const keepLeased = parseSwitch(invocation, 'keep-leased', 'skip-leased');
+  const globs = (name: 'sensitive' | 'encrypt' | 'pinned') =>
+    flags[name] !== undefined && {
+      [name]:
+        flags[name] === 'none' ? null : parsePatterns(`policy set: --${name}`, flags[name], args.slice(1)),
+    };
+  return {
+    ...(partial !== undefined && { partial }),
+    ...(keepLeased !== undefined && { keepLeased }),
+    ...(schema !== undefined && {
+      schema: schema === 'none' ? null : readSchema(invocation, schema),
+    }),
+    ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(count) }),
+    ...globs('sensitive'),
+    ...globs('encrypt'),
+    ...globs('pinned'),
+    ...(recipient !== undefined && {
+      recipients: recipient === 'none' ? null : parseRecipients(recipient),
+    }),
+  };
+}
+
+function parseRecipients(text: string): string[] {
+  const recipients = text.split(',').map(recipient => recipient.trim());
+  for (const [index, recipient] of recipients.entries()) {
+    const problem = recipientProblem(recipient);
+    const position = recipients.length === 1 ? '' : ` number ${index + 1}`;
+    if (problem !== undefined) throw new UsageError(`policy set: --recipient${position} ${problem}`);
+  }
+  return [...new Set(recipients)];
+}
+
+/** The setting that two opposite flags choose; undefined if neither is given. */
+function parseSwitch(
+  { flags }: Invocation<typeof SETTING_FLAGS>,
+  on: SettingFlag,
+  off: SettingFlag,
+): boolean | undefined {
+  if (flags[on] && flags[off]) throw new UsageError(`policy set: give either --${on} or --${off}`);
+  return flags[on] || flags[off] ? Boolean(flags[on]) : undefined;
+}
+
+/** The node gets the schema without its white space, so only this command can name the lines of the file. */
+function readSchema(invocation: Invocation, file: string): string {
+  const text = readJsonFile(file);
+  const { problems, ignored } = runToCompletion(checkSchemaText(text));
+  const name = quoteIfNeeded(file);
+  for (const problem of problems) printError(`policy set: ${name}: ${problem}`);
+  if (problems.length > 0)
+    throw new UsageError(
+      `policy set: ${name} has ${formatCount(problems.length, 'problem')}; the policy is unchanged`,
+    );
+  if (ignored.length > 0)
+    printNote(invocation, `policy set: ${name}: these keywords have no effect: ${ignored.join(', ')}`);
+  return JSON.stringify(JSON.parse(text));
+}
+
+function readJsonFile(file: string): string {
+  const text = decodeTextFile(readInput('policy set: ', file, readSmallFile), file);
+  if (parseJson(text) !== undefined) return text;
+  throw new UsageError(`policy set: ${quoteIfNeeded(file)} is not valid JSON${describeJsonFault(text)}`);
+}
+
+function parseVersionCount(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= MAX_KEPT_VERSIONS) return Number(text);
+  throw new UsageError(
+    `policy set: --keep-versions must be an integer from 1 to ${MAX_KEPT_VERSIONS}, or none, not ${quoteIfNeeded(text)}`,
+  );
+}
+
+function rejectSettings({ args: [subcommand], flags }: Invocation<typeof SETTING_FLAGS>): void {
+  const name = namesOf(SETTING_FLAGS).find(name => flags[name] !== undefined);
+  if (name !== undefined) throw new UsageError(`policy ${subcommand}: --${name} applies only to policy set`);
+}

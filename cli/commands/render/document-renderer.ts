@@ -1,0 +1,152 @@
+/* Renders the merged document of several prefixes, without a template. */
+import type { Client } from '../../../client/client.ts';
+import type { ReaderNotes } from '../../../client/views/cache-file.ts';
+import type { View } from '../../../client/views/view.ts';
+import type { SecretFinder } from '../../../client/views/view-secrets.ts';
+import type { Finding } from '../../../src/config/findings.ts';
+import { readProperties } from '../../../src/config/properties.ts';
+import {
+  allMembers,
+  type Layer,
+  type Member,
+  READERS,
+  type Reading,
+  read,
+} from '../../../src/config/read.ts';
+import type { Secret } from '../../../src/config/secrets.ts';
+import { ANY_SHAPE, type Shape } from '../../../src/document/shape.ts';
+import { DocumentError, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
+import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
+import { escapeControls } from '../../../src/wire/text.ts';
+import { parseStoredJson } from '../../formats/json.ts';
+import { fileTreeOf, printTree } from '../../formats/printer.ts';
+import { printProperties } from '../../formats/properties-printer.ts';
+import { printError, quoteIfNeeded } from '../../program/output.ts';
+import { policiesOf } from '../../review/policies.ts';
+import { shapeOfPrefix } from '../../review/schemas.ts';
+import type { Format, Renderer, RendererOptions, Rendering } from './renderer.ts';
+
+type Schemas = NonNullable<ReaderNotes['schemas']>;
+
+interface DocumentOptions extends RendererOptions {
+  readonly client: Client;
+  readonly format: Format;
+}
+
+/** A reading takes far more memory than this, so it is dropped before `print` is called. */
+interface PreparedFile {
+  readonly secrets: readonly Secret[];
+  readonly findings: readonly Finding[];
+  print(): string;
+}
+
+/** An empty file would start an application with none of its settings. */
+class EmptyLayersError extends Error {}
+
+export class DocumentRenderer implements Renderer {
+  readonly hasTargets = true;
+  readonly #prefixes: readonly string[];
+  readonly #view: View;
+  readonly #options: DocumentOptions;
+  /** The schemas of the previous rendering. */
+  #schemas: Schemas | undefined;
+
+  constructor(prefixes: readonly string[], view: View, options: DocumentOptions) {
+    this.#prefixes = prefixes;
+    this.#view = view;
+    this.#options = options;
+  }
+
+  async render(): Promise<Rendering> {
+    const { result: layers, saveCache } = await this.#view.load(entriesOf => {
+      this.#options.onRead();
+      return this.#prefixes.map(prefix => ({ prefix, entries: new Map(entriesOf({ prefix })) }));
+    });
+    const { decryptedKeys } = this.#view;
+    if (layers.every(({ entries }) => entries.size === 0))
+      throw new EmptyLayersError(
+        `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
+      );
+    const schemas = await this.#readSchemas();
+    this.#schemas = schemas;
+    const shapes = shapesOf(this.#prefixes, schemas);
+    const shaped = layers.map((layer, index) => ({ ...layer, shape: shapes[index] }));
+    const { secrets, findings, print } = prepareFile(shaped, this.#options);
+    // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
+    await this.#view.checkReadable(secrets);
+    return { content: print(), findings, decryptedKeys, saveCache: () => saveCache({ schemas }) };
+  }
+
+  reportError(error: unknown): number {
+    if (!(error instanceof EmptyLayersError || error instanceof DocumentError)) throw error;
+    const path =
+      error instanceof DocumentError && error.path !== undefined ? `${quoteIfNeeded(error.path)} ` : '';
+    printError(
+      `render ${this.#prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ')}: ${path}${error.message}`,
+    );
+    return error instanceof EmptyLayersError ? 1 : 2;
+  }
+
+  /** The schemas that concern the layers. An outage must not change the types, so the last known ones are used then. */
+  async #readSchemas(): Promise<Schemas> {
+    if (this.#view.stale?.isFromFile) {
+      const saved = this.#view.notesFromFile?.schemas;
+      if (saved === undefined)
+        printError('render: another reader wrote the cache file, without the schemas, so types may differ');
+      return saved ?? [];
+    }
+    try {
+      return (await policiesOf(this.#options.client)).flatMap(({ prefix, schema, isStandard }) => {
+        const isRelevant = isStandard && this.#prefixes.some(layer => prefixesOverlap(layer, prefix));
+        return isRelevant && schema !== undefined ? [{ prefix, schema }] : [];
+      });
+    } catch (error) {
+      if (this.#schemas === undefined) throw error;
+      return this.#schemas;
+    }
+  }
+}
+
+/** The schemas are not loaded yet. They rarely decide which key overrides another. */
+export function secretFinderOf(prefixes: readonly string[], format: Format): SecretFinder {
+  return entriesOf => {
+    const layers = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
+    const reading = readAs(format, layers);
+    const secretsOfFile = () =>
+      format === 'properties' ? readProperties(reading).secrets : reading.secrets();
+    return unlessTooComplex(secretsOfFile) ?? reading.secrets([...reading.values()]);
+  };
+}
+
+function readAs(format: Format, layers: readonly Layer[]): Reading {
+  return read(layers, format === 'properties' ? READERS.properties : READERS.render, parseStoredJson);
+}
+
+/** Throws a `DocumentError` if the format cannot represent the document. */
+function prepareFile(layers: readonly Layer[], { format, isQuiet }: DocumentOptions): PreparedFile {
+  const reading = readAs(format, layers);
+  if (format === 'properties') {
+    const { documents, secrets, findings } = readProperties(reading);
+    return { secrets, findings, print: () => printProperties(documents) };
+  }
+  const tree = fileTreeOf(reading.document(), format);
+  const findings = reading.findings();
+  const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
+  if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
+  return { secrets: reading.secrets(), findings, print: () => printTree(tree, format, escapeControls) };
+}
+
+/** The key of a value such as `3.10` or `4512e34` that has no type. */
+function guessedKeyOf({ value, source }: Member): string | undefined {
+  if (!(value instanceof Literal) || source?.text?.trim() !== value.text) return undefined;
+  const isGuess = !source.node.isTyped && source.node.shape.types === undefined;
+  return isGuess && String(JSON.parse(value.text)) !== value.text ? source.key : undefined;
+}
+
+/** A layer without a schema is read like the last one that has one, since it overrides the same settings. */
+function shapesOf(prefixes: readonly string[], schemas: Schemas): Shape[] {
+  const policies = schemas.map(policy => ({ ...policy, isStandard: true }));
+  const shapes = prefixes.map(prefix => shapeOfPrefix(policies, prefix));
+  const fallback = shapes.findLast(shape => shape !== ANY_SHAPE) ?? ANY_SHAPE;
+  return shapes.map(shape => (shape === ANY_SHAPE ? fallback : shape));
+}

@@ -1,0 +1,241 @@
+import { dirname } from 'node:path';
+// LiquidJS interprets templates. Most other libraries compile them to JavaScript, which would let a template's author
+// run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
+import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
+import type { Entry } from '../../../client/client.ts';
+import { instanceOf, servicePrefix } from '../../../client/coordination/services.ts';
+import { sortByKey } from '../../../client/views/cached.ts';
+import type { EntryLookup, View } from '../../../client/views/view.ts';
+import type { WatchTarget } from '../../../client/views/watch.ts';
+import type { Finding } from '../../../src/config/findings.ts';
+import { findingsOfKey, layerOf, READERS, read } from '../../../src/config/read.ts';
+import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { readSmallFile } from '../../../src/files/small-file.ts';
+import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { describeJsonFault } from '../../../src/text/json-fault.ts';
+import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts';
+import { RaftlineError } from '../../../src/wire/errors.ts';
+import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
+import type { Renderer, RendererOptions, Rendering } from './renderer.ts';
+
+/** Prints the error of a template or of a missing key, and returns the exit status. Throws all other errors. */
+function reportTemplateError(error: unknown, path: string): number {
+  const { name, message, originalError } = error as Error & { originalError?: unknown };
+  // The template, or a file that it includes, is not text.
+  const readError = error instanceof RaftlineError ? error : originalError;
+  if (readError instanceof RaftlineError && readError.code === 'BAD_REQUEST') {
+    printError(`render: ${readError.message}`);
+    return 2;
+  }
+  if (!/^(Parse|Render|Tokenization|UndefinedVariable|Assertion)Error$/.test(name)) throw error;
+  // LiquidJS appends the position to its messages, and has no codes for its errors.
+  const [, text = message, file = path, line, column] =
+    /^(.*?)(?:, file:(.*))?, line:(\d+), col:(\d+)$/s.exec(message) ?? [];
+  const location =
+    line === undefined ? quoteIfNeeded(path) : `${quoteIfNeeded(file)}, line ${line}, column ${column}`;
+  const hint = CONSUL_TEMPLATE_ERROR.test(text)
+    ? '; this is consul-template syntax: use {{ "/app/db" | key }} (raftline render --help)'
+    : text.startsWith('invalid value expression')
+      ? '; write a key in plain quotes: {{ "/app/db" | key }}'
+      : '';
+  printError(`render ${location}: ${text}${hint}`);
+  return originalError instanceof MissingKeyError ? 1 : 2;
+}
+
+/** Matches the LiquidJS error caused by consul-template syntax, such as `{{ key "/a" }}`. */
+const CONSUL_TEMPLATE_ERROR =
+  /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/;
+
+/** Rejects a value that LiquidJS would write as `[object Object]`. */
+function assertRenderable(value: unknown): string {
+  const parts: unknown[] = Array.isArray(value) ? value.flat(Number.POSITIVE_INFINITY) : [value];
+  // Liquid literals such as `nil` are objects that wrap a value.
+  if (!parts.map(toValue).some(part => typeof part === 'object' && String(part) === '[object Object]'))
+    return value as string; // LiquidJS stringifies numbers and lists
+  throw new Error('cannot render an object: select a property, as in env.HOME or host.value, or add | json');
+}
+
+/** A template uses a key that does not exist, and has no default for it. */
+class MissingKeyError extends Error {}
+
+interface TemplateOptions extends RendererOptions {
+  /** Whether binary values are written as bytes instead of data URLs. */
+  readonly decodesBinary: boolean;
+}
+
+/** A template, and the view of the keys that it reads. */
+export class TemplateRenderer implements Renderer {
+  readonly #path: string;
+  readonly #view: View;
+  readonly #engine: Liquid;
+  readonly #options: TemplateOptions;
+  /** The keys and prefixes that stay watched while rendering fails, so that their next change triggers a retry. */
+  #keptTargets: readonly WatchTarget[] = [];
+  /** How the current pass reads keys, and the names, data URLs and findings of what it has read. */
+  #entriesOf: EntryLookup = () => undefined;
+  #targets: WatchTarget[] = [];
+  #binaryValues = new Set<string>();
+  #findings: Finding[] = [];
+  #hasWarnedOfDataUrls = false;
+
+  constructor(path: string, view: View, options: TemplateOptions) {
+    this.#options = options;
+    this.#path = path;
+    this.#view = view;
+    this.#engine = new Liquid({
+      root: dirname(path),
+      strictFilters: true,
+      strictVariables: true,
+      // `default` and `if` may ask for a variable that does not exist.
+      lenientIf: true,
+      ownPropertyOnly: true,
+      globals: { env: process.env },
+      outputEscape: assertRenderable,
+      fs: { ...defaultOptions.fs, readFileSync: readTemplate },
+    });
+    for (const name of ['for', 'tablerow', 'render', 'include'])
+      this.#engine.registerTag(name, withFilterRejection(tags[name] as TagClass));
+    this.#engine.registerFilter('key', (key: unknown, ...fallback: unknown[]) =>
+      this.#keyFilter(String(key), fallback),
+    );
+    this.#engine.registerFilter('keys', (prefix: unknown) => this.#keysFilter(String(prefix)));
+    this.#engine.registerFilter('service', (name: unknown) => this.#serviceFilter(String(name)));
+    this.#engine.registerFilter('parse_json', (render: unknown) => parseJson(String(render)));
+  }
+
+  get hasTargets(): boolean {
+    return this.#keptTargets.length > 0;
+  }
+
+  /** Renders the template from the keys of one revision. After a success, the view has only the keys that it has read. */
+  async render(): Promise<Rendering> {
+    const template = this.#parse();
+    const { result, saveCache } = await this.#view.load(entriesOf => {
+      const pass = this.#renderPass(template, entriesOf);
+      const isComplete = 'text' in pass && this.#targets.length > 0;
+      if (!isComplete) for (const target of this.#keptTargets) entriesOf(target);
+      return { ...pass, isComplete };
+    });
+    if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
+    if ('error' in result) throw result.error;
+    const { text } = result;
+    const findings = mayHoldCiphertext(text) ? this.#findings : [];
+    const rendering = { findings, decryptedKeys: this.#view.decryptedKeys, saveCache };
+    if (this.#options.decodesBinary)
+      return { ...rendering, content: replaceWithBytes(text, this.#binaryValues) };
+    this.#warnOfDataUrls(text);
+    return { ...rendering, content: text };
+  }
+
+  /**
+   * Renders once, and returns an error instead of throwing it, because the pass may only lack keys that are still
+   * loading.
+   */
+  #renderPass(template: Template[], entriesOf: EntryLookup): { text: string } | { error: unknown } {
+    this.#options.onRead();
+    this.#entriesOf = entriesOf;
+    this.#targets = [];
+    this.#binaryValues = new Set();
+    this.#findings = [];
+    try {
+      return { text: this.#engine.renderSync(template) };
+    } catch (error) {
+      return { error };
+    }
+  }
+
+  reportError(error: unknown): number {
+    return reportTemplateError(error, this.#path);
+  }
+
+  /** Warns only once, so that `--watch` does not repeat the warning at every change. */
+  #warnOfDataUrls(text: string): void {
+    if (this.#options.isQuiet || this.#hasWarnedOfDataUrls) return;
+    const count = [...this.#binaryValues].filter(dataUrl => text.includes(dataUrl)).length;
+    if (count === 0) return;
+    this.#hasWarnedOfDataUrls = true;
+    printError(
+      `render: ${formatCount(count, 'binary value')} rendered as ${count === 1 ? 'a data URL' : 'data URLs'} (--bytes writes the raw bytes)`,
+    );
+  }
+
+  /** Reads the template each time, since it may have been edited. */
+  #parse(): Template[] {
+    return this.#engine.parse(readTemplate(this.#path), this.#path);
+  }
+
+  /** The entries in the order of their keys; undefined while they are loading. */
+  #read(target: WatchTarget): Entry[] | undefined {
+    this.#targets.push(target);
+    const entries = this.#entriesOf(target);
+    for (const { key, value } of entries?.values() ?? []) {
+      if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
+      this.#findings.push(...findingsOfKey(key, value));
+    }
+    return entries && sortByKey(entries.values());
+  }
+
+  #keyFilter(key: string, [fallback]: readonly unknown[]): unknown {
+    // The name is empty if it comes from another key that is still loading. No real key is empty.
+    const entries = key === '' ? [] : this.#read({ key });
+    const value = entries === undefined ? '' : (entries[0]?.value ?? fallback);
+    if (value !== undefined) return value;
+    throw new MissingKeyError(
+      `there is no key ${quoteIfNeeded(key)}; create it, or give a default value: key: "…"`,
+    );
+  }
+
+  #keysFilter(prefix: string): object[] {
+    const values = read([layerOf(prefix, this.#read({ prefix }) ?? [])], READERS.template).values();
+    return Array.from(values, ({ key, text }) => ({ key, name: key.slice(prefix.length), value: text }));
+  }
+
+  #serviceFilter(name: string): readonly object[] {
+    const prefix = servicePrefix(name);
+    return (this.#read({ prefix }) ?? []).flatMap(entry => instanceOf(prefix, entry));
+  }
+}
+
+/** Replaces each data URL in a text with its bytes, longest first, since one may be a prefix of another. */
+function replaceWithBytes(text: string, dataUrls: ReadonlySet<string>): Buffer {
+  let parts: (string | Buffer)[] = [text];
+  for (const dataUrl of [...dataUrls].sort((a, b) => b.length - a.length))
+    parts = parts.flatMap(part =>
+      typeof part === 'string'
+        ? part
+            .split(dataUrl)
+            .flatMap((rest, index) => (index === 0 ? [rest] : [decodeBinaryValue(dataUrl), rest]))
+        : [part],
+    );
+  return Buffer.concat(parts.map(part => Buffer.from(part)));
+}
+
+function readTemplate(path: string): string {
+  return decodeTextFile(readSmallFile(path), quoteIfNeeded(path));
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Error(`the value is not JSON${describeJsonFault(text)}`);
+  }
+}
+
+/** The built-in tags share this constructor signature. */
+type TagClass = typeof ForTag;
+
+/** Makes a tag reject filters, which LiquidJS would silently ignore. */
+function withFilterRejection(BaseTag: TagClass): TagClass {
+  return class extends BaseTag {
+    constructor(...parts: ConstructorParameters<TagClass>) {
+      const [{ name, args }] = parts;
+      if (args.replace(/"[^"]*"|'[^']*'/g, '').includes('|')) {
+        const [filtered] = /(?:"[^"]*"|'[^']*'|[\w.-]+)\s*\|.*$/s.exec(args) ?? [];
+        const assign = `{% assign found = ${filtered?.trim()} %}`;
+        throw new Error(`${name} takes no filter: write ${assign} before it, and use found here`);
+      }
+      super(...parts);
+    }
+  };
+}

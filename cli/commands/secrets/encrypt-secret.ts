@@ -1,0 +1,119 @@
+/* `raftline secrets encrypt`. */
+import { existsSync } from 'node:fs';
+import { createToken } from '../../../client/tooling/apply/tokens.ts';
+import { isLineWithNewline } from '../../../src/config/secrets.ts';
+import { trimName } from '../../../src/document/shape.ts';
+import type { ConfigNode } from '../../../src/document/tree.ts';
+import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { parseJson } from '../../../src/wire/json.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { stageIfChanged } from '../../files/atomic-file.ts';
+import { TYPED_FORMATS } from '../../formats/settings.ts';
+import { readSourceOf } from '../../manifest/layer-files.ts';
+import type { Layer } from '../../manifest/manifest.ts';
+import { Problems } from '../../manifest/problems.ts';
+import { describeViolation, hasDeclaredType, ruleBrokenBy } from '../../manifest/schema-checks.ts';
+import { describeFileError, formatOf, locate, readSourceFile } from '../../manifest/source-file.ts';
+import { type CommandContext, printConfirmation } from '../../program/command-context.ts';
+import { UsageError } from '../../program/command-spec.ts';
+import { promptSecret } from '../../program/login.ts';
+import { print, printError, quoteIfNeeded } from '../../program/output.ts';
+import { readStdin } from '../../program/stdin.ts';
+import type { SecretsInvocation } from './flags.ts';
+import { replaceValue } from './replace-value.ts';
+import { resolveSecretKey, type SecretKey } from './secret-key.ts';
+
+const COMMAND = 'secrets encrypt';
+
+export async function encryptSecret(
+  invocation: SecretsInvocation,
+  { isPrompt }: CommandContext,
+): Promise<number> {
+  if (isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
+  const problems = new Problems(COMMAND);
+  const { key, layer, path } = await resolveSecretKey(invocation, problems);
+  if (layer.recipients.length === 0)
+    reject(
+      `${layer.location}: ${layer.prefix} has no recipients; add the public key from raftline secrets keygen`,
+    );
+  const source = existsSync(layer.file) ? await readSourceOf(layer, problems) : undefined;
+  problems.stopIfAny();
+  const place = placeOf(key, layer, source?.root);
+  const secret = await readSecret(key);
+  const broken = ruleBrokenBy(secret, layer, place);
+  if (broken !== undefined) reject(describeViolation({ ...broken, key }));
+  const isTyped = TYPED_FORMATS.includes(formatOf(layer.file) ?? 'yaml') || hasDeclaredType(layer, place);
+  if (!isTyped && parseJson(secret) !== undefined)
+    printError(
+      `${COMMAND}: warning: ${layer.file} has no types, so readers may take this secret for a number or other JSON; give ${key} the type "string" in the schema`,
+    );
+  const token = await createToken(
+    secret,
+    layer.recipients,
+    place.some(name => typeof name === 'number'),
+  );
+  if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
+  else await printToken(invocation, token);
+  return 0;
+}
+
+function printToken({ flags }: SecretsInvocation, token: string): Promise<void> {
+  return print(flags.json ? JSON.stringify({ token }) : token);
+}
+
+async function writeToken(
+  invocation: SecretsInvocation,
+  { key, layer: { file }, path }: SecretKey,
+  token: string,
+): Promise<void> {
+  let location = file;
+  try {
+    // The file is read again, since it may have been saved while the prompt was waiting.
+    const source = await readSourceFile(file);
+    location = locate(source, path);
+    stageIfChanged(file, await replaceValue(source, path, token))?.commit();
+  } catch (error) {
+    await printToken(invocation, token);
+    reject(
+      `cannot write ${key}: ${describeFileError(error, location)}; paste the token into the file yourself`,
+    );
+  }
+  if (invocation.flags.json) await print(JSON.stringify({ token, file }));
+  await printConfirmation(invocation, `${location}: ${quoteIfNeeded(key)} has a new token`);
+}
+
+async function readSecret(key: string): Promise<string> {
+  const input = process.stdin.isTTY
+    ? await promptSecret(`Secret for ${quoteIfNeeded(key)} (one line): `)
+    : decodeTextFile(await readStdin(COMMAND, LIMITS.value), 'standard input');
+  if (process.stdin.isTTY && /^(?:-----BEGIN [A-Z ]+-----|\{)$/.test(input))
+    reject('the prompt has read only the first line of a file; pass the file on standard input');
+  const secret = isLineWithNewline(input) ? input.replace(/\r?\n/, '') : input;
+  if (secret.trim() === '') reject('the secret is blank; if there is none, write null in the file');
+  return secret;
+}
+
+/** The names and indexes that lead to a key. Where the file does not have its parent yet, a number is taken for an index. */
+function placeOf(key: string, { prefix, file }: Layer, root: ConfigNode | undefined): (string | number)[] {
+  const format = formatOf(file) ?? 'yaml';
+  const segments = key.slice(prefix.length).split(format === 'properties' ? /[./]/ : '/');
+  if (!TYPED_FORMATS.includes(format)) return segments;
+  const place: (string | number)[] = [];
+  for (let node = root; segments.length > 0; ) {
+    // A name may contain slashes, and then takes several segments.
+    const names = node instanceof Map ? [...node.keys()] : [];
+    const rest = `${segments.join('/')}/`;
+    const name = names.find(other => rest.startsWith(`${trimName(other)}/`)) ?? (segments[0] as string);
+    segments.splice(0, trimName(name).split('/').length);
+    const isIndex = !(node instanceof Map) && /^\d+$/.test(name);
+    if (Array.isArray(node) && !isIndex)
+      reject(`${prefix}${place.join('/')} is a list; name its item by an index, starting at 0`);
+    place.push(isIndex ? Number(name) : name);
+    node = node instanceof Map ? node.get(name) : Array.isArray(node) ? node[Number(name)] : undefined;
+  }
+  return place;
+}
+
+function reject(message: string): never {
+  throw new UsageError(`${COMMAND}: ${message}`);
+}

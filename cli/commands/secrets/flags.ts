@@ -1,0 +1,16 @@
+import { IDENTITY_FLAG } from '../../options/identity.ts';
+import { type Flags, type Invocation, MESSAGE_FLAG } from '../../program/command-spec.ts';
+
+export const SECRETS_FLAGS = {
+  file: {
+    type: 'string',
+    value: 'FILE',
+    about: 'the file that lists the layers (default for encrypt and decrypt: raftline.yaml)',
+  },
+  write: { type: 'boolean', about: "with encrypt: put the token into the layer's file" },
+  ...IDENTITY_FLAG,
+  ...MESSAGE_FLAG,
+  json: { type: 'boolean', about: 'print the result as a JSON object' },
+} satisfies Flags;
+
+export type SecretsInvocation = Invocation<typeof SECRETS_FLAGS>;

@@ -1,0 +1,260 @@
+import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
+import { quoteForShell } from '../../../src/wire/shell.ts';
+import { ChildCommand, EXIT_NOT_FOUND } from '../../program/child-command.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  rejectAtPrompt,
+  reportNoResult,
+  runUntilStopped,
+  whenAborted,
+} from '../../program/command-context.ts';
+import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
+import {
+  colourise,
+  formatCount,
+  print,
+  printError,
+  printTable,
+  quoteIfNeeded,
+} from '../../program/output.ts';
+import { formatVersionTime } from '../../program/times.ts';
+import { loadMasking, maskChange, REVEAL_FLAG } from '../../review/sensitive.ts';
+import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
+import { warnWhenStale } from '../../watching/stale-warning.ts';
+
+const WATCH_FLAGS = {
+  from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
+  who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
+  ...SETTLE_FLAG,
+  cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
+  json: { type: 'boolean', about: 'print a JSON object for each event' },
+} satisfies Flags;
+
+type WatchInvocation = Invocation<typeof WATCH_FLAGS>;
+
+export const watch = clientCommand({
+  name: 'watch',
+  staysConnected: true,
+  about: 'streams changes to keys, or runs a command on each change',
+  usage: 'watch PREFIX [--from REV] [--who] | watch PREFIX [--settle TIME] -- COMMAND… | watch --cluster',
+  details: `Prints one tab-separated line per event: revision, "set", key and value, or revision, "remove" and key. Keys and values are
+quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
+the revision and "reset", followed by all current keys as "set" events. --who appends the time and user of each change.
+
+With a COMMAND, runs it at the start and again after each change. COMMAND gets the current keys on standard input, one JSON
+object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger
+one more run. A failure is reported, and COMMAND runs again after the next change. With --settle, a move or import that takes
+several revisions counts as one change.
+
+  raftline watch /app/
+  raftline watch /app/ --from 42     replays changes from revision 42
+  raftline watch /nginx/ -- ./write-config-and-reload
+  raftline watch --cluster           leader and membership changes`,
+  flags: WATCH_FLAGS,
+  arity: [0, 1],
+  takesCommand: true,
+  async perform(invocation, context) {
+    const { from, who, cluster } = invocation.flags;
+    const [prefix] = invocation.args;
+    const hasCommand = invocation.childArgv.length > 0;
+    if (cluster && (prefix !== undefined || from !== undefined || who || hasCommand)) {
+      throw new UsageError('watch: --cluster cannot be combined with a prefix, --from, --who or a command');
+    }
+    if (!cluster && prefix === undefined) {
+      throw new UsageError('watch: missing argument PREFIX; use "" for all keys, or --cluster');
+    }
+    if (hasCommand && (from !== undefined || who))
+      throw new UsageError('watch: --from and --who cannot be combined with a command');
+    if (!hasCommand && invocation.flags.settle !== undefined)
+      throw new UsageError('watch: --settle requires a command after --');
+    if (hasCommand) rejectAtPrompt('watch', context);
+    return runUntilStopped(context, async signal => {
+      try {
+        if (hasCommand) return await runOnChanges(prefix ?? '', invocation, context, signal);
+        if (cluster) await watchCluster(invocation, context, signal);
+        else await watchKeys(prefix ?? '', invocation, context, signal);
+      } catch (error) {
+        if (!signal.aborted) throw error;
+      }
+      return 0;
+    });
+  },
+});
+
+/** Runs a command now, and again after each change of the keys, until the signal is aborted. */
+async function runOnChanges(
+  prefix: string,
+  invocation: WatchInvocation,
+  { client }: CommandContext,
+  signal: AbortSignal,
+): Promise<number> {
+  const argv = invocation.childArgv;
+  const cache = client.cached(prefix);
+  await Promise.race([cache.ready, whenAborted(signal)]);
+  const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
+  changeTracker.track(cache);
+  warnWhenStale(cache, `watch ${quoteIfNeeded(prefix)}`);
+  while (!signal.aborted) {
+    const { rev } = cache;
+    const lines = cache
+      .entries()
+      .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
+    const input = lines.map(line => `${line}\n`).join('');
+    const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
+    const status = await new ChildCommand(argv, { commandName: 'watch', env, input }).waitForExit();
+    if (status === EXIT_NOT_FOUND) return status;
+    if (status !== 0 && !signal.aborted)
+      printError(
+        `watch ${quoteIfNeeded(prefix)}: ${quoteIfNeeded(argv[0] ?? '')} exited with ${status} at revision ${rev}`,
+      );
+    await changeTracker.waitForChange(signal);
+    if (cache.failure !== undefined) throw cache.failure;
+  }
+  return 0;
+}
+
+export const history = clientCommand({
+  name: 'history',
+  about: 'prints the change history of a key',
+  usage: 'history KEY [--from REV] [--who] [--reveal]',
+  details: `Prints one line per change, oldest first: revision, time, user (if logged in), message (if any), "set" or "remove", and value.
+Piped output is tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time, user and message.
+Nodes retain the recent history of the whole store (see raftline serve --help), and the versions that a policy keeps. A warning is
+printed if earlier changes may be missing. Exits with 1 if there are no changes.
+
+  raftline history /app/db
+  raftline get /app/db --rev 41          the value as it was then
+  raftline rollback /app/db --rev 41     restores it, and any keys under it`,
+  flags: {
+    from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
+    who: { type: 'boolean', about: 'include the time, user and message in piped output' },
+    ...REVEAL_FLAG,
+    json: { type: 'boolean', about: 'print a JSON object for each change, with the previous value' },
+  },
+  arity: [1, 1],
+  async perform(invocation, { client, signal }) {
+    const [key = ''] = invocation.args;
+    const { from = 1, who, json } = invocation.flags;
+    const keyHistory = await client.history(key, { from, ...(signal && { signal }) });
+    const isMasked = await loadMasking(invocation, client);
+    const events = keyHistory.events.map(event => maskChange(event, isMasked));
+    if (json) for (const event of events) await print(JSON.stringify(event));
+    else await printChanges(events, who === true);
+    const errorPrefix = `history ${quoteIfNeeded(key)} at ${client.address}`;
+    if (keyHistory.events.length === 0) {
+      const hint = key.endsWith('/') ? `; for a prefix, use raftline changes ${quoteForShell(key)}` : '';
+      return reportNoResult(
+        invocation,
+        `${errorPrefix}: no ${keyHistory.omitsLeased ? 'kept ' : ''}changes since revision ${keyHistory.from}${hint}`,
+      );
+    }
+    const isComplete = keyHistory.from <= from || keyHistory.events[0]?.prev === null;
+    if (!isComplete && !invocation.flags.quiet)
+      printError(`${errorPrefix}: history before revision ${keyHistory.from} has been compacted`);
+    return 0;
+  },
+});
+
+/** At a terminal the value comes last, because it may be long. Piped output keeps the columns that scripts expect. */
+function printChanges(events: readonly HistoryEvent[], showsAttribution: boolean): Promise<void> {
+  const hasMessages = events.some(({ message }) => message !== undefined);
+  const rows = events.map(event => {
+    const { rev, type, time, user = '', message = '' } = event;
+    const change = type === 'set' ? [type, quoteIfNeeded(event.value)] : [type];
+    const attribution = [
+      formatVersionTime(time),
+      quotedName(user),
+      ...(hasMessages ? [quotedName(message)] : []),
+    ];
+    if (process.stdout.isTTY) return [String(rev), ...attribution, ...change];
+    return [
+      String(rev),
+      ...change,
+      ...(showsAttribution ? [...(type === 'set' ? [] : ['']), ...attribution] : []),
+    ];
+  });
+  return printTable(
+    ['REVISION', 'TIME', 'USER', ...(hasMessages ? ['MESSAGE'] : []), 'CHANGE', 'VALUE'],
+    rows,
+  );
+}
+
+/** Quotes a name, since one taken from a certificate can contain any character. */
+function quotedName(name: string): string {
+  return name === '' ? '' : quoteIfNeeded(name);
+}
+
+async function watchKeys(
+  prefix: string,
+  invocation: WatchInvocation,
+  { client }: CommandContext,
+  signal: AbortSignal,
+): Promise<void> {
+  const { from, who } = invocation.flags;
+  const options = { signal, ...(from !== undefined && { from }), ...(who && { who }) };
+  for await (const update of client.watch(prefix, options)) {
+    const lines = invocation.flags.json ? jsonLines(update) : eventLines(update, who === true);
+    await print(lines.join('\n'));
+    if (update.type === 'reset') {
+      const keys = formatCount(update.entries.length, 'key');
+      printError(
+        `watch ${quoteIfNeeded(prefix)}: history before revision ${update.rev} has been compacted; ${keys} now`,
+      );
+    }
+  }
+}
+
+function eventLines(update: WatchUpdate, showsAttribution: boolean): string[] {
+  if (update.type === 'reset') {
+    const entries = update.entries.map(({ key, value, mod }) =>
+      joinWithTabs(mod, 'set', quoteIfNeeded(key), quoteIfNeeded(value ?? '')),
+    );
+    return [joinWithTabs(update.rev, 'reset'), ...entries];
+  }
+  const { rev, time, user = '' } = update;
+  const attribution = showsAttribution ? [formatVersionTime(time), quotedName(user)] : [];
+  return update.events.map(event =>
+    event.type === 'set'
+      ? joinWithTabs(
+          rev,
+          colourise('good', 'set'),
+          quoteIfNeeded(event.key),
+          quoteIfNeeded(event.value),
+          ...attribution,
+        )
+      : joinWithTabs(
+          rev,
+          colourise('bad', 'remove'),
+          quoteIfNeeded(event.key),
+          ...(showsAttribution ? ['', ...attribution] : []),
+        ),
+  );
+}
+
+function jsonLines(update: WatchUpdate): string[] {
+  if (update.type === 'reset') return [JSON.stringify(update)];
+  const { type, events, ...metadata } = update;
+  return events.map(event => JSON.stringify({ ...metadata, ...event }));
+}
+
+async function watchCluster(
+  invocation: WatchInvocation,
+  { client }: CommandContext,
+  signal: AbortSignal,
+): Promise<void> {
+  for await (const event of client.watchCluster({ signal })) {
+    await print(invocation.flags.json ? JSON.stringify(event) : clusterLine(event));
+  }
+}
+
+function clusterLine(event: ClusterEvent): string {
+  if (event.type === 'leader') {
+    return joinWithTabs('leader', event.id ?? 'none', event.address ?? '', `term ${event.term}`);
+  }
+  return joinWithTabs('members', ...event.members.map(({ id, address, role }) => `${id} ${address} ${role}`));
+}
+
+function joinWithTabs(...fields: readonly (string | number)[]): string {
+  return fields.join('\t');
+}

@@ -1,0 +1,81 @@
+import { Properties, type PropertyNode } from 'properties-file/parser';
+import { keepsBrackets } from '../../src/config/properties.ts';
+import type { ConfigMap } from '../../src/document/tree.ts';
+import { lineAt } from '../../src/text/json-fault.ts';
+import {
+  type ConfigDocument,
+  hasInvisibleEdge,
+  type ParseOptions,
+  rejectDuplicate,
+  rejectInvisibleSpace,
+  rejectLine,
+  spanFinderOf,
+} from './tree.ts';
+
+/** Spring Boot separates documents with this comment. */
+const DOCUMENT_SEPARATOR = /^[#!]---\s*$/;
+/** `C:\data`, which Java reads as `C:data`. */
+const UNESCAPED_WINDOWS_PATH = /^[A-Za-z]\\?:\\[^\\ntrf]/;
+
+export function parse(text: string, options: ParseOptions): ConfigDocument[] {
+  let root: ConfigMap = new Map();
+  const sections = [{ line: 1, root }];
+  const nodes = new Map<string, PropertyNode>();
+  for (const node of parseNodes(text)) {
+    if (node.type === 'comment' && DOCUMENT_SEPARATOR.test(node.rawLine)) {
+      root = new Map();
+      sections.push({ line: node.lineNumber, root });
+    }
+    if (node.type !== 'property') continue;
+    const { key, escapedKey, value, escapedValue, startingLineNumber: line } = node;
+    if (/^\[.*\]$/.test(`${key} ${value}`.trim()))
+      rejectLine(line, 'is a section of an INI file; use --format ini');
+    if (key.split('.').includes('')) rejectLine(line, 'has an empty name or name segment; write NAME=value');
+    if (hasInvisibleEdge(escapedKey)) rejectInvisibleSpace(line);
+    // Dots express nesting, as in `db.host`.
+    const name = key.replaceAll('.', '/');
+    if (root.has(name)) rejectDuplicate(line, key);
+    if (!keepsBrackets(key))
+      options.warn(
+        `line ${line} has a name in brackets that render will spell differently, because a key stores dots as slashes; import it from YAML with --exact`,
+      );
+    if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
+      options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
+    root.set(name, value);
+    nodes.set(name, node);
+  }
+  const documents = sections.filter(section => section.root.size > 0);
+  if (options.documents !== undefined) return documents;
+  // Outside Spring the separator is an ordinary comment, so merge the sections unless they repeat a name or have Spring
+  // activation conditions.
+  const entries = documents.flatMap(document => [...document.root]);
+  const merged = new Map(entries);
+  const spanAt = spanFinderOf(text);
+  for (const [name, node] of nodes) {
+    const { startingLineNumber: line, rawLines } = node;
+    // A continuation may even be in the name, so the span of such a property is all of it.
+    const column = rawLines.length > 1 ? 0 : valueColumnOf(node);
+    options.onMember?.(merged, name, line, spanAt(line, column, rawLines.join('\n').length - column));
+  }
+  const hasAlternatives =
+    merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
+  return hasAlternatives ? documents : [{ line: 1, root: merged }];
+}
+
+function valueColumnOf(node: PropertyNode): number {
+  const { leadingWhitespace, escapedKey, separatorLeading, separatorChar = '', separatorTrailing } = node;
+  return (leadingWhitespace + escapedKey + separatorLeading + separatorChar + separatorTrailing).length;
+}
+
+function parseNodes(text: string): Properties['nodes'] {
+  try {
+    return new Properties(text).nodes;
+  } catch (error) {
+    // The parser's only error, an invalid \u escape, has no position, so locate it here.
+    const escapes = text.matchAll(/^[ \t\f]*[#!].*|\\\\|(\\u(?![\da-fA-F]{4}))/gm);
+    for (const { 1: malformed, index } of escapes)
+      if (malformed !== undefined)
+        rejectLine(lineAt(text, index), 'has \\u without four hex digits; write a backslash as \\\\');
+    throw error;
+  }
+}

@@ -1,0 +1,252 @@
+import { isUtf8 } from 'node:buffer';
+import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
+import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
+import type { Shape } from '../../src/document/shape.ts';
+import { type ConfigMap, DocumentError, type JsonParser } from '../../src/document/tree.ts';
+import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import type { Violation } from '../../src/wire/policy-ops.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import { joinKey } from '../options/prefix.ts';
+import { formatCount, quoteIfNeeded } from '../program/output.ts';
+import { findLosses } from './import-losses.ts';
+import { findSpreadConditions } from './spring-conditions.ts';
+import {
+  type ConfigDocument,
+  formatTruncatedList,
+  InvisibleCharacterError,
+  type ParseOptions,
+  type Parser,
+  SettingsError,
+} from './tree.ts';
+
+/*
+ * Flattens a configuration file into names and string values. The parsers in `formats` are loaded on demand, and
+ * preserve how a value was written: `007`, `1.10` and `no` do not become 7, 1.1 and false.
+ */
+
+export const SETTING_FORMATS = ['env', 'json', 'toml', 'yaml', 'properties', 'ini'] as const;
+export type SettingFormat = (typeof SETTING_FORMATS)[number];
+
+const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>> = {
+  env: () => import('./env.ts'),
+  json: () => import('./json.ts'),
+  toml: () => import('./toml.ts'),
+  yaml: () => import('./yaml.ts'),
+  properties: () => import('./properties.ts'),
+  ini: () => import('./ini.ts'),
+};
+
+/** In the other formats every value is text, and a name may stand for a whole path. */
+export const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
+
+export interface SettingsOptions extends ParseOptions {
+  /** Whether to add the outlines from which the same document can be read back. */
+  readonly isExact?: boolean | undefined;
+  /** Whether those outlines also record the order of the names. */
+  readonly keepsOrder?: boolean | undefined;
+  /** What the schemas of 0.5.0 say about the document. They decide only the types inside lists. */
+  readonly legacyShape?: (() => Shape) | undefined;
+  /** Whether the keys that the file lacks will be removed. */
+  readonly prunes?: boolean | undefined;
+  /** Whether a YAML name without a value is the empty string, even where it could be null. */
+  readonly hasEmptyStrings?: boolean | undefined;
+  /** Reads the texts that are stored now, by path. Only those whose paths begin with these segments are needed. */
+  readStored?(segments: readonly string[]): Promise<ReadonlyMap<string, string>>;
+  /** Receives the paths of the values that an export would change, if there are any. */
+  onLosses?(paths: readonly string[]): void;
+}
+
+/** The maximum size of a configuration file. The parsers need much more memory than the text itself. */
+export const MAX_SETTINGS_CHARS = 1_048_576;
+/** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
+export const KEPT_VALUE = '(sensitive, not shown)';
+/** Matches a Windows path such as `"C:\new"` in which the parser has expanded the backslash as an escape. */
+const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;
+
+/**
+ * The formats that the name of a file suggests, the most likely one first. Empty if the content has to decide,
+ * as for `.json`, which is also the extension of exports.
+ */
+export function settingFormatsOf(path: string): SettingFormat[] {
+  const [stem, ...extensions] = (path.split(/[\\/]/).at(-1) ?? '').toLowerCase().split('.');
+  const formats = extensions.map(extension =>
+    SETTING_FORMATS.find(format => format === extension.replace(/^yml$/, 'yaml').replace(/^jsonc$/, 'json')),
+  );
+  const format = formats.findLast(candidate => candidate !== undefined);
+  if (format === undefined) return [];
+  // The suffix of `.env.SUFFIX` names a format or an environment. INI and properties come last: they accept any .env
+  // file.
+  if (stem === '' && formats[0] === 'env' && format !== 'env')
+    return format === 'ini' || format === 'properties' ? ['env', format] : [format, 'env'];
+  if (format === 'json') return [];
+  // After another suffix, as in `shop.env.example`, the extension is only a hint.
+  return formats.at(-1) === undefined ? [format, 'json'] : [format];
+}
+
+/**
+ * The settings of a text, with their names as paths: `db: {host: x}` is `db/host`. A list is one setting, whose value
+ * is the list as JSON. A setting that is null is omitted, unless an outline lists it.
+ * Throws a SettingsError if the text is invalid or ambiguous.
+ */
+export async function parseSettings(
+  text: string,
+  format: SettingFormat,
+  options: SettingsOptions,
+): Promise<Map<string, string>> {
+  const {
+    isExact = false,
+    keepsOrder = false,
+    prunes = false,
+    hasEmptyStrings = false,
+    shape,
+    legacyShape,
+  } = options;
+  const isTyped = TYPED_FORMATS.includes(format);
+  if (isExact && !isTyped)
+    throw new SettingsError(`${exactFlagOf(options)} needs a format with types: yaml, json or toml`);
+  const layers = selectDocuments(await parseDocuments(text, format, options), options.documents);
+  const segments = layers.flatMap(layer =>
+    [...layer.keys()].flatMap(name => [firstSegmentOf(name), escapeName(name)]),
+  );
+  const stored = (isTyped && (await options.readStored?.(segments))) || new Map();
+  const parseJson = await loadJsonParser();
+  const flat = asSettingsError(() =>
+    flatten(layers, shape, {
+      isExact,
+      keepsOrder,
+      legacyShape,
+      stored,
+      prunes,
+      hasEmptyStrings,
+      keptValue: KEPT_VALUE,
+      parseJson,
+    }),
+  );
+  const { values: settings, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists } = flat;
+  if (isTyped && !isExact && options.onLosses !== undefined) {
+    const losses = findLosses(mergeMaps(layers), settings, shape, parseJson, hasEmptyStrings);
+    if (losses.length > 0) options.onLosses(losses);
+  }
+  const conditions = findSpreadConditions(layers);
+  if (conditions.length > 0)
+    options.warn(
+      `${formatTruncatedList(conditions)} of one document now applies to all, so Spring ignores every setting unless that condition holds; remove that key after the import, or import each document into its own prefix`,
+    );
+  if (ambiguousLists.length > 0)
+    options.warn(
+      `a list is stored as JSON, where an unquoted yes or a date becomes a string and 0644 becomes 420: ${formatTruncatedList(ambiguousLists)}`,
+    );
+  if (respelledLists.length > 0)
+    options.warn(
+      `an unquoted True or False in a list is stored as a boolean, where 0.6.0 stored a string; put it in quotes for a string, or write it in lower case for a boolean: ${formatTruncatedList(respelledLists)}`,
+    );
+  for (const misfit of misfits) options.onMisfit?.(misfit);
+  if (omittedNulls.length > 0)
+    options.warn(
+      `${formatCount(omittedNulls.length, 'null setting')} skipped: ${formatTruncatedList(omittedNulls)}`,
+    );
+  if (omittedBlanks.length > 0)
+    options.warn(
+      `a name without a value is null where the schema allows that, so ${prunes ? 'its key is removed' : 'its key keeps its value'}; ` +
+        `write "", or import with --empty-strings, to store an empty string: ${formatTruncatedList(omittedBlanks)}`,
+    );
+  const paths = [...settings.keys()].filter(name => MANGLED_WINDOWS_PATH.test(settings.get(name) ?? ''));
+  if (paths.length > 0)
+    options.warn(
+      `a backslash in a Windows path was read as an escape; write \\\\ or / in ${formatTruncatedList(paths)}`,
+    );
+  return settings;
+}
+
+/** The syntax trees of a text. Throws a SettingsError if it is invalid or ambiguous. */
+export async function parseDocuments(
+  text: string,
+  format: SettingFormat,
+  options: ParseOptions,
+): Promise<ConfigDocument[]> {
+  const { parse } = await PARSERS[format]();
+  return asSettingsError(() => parseText(text.replace(/\r\n?/g, '\n'), parse, options));
+}
+
+/** The flag that has asked for an exact import. */
+export function exactFlagOf({ keepsOrder }: Pick<SettingsOptions, 'keepsOrder'>): string {
+  return keepsOrder ? '--keep-order' : '--exact';
+}
+
+/** The schema violation for a null or an empty object. These produce no key, so no node can report them. */
+export function violationOf(prefix: string, { path, expected = new Set() }: Misfit): Violation {
+  const types = [...expected].filter(type => type !== 'integer' || !expected.has('number'));
+  const broken =
+    types.length === 0
+      ? { rule: 'additionalProperties', reason: 'is not a key that the schema allows' }
+      : { rule: 'type', reason: `must be ${types.join(',')}` };
+  return { key: joinKey(prefix, path), prefix, ...broken };
+}
+
+export function rejectKeptValue(key: string): never {
+  rejectRequest(
+    'BAD_REQUEST',
+    `${excerpt(key)} is masked, but has no stored value to keep; fill in its value, or set the key first`,
+  );
+}
+
+/** Unlike `JSON.parse`, this parser keeps the digits of numbers and the order of names. */
+export async function loadJsonParser(): Promise<JsonParser> {
+  return (await import('./json.ts')).parseStoredJson;
+}
+
+function asSettingsError<Result>(convert: () => Result): Result {
+  try {
+    return convert();
+  } catch (error) {
+    if (!(error instanceof DocumentError)) throw error;
+    const { path, message } = error;
+    throw new SettingsError(path === undefined ? message : `${quoteIfNeeded(path)} ${message}`);
+  }
+}
+
+function parseText(text: string, parse: Parser, options: ParseOptions): ConfigDocument[] {
+  try {
+    return parse(text, options);
+  } catch (error) {
+    // The parsers do not point out invisible characters.
+    const needsHint = error instanceof SettingsError && !(error instanceof InvisibleCharacterError);
+    const cause = needsHint ? findInvisibleCharacter(text) : undefined;
+    throw cause === undefined ? error : new SettingsError(`${(error as Error).message}; ${cause}`);
+  }
+}
+
+function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonly number[]): ConfigMap[] {
+  if (numbers === undefined && documents.length > 1) {
+    const lines = formatTruncatedList(documents.map(({ line }) => String(line)));
+    throw new SettingsError(
+      `it has ${documents.length} documents, at lines ${lines}; choose one with --document 1, or apply one over another with --document 1,2`,
+    );
+  }
+  const selected = numbers?.map(number => {
+    const document = documents[number - 1];
+    if (document !== undefined) return document;
+    throw new SettingsError(
+      `it has ${formatCount(documents.length, 'document')}, so there is no document ${number}`,
+    );
+  });
+  return (selected ?? documents).map(({ root }) => {
+    if (root instanceof Map) return root;
+    throw new SettingsError('the top level is not a mapping, so its values have no names to use as keys');
+  });
+}
+
+/** The text of a file that is not UTF-8, in the traditional encoding of properties files. */
+export async function readIfLatin1(
+  chunks: AsyncIterable<Buffer> | Iterable<Buffer>,
+): Promise<string | undefined> {
+  let text = '';
+  for await (const chunk of chunks) {
+    text += chunk.toString('latin1');
+    if (text.length > MAX_SETTINGS_CHARS) return undefined;
+  }
+  // These suggest UTF-16, a Windows code page, or UTF-8 with a few bad bytes.
+  const isOtherEncoding = /^\xef\xbb\xbf|[\0\x80-\x9f]|[\xc2\xc3][\xa0-\xbf]/.test(text);
+  return isOtherEncoding || isUtf8(Buffer.from(text, 'latin1')) ? undefined : text;
+}

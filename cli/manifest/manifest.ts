@@ -1,0 +1,252 @@
+/* Reads raftline.yaml. raftline.schema.json describes the same settings for editors. */
+import { dirname, isAbsolute, join } from 'node:path';
+import { RECORD_PREFIX } from '../../client/tooling/apply/record.ts';
+import { jsonTextOf } from '../../src/document/flatten.ts';
+import { trimName } from '../../src/document/shape.ts';
+import { type ConfigNode, isBlank } from '../../src/document/tree.ts';
+import { readSmallFile } from '../../src/files/small-file.ts';
+import { decodeTextFile } from '../../src/files/text-file.ts';
+import { checkSchemaText } from '../../src/schema/schema-text.ts';
+import { runToCompletion } from '../../src/state/work.ts';
+import { describeJsonFault } from '../../src/text/json-fault.ts';
+import { closestMatch } from '../../src/text/suggestions.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
+import { type Field, key as text } from '../../src/wire/fields.ts';
+import { parseJson } from '../../src/wire/json.ts';
+import { type ListedPolicy, POLICY_OPS } from '../../src/wire/policy-ops.ts';
+import { SettingsError } from '../formats/tree.ts';
+import { containsName, directoryPrefix } from '../options/prefix.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
+import type { Problems } from './problems.ts';
+import { describeFileError, locate, readSourceFile, type SourceFile } from './source-file.ts';
+
+const DEFAULT_MANIFEST = 'raftline.yaml';
+const DEFAULT_KEPT_VERSIONS = 50;
+
+export const MANIFEST_FLAG = {
+  file: {
+    type: 'string',
+    value: 'FILE',
+    about: `the file that lists the layers (default: ${DEFAULT_MANIFEST})`,
+  },
+} satisfies Flags;
+
+const { encrypt, keepVersions, partial, recipients } = POLICY_OPS['set-policy'].optional;
+/** The settings at the top, which a layer may override. */
+const SHARED_SETTINGS = { schema: text, encrypt, keepVersions };
+export const TOP_SETTINGS = { name: text, ...SHARED_SETTINGS };
+export const LAYER_SETTINGS = { file: text, base: text, partial, recipients, ...SHARED_SETTINGS };
+
+interface Settings {
+  readonly name?: string;
+  readonly file?: string;
+  readonly base?: string;
+  readonly partial?: boolean;
+  readonly recipients?: readonly string[];
+  readonly schema?: string | null;
+  readonly encrypt?: readonly string[];
+  readonly keepVersions?: number;
+}
+
+export interface Layer {
+  readonly prefix: string;
+  readonly file: string;
+  /** The layers that readers merge it over, lowest first. */
+  readonly bases: readonly Layer[];
+  /** Whether it may lack required members even when it is merged over its bases. */
+  readonly isPartial: boolean;
+  /** The patterns of its secrets. A layer without recipients has them too, although its policy cannot. */
+  readonly encrypt: readonly string[];
+  readonly recipients: readonly string[];
+  readonly policy: ListedPolicy;
+  /** The file and line that declare it. */
+  readonly location: string;
+}
+
+export interface Manifest {
+  readonly path: string;
+  /** A manifest with a name owns its layers, and stops where one without a name only warns. */
+  readonly name: string | undefined;
+  readonly layers: readonly Layer[];
+}
+
+export async function readManifest(
+  { flags }: Invocation<typeof MANIFEST_FLAG>,
+  problems: Problems,
+): Promise<Manifest> {
+  const path = flags.file ?? DEFAULT_MANIFEST;
+  const source = await readSourceFile(path, 'yaml').catch(error => {
+    throw new UsageError(`${problems.command}: ${describeFileError(error, path)}`);
+  });
+  return new ManifestReader(source, problems).read();
+}
+
+class ManifestReader {
+  readonly #source: SourceFile;
+  readonly #problems: Problems;
+  readonly #settings = new Map<string, Settings>();
+  readonly #layers = new Map<string, Layer>();
+  #shared: Settings = {};
+
+  constructor(source: SourceFile, problems: Problems) {
+    this.#source = source;
+    this.#problems = problems;
+  }
+
+  read(): Manifest {
+    const { root } = this.#source;
+    this.#shared = this.#readSettings(
+      new Map([...root].filter(([name]) => name !== 'layers')),
+      '',
+      TOP_SETTINGS,
+    );
+    const declared = root.get('layers');
+    // With a name, `layers: {}` lets --prune remove the last layer.
+    if (!(declared instanceof Map) || (declared.size === 0 && this.#shared.name === undefined))
+      this.#stop('layers', '"layers" must name a file for each prefix, as in /app/: { file: app.yaml }');
+    for (const [name, node] of declared) {
+      const prefix = directoryPrefix(name);
+      this.#checkPrefix(prefix);
+      if (!(node instanceof Map && node.has('file')))
+        this.#report(pathOf(prefix), `${prefix} needs a file, as in { file: app.yaml }`);
+      this.#settings.set(prefix, this.#readSettings(node, `${pathOf(prefix)}/`, LAYER_SETTINGS));
+    }
+    this.#problems.stopIfAny();
+    const layers = [...this.#settings.keys()].map(prefix => this.#layerAt(prefix, []));
+    this.#problems.stopIfAny();
+    return { path: this.#source.path, name: this.#shared.name, layers };
+  }
+
+  #checkPrefix(prefix: string): void {
+    const overlaps = (other: string): boolean => other.startsWith(prefix) || prefix.startsWith(other);
+    const other = [...this.#settings.keys(), RECORD_PREFIX].find(overlaps);
+    if (!containsName(prefix))
+      this.#report(pathOf(prefix), 'a layer cannot be the whole store; use a prefix such as /app/');
+    else if (other !== undefined)
+      this.#report(
+        pathOf(prefix),
+        `${prefix} overlaps ${other}; choose a prefix beside it, and use "base" to merge layers`,
+      );
+  }
+
+  /** `schema` becomes the text of its file. */
+  #readSettings(
+    map: ConfigNode,
+    directory: string,
+    fields: Readonly<Record<string, Field<unknown>>>,
+  ): Settings {
+    const settings: Record<string, unknown> = {};
+    const names = Object.keys(fields);
+    for (const [name, node] of map instanceof Map ? map : []) {
+      const path = directory + name;
+      if (!names.includes(name)) {
+        const match = closestMatch(name, names);
+        const advice =
+          match === undefined ? `the settings here are ${names.join(', ')}` : `did you mean ${match}?`;
+        this.#report(path, `unknown setting "${name}"; ${advice}`);
+      } else if (isBlank(node)) this.#report(path, `"${name}" has no value; give it one, or remove it`);
+      else
+        settings[name] = this.#readValue(
+          path,
+          name,
+          JSON.parse(jsonTextOf(node, path)),
+          fields[name] as Field<unknown>,
+        );
+    }
+    return settings;
+  }
+
+  #readValue(path: string, name: string, value: unknown, field: Field<unknown>): unknown {
+    // With these values, a layer drops a setting that it would inherit.
+    if (name === 'schema' && value === null) return null;
+    if ((field === encrypt || field === recipients) && Array.isArray(value) && value.length === 0) return [];
+    try {
+      field.check(value, name, Number.POSITIVE_INFINITY);
+    } catch (error) {
+      if (!(error instanceof RaftlineError)) throw error;
+      return this.#report(path, error.message);
+    }
+    return name === 'schema' ? this.#readSchema(path, this.#resolve(value as string)) : value;
+  }
+
+  #readSchema(path: string, file: string): string | undefined {
+    try {
+      const json = decodeTextFile(readSmallFile(file), file);
+      if (parseJson(json) === undefined) throw new SettingsError(`invalid JSON${describeJsonFault(json)}`);
+      for (const problem of runToCompletion(checkSchemaText(json)).problems)
+        this.#problems.add(file, problem);
+      return JSON.stringify(JSON.parse(json));
+    } catch (error) {
+      return this.#report(path, describeFileError(error, file));
+    }
+  }
+
+  /** `dependants` are the layers that have led here through `base`. */
+  #layerAt(prefix: string, dependants: readonly string[]): Layer {
+    const known = this.#layers.get(prefix);
+    if (known !== undefined) return known;
+    const own = this.#settings.get(prefix) as Settings;
+    const settings = { ...this.#shared, ...own };
+    const { file = '', partial: isPartial = false, keepVersions = DEFAULT_KEPT_VERSIONS } = settings;
+    const base =
+      settings.base === undefined
+        ? undefined
+        : this.#baseOf(prefix, directoryPrefix(settings.base), dependants);
+    const { schema = base?.policy.schema, recipients = base?.recipients ?? [] } = settings;
+    // What is secret in production is also secret in a canary over it.
+    const encrypt = own.encrypt ?? [...new Set([...(this.#shared.encrypt ?? []), ...(base?.encrypt ?? [])])];
+    // Such a pattern would match nothing, and so leave its secret unprotected.
+    for (const pattern of encrypt.filter(pattern => pattern.startsWith(prefix)))
+      this.#report(pathOf(prefix), `patterns are relative to their layer; remove ${prefix} from ${pattern}`);
+    const layer: Layer = {
+      prefix,
+      file: this.#resolve(file),
+      bases: base === undefined ? [] : [...base.bases, base],
+      isPartial,
+      encrypt,
+      recipients,
+      policy: {
+        prefix,
+        keepVersions,
+        ...(schema && { schema }),
+        // A node sees one layer at a time, so it must not ask for what a base provides.
+        ...((isPartial || base !== undefined) && { partial: true }),
+        ...(recipients.length > 0 && { recipients }),
+        ...(recipients.length > 0 && encrypt.length > 0 && { encrypt }),
+      },
+      location: locate(this.#source, pathOf(prefix)),
+    };
+    this.#layers.set(prefix, layer);
+    return layer;
+  }
+
+  #baseOf(prefix: string, base: string, dependants: readonly string[]): Layer {
+    const path = `${pathOf(prefix)}/base`;
+    const chain = [...dependants, prefix];
+    if (!this.#settings.has(base))
+      this.#stop(
+        path,
+        `the base ${base} is not a layer; correct its name, or if another repository applies it, replace "base" with "partial: true"`,
+      );
+    if (chain.includes(base))
+      this.#stop(path, `the bases form a cycle, ${[...chain, base].join(' -> ')}; remove one "base"`);
+    return this.#layerAt(base, chain);
+  }
+
+  #resolve(file: string): string {
+    return isAbsolute(file) ? file : join(dirname(this.#source.path), file);
+  }
+
+  #report(path: string, message: string): undefined {
+    this.#problems.add(locate(this.#source, path), message);
+  }
+
+  #stop(path: string, message: string): never {
+    this.#report(path, message);
+    return this.#problems.stop();
+  }
+}
+
+function pathOf(prefix: string): string {
+  return `layers/${trimName(prefix)}`;
+}

@@ -1,0 +1,128 @@
+/* Checks layers against their schemas with the validator of the nodes, but without a node. */
+import { isSecretKey } from '../../client/tooling/apply/tokens.ts';
+import { layerOf, READERS, read, treeOfMembers } from '../../src/config/read.ts';
+import { isArmoured } from '../../src/config/secrets.ts';
+import { Document } from '../../src/document/document.ts';
+import { flatten } from '../../src/document/flatten.ts';
+import { Assertions } from '../../src/schema/assertions.ts';
+import { type BrokenRule, Evaluation, type Finding } from '../../src/schema/evaluator.ts';
+import { exactViolations } from '../../src/schema/exact-validation.ts';
+import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import type { SchemaShape } from '../../src/schema/schema-shape.ts';
+import { Store } from '../../src/state/store.ts';
+import { keyViewOf } from '../../src/state/validate.ts';
+import { runToCompletion } from '../../src/state/work.ts';
+import type { Violation } from '../../src/wire/policy-ops.ts';
+import { describeJsonProperties } from '../formats/json-properties.ts';
+import { schemaOf } from '../review/schemas.ts';
+import { type LayerFile, locateKey } from './layer-files.ts';
+import type { Layer } from './manifest.ts';
+import type { Problems } from './problems.ts';
+import { formatOf } from './source-file.ts';
+
+type Values = ReadonlyMap<string, string>;
+/** The names that lead to a member. A number is an index. */
+type Place = readonly (string | number)[];
+
+/** Checks each layer on its own, as the nodes will, and then merged over its bases. */
+export function checkSchemas(files: ReadonlyMap<string, LayerFile>, problems: Problems): void {
+  for (const file of files.values())
+    for (const violation of violationsOf(file.policy, file.values)) {
+      const { key } = violation;
+      const isUnexpectedToken = isArmoured(file.values.get(key) ?? '') && !isSecretKey(file, key);
+      const remedy = isUnexpectedToken
+        ? 'add its path to "encrypt", so that nodes do not validate the ciphertext'
+        : 'correct the file or the schema';
+      problems.add(locateKey(file, key), `${describeViolation(violation)}; ${remedy}`);
+    }
+  problems.stopIfAny();
+  for (const file of files.values()) {
+    const bases =
+      file.bases.length === 0 ? '' : `merged over ${file.bases.map(base => base.file).join(' and ')}, `;
+    for (const violation of mergedViolationsOf(file, prefix => files.get(prefix)?.values))
+      problems.add(
+        locateKey(file, violation.key),
+        `${bases}${describeViolation(violation)}; correct the file or the schema`,
+      );
+  }
+  problems.stopIfAny();
+}
+
+/** The violations in the document that the readers of a layer and its bases get. */
+export function mergedViolationsOf(
+  layer: Layer,
+  valuesAt: (prefix: string) => Values | undefined,
+): Violation[] {
+  const { prefix, schema } = layer.policy;
+  if (layer.isPartial || schema === undefined) return [];
+  // Each token has been checked in its own layer, whose patterns may differ.
+  const policy = { prefix, schema, encrypt: ['*'] };
+  const { shape } = schemaOf({ ...policy, isStandard: true });
+  const stack = [...layer.bases, layer].map(({ prefix }) =>
+    layerOf(
+      prefix,
+      [...(valuesAt(prefix) ?? [])].map(([key, value]) => ({ key, value })),
+      shape,
+    ),
+  );
+  const merged = flatten([treeOfMembers(read(stack, READERS.render).document())], undefined, {
+    isExact: true,
+  });
+  return violationsOf(policy, new Map([...merged.values].map(([path, text]) => [prefix + path, text])));
+}
+
+function violationsOf(policy: SchemaPolicy, values: Values): Violation[] {
+  if (policy.schema === undefined) return [];
+  const store = new Store();
+  for (const [key, value] of values) store.put(key, value);
+  const change = { before: keyViewOf(new Store()), after: keyViewOf(store), keys: [...values.keys()] };
+  return runToCompletion(exactViolations({ ...policy, isStandard: true }, change));
+}
+
+/** The first rule that a string breaks at a place in a layer, whatever the other members are. */
+export function ruleBrokenBy(text: string, { policy }: Layer, place: Place): BrokenRule | undefined {
+  if (policy.schema === undefined) return undefined;
+  const { shape: root, meter } = schemaOf({ ...policy, isStandard: true });
+  const { subschemas } = shapeAtPlace(root, place);
+  const node = new Document(
+    '/',
+    undefined,
+    () => new Map([['text', { name: 'text', type: 'string' }]]),
+  ).nodeAt('/text');
+  node.text = text;
+  const assertions = new Assertions(meter);
+  runToCompletion(assertions.load());
+  const evaluation = new Evaluation(assertions, meter, { subject: 'key', reading: 'shape' });
+  const findings: Finding[] = [];
+  for (const subschema of subschemas) runToCompletion(evaluation.run(subschema, node, findings));
+  return findings[0];
+}
+
+export function hasDeclaredType({ policy }: Layer, place: Place): boolean {
+  if (policy.schema === undefined) return false;
+  return shapeAtPlace(schemaOf({ ...policy, isStandard: true }).shape, place).types !== undefined;
+}
+
+/** Warns of those of these keys that are JSON in a properties file, and have no type. */
+export function describeUntypedJson(
+  { file, prefix, policy, values }: LayerFile,
+  keys: readonly string[],
+): string[] {
+  if (formatOf(file) !== 'properties') return [];
+  const shape = policy.schema === undefined ? undefined : schemaOf({ ...policy, isStandard: true }).shape;
+  return describeJsonProperties(
+    keys.map(key => [key.slice(prefix.length), values.get(key) ?? '']),
+    shape,
+  );
+}
+
+function shapeAtPlace(root: SchemaShape, place: Place): SchemaShape {
+  return place.reduce<SchemaShape>(
+    (shape, name) => (typeof name === 'string' ? shape.member(name) : shape.item(name)),
+    root,
+  );
+}
+
+export function describeViolation({ key, reason, rule }: Omit<Violation, 'prefix'>): string {
+  return `${key} ${reason} (rule "${rule}")`;
+}

@@ -1,0 +1,137 @@
+/* A parsed configuration file that knows the line of each member. */
+import { trimName } from '../../src/document/shape.ts';
+import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
+import { readSmallFile } from '../../src/files/small-file.ts';
+import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
+import { decodeTextFile, findBom } from '../../src/files/text-file.ts';
+import { RaftlineError } from '../../src/wire/errors.ts';
+import {
+  MAX_SETTINGS_CHARS,
+  parseDocuments,
+  parseSettings,
+  readIfLatin1,
+  SETTING_FORMATS,
+  type SettingFormat,
+  settingFormatsOf,
+  TYPED_FORMATS,
+} from '../formats/settings.ts';
+import { SettingsError, type Span } from '../formats/tree.ts';
+
+type Parent = ConfigMap | ConfigNode[];
+type Positions = Map<Parent, Map<string | number, Omit<SourceMember, 'node'>>>;
+
+export interface SourceFile {
+  readonly path: string;
+  readonly bytes: Buffer;
+  readonly encoding: string;
+  /** Without a byte-order mark. */
+  readonly text: string;
+  /** Whether it has nothing but white space, not even a comment. */
+  readonly isBlank: boolean;
+  readonly root: ConfigMap;
+  /** By path, such as `users/0/name`. Objects and lists are members too. */
+  readonly members: ReadonlyMap<string, SourceMember>;
+  /** The text to store at each path. */
+  readonly texts: ReadonlyMap<string, string>;
+  readonly warnings: readonly string[];
+}
+
+interface SourceMember {
+  readonly node: ConfigNode;
+  readonly line: number | undefined;
+  readonly span: Span | undefined;
+}
+
+/** Throws an error for `describeFileError`. */
+export async function readSourceFile(path: string, format = formatOf(path)): Promise<SourceFile> {
+  return parseSourceFile(path, readSmallFile(path), format);
+}
+
+export async function parseSourceFile(
+  path: string,
+  bytes: Buffer,
+  format = formatOf(path),
+): Promise<SourceFile> {
+  if (format === undefined)
+    throw new SettingsError(
+      `its format is unknown; give it one of the extensions ${SETTING_FORMATS.join(', ')}`,
+    );
+  const latin1 = format === 'properties' ? await readIfLatin1([bytes]) : undefined;
+  const text = latin1 ?? decodeTextFile(bytes, path);
+  if (text.length > MAX_SETTINGS_CHARS)
+    throw new SettingsError(`it exceeds the limit of ${MAX_SETTINGS_CHARS} characters; split it into layers`);
+  const positions: Positions = new Map();
+  const [first, second] = await parseDocuments(text, format, {
+    warn() {},
+    onMember: (parent, name, line, span) =>
+      positions.set(parent, (positions.get(parent) ?? new Map()).set(name, { line, span })),
+  });
+  if (second !== undefined)
+    throw new SettingsError(
+      `line ${second.line} starts a second document; give each document its own file and layer`,
+    );
+  const warnings: string[] = [];
+  // The other formats have only text, so there are no types to record.
+  const isExact = TYPED_FORMATS.includes(format);
+  // This also rejects a root that is no mapping, and aliases that would make the members too many to list.
+  const texts = await parseSettings(text, format, {
+    isExact,
+    keepsOrder: isExact,
+    warn: message => warnings.push(message),
+  });
+  const root = (first?.root ?? new Map()) as ConfigMap;
+  const members = new Map(membersBelow(root, '', positions));
+  return {
+    path,
+    bytes,
+    encoding: latin1 === undefined ? (findBom(bytes)?.[0] ?? 'utf-8') : 'latin1',
+    text,
+    isBlank: text.trim() === '',
+    root,
+    members,
+    texts: root.size === 0 ? new Map() : texts,
+    warnings,
+  };
+}
+
+/** A text in the encoding of a file. */
+export function encodeLike({ encoding }: SourceFile, text: string): Buffer {
+  if (encoding === 'utf-16be') return Buffer.from(text, 'utf16le').swap16();
+  return Buffer.from(text, encoding as BufferEncoding);
+}
+
+export function formatOf(path: string): SettingFormat | undefined {
+  return settingFormatsOf(path)[0] ?? (/\.jsonc?$/i.test(path) ? 'json' : undefined);
+}
+
+function* membersBelow(
+  parent: Parent,
+  directory: string,
+  positions: Positions,
+): Generator<[string, SourceMember]> {
+  for (const [name, node] of parent.entries()) {
+    const path = directory + trimName(String(name));
+    const below =
+      node instanceof Map || Array.isArray(node) ? [...membersBelow(node, `${path}/`, positions)] : [];
+    const { line = below[0]?.[1].line, span } = positions.get(parent)?.get(name) ?? {};
+    yield [path, { node, line, span }];
+    yield* below;
+  }
+}
+
+/** Such as `production.yaml:3`. If the file lacks the member, the line is that of the nearest object around it. */
+export function locate(file: SourceFile, path: string): string {
+  for (const names = path.split('/'); names.length > 0; names.pop()) {
+    const line = file.members.get(names.join('/'))?.line;
+    if (line !== undefined) return `${file.path}:${line}`;
+  }
+  return file.path;
+}
+
+/** Why a file cannot be read or parsed. Throws any other error again. */
+export function describeFileError(error: unknown, path: string): string {
+  if (error instanceof SettingsError) return `${path}: ${error.message}`;
+  if (error instanceof RaftlineError) return error.message;
+  if (isSystemError(error)) return describeSystemError(error, path);
+  throw error;
+}

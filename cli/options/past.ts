@@ -1,0 +1,72 @@
+/* The point in the past that `--rev` or `--at` names. */
+import type { Client } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
+import { endsWithName } from '../../src/wire/text.ts';
+import { printNote } from '../program/command-context.ts';
+import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
+import { printError } from '../program/output.ts';
+import { formatLocalTime, parseTimeSpans, type TimeSpan } from '../program/times.ts';
+import { keyPrefix } from './prefix.ts';
+
+export const PAST_FLAGS = {
+  rev: { type: 'integer', value: 'REV', about: 'the earlier revision' },
+  at: { type: 'time', about: 'the earlier time, such as 18:00, yesterday, or 2h for two hours ago' },
+} satisfies Flags;
+
+/**
+ * Resolves `--rev` or `--at`. A time in whole seconds means the start of that second, since scripts record it just
+ * before a write. It may also be the rounded time of a change, so changes within that second cause a warning. If a
+ * local time occurred twice (daylight saving), the first occurrence with a change under `name` is preferred.
+ */
+export async function resolvePast(
+  command: string,
+  invocation: Invocation<typeof PAST_FLAGS>,
+  client: Client,
+  name: string,
+): Promise<number | Date | undefined> {
+  const { rev, at } = invocation.flags;
+  if (rev !== undefined && at !== undefined)
+    throw new UsageError(`${command}: --rev and --at are mutually exclusive`);
+  if (at === undefined) return rev;
+  const spans = parseTimeSpans(at);
+  const revisions = await Promise.all(spans.map(span => revisionsIn(client, name, span)));
+  const index = Math.max(
+    0,
+    revisions.findIndex(revs => revs.length > 0),
+  );
+  const { first, last } = spans[index] as TimeSpan;
+  const all = revisions.flat();
+  const lastRev = revisions[index]?.at(-1);
+  if (last > first && lastRev !== undefined)
+    printError(
+      `${command}: warning: --at means the start of that second; to include its changes, use --rev ${lastRev}`,
+    );
+  else if (all.length > 1)
+    printNote(
+      invocation,
+      `${command}: revisions ${all[0]} to ${all.at(-1)} share that time; using ${lastRev} (use --rev to choose another)`,
+    );
+  return new Date(first);
+}
+
+/** The revisions in which the key `name` or one below it changed, apart from leased keys. */
+async function revisionsIn(client: Client, name: string, { first, last }: TimeSpan): Promise<number[]> {
+  const revisions = new Set<number>();
+  for (const target of endsWithName(name) ? [{ key: name }, keyPrefix(name)] : [name]) {
+    try {
+      for await (const change of client.changes(target, { since: new Date(first) })) {
+        if (change.type === 'access' || change.time === undefined) continue;
+        if (Date.parse(change.time) > last) break;
+        if (!('lease' in (change.type === 'set' ? change : (change.prev ?? {})))) revisions.add(change.rev);
+      }
+    } catch (error) {
+      // A permission for `/app/` does not cover the key `/app`. If the command needs that key, its read fails later.
+      if (!hasCode(error, 'DENIED')) throw error;
+    }
+  }
+  return [...revisions].sort((a, b) => a - b);
+}
+
+export function describePast(when: number | Date): string {
+  return typeof when === 'number' ? `at revision ${when}` : `at ${formatLocalTime(when.getTime())}`;
+}

@@ -1,0 +1,52 @@
+import { expect } from 'chai';
+import { NEW_CLUSTER_OFFSET } from '../../../../src/wire/limits.ts';
+import { backUpAndRestore, startHeldAt } from '../../../shared/features.ts';
+import { slow } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+
+describe(
+  'past revisions in a restored cluster',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+
+    slow.it(
+      'a revision from before a restore is rejected with its new number, unless that is compacted',
+      async () => {
+        await cluster.bootstrap({ nodes: 1 });
+        let admin = cluster.client();
+        const { rev } = await admin.set('/p/a', '1');
+        await admin.set('/p/a', '2');
+        admin = await backUpAndRestore(cluster);
+        const newRev = NEW_CLUSTER_OFFSET + rev;
+        async function expectErrors(text: string): Promise<void> {
+          for (const [command, name] of Object.entries({
+            diff: '/p/',
+            rollback: '/p',
+            export: '/p/',
+            get: '/p/a',
+          })) {
+            const { err } = await cluster.run(command, name, `--rev=${rev}`);
+            expect(err, command).to.include('restored').and.include(text).and.not.include('--history-time');
+          }
+        }
+        await expectErrors(`it is now revision ${newRev}`);
+        expect((await cluster.run('diff', '/p/', `--rev=${newRev}`)).out).to.include('~ a: 1 -> 2');
+
+        await admin.request('compact', { rev: newRev + 1 });
+        await expectErrors(`the oldest available revision is ${newRev + 1}`);
+        expect((await cluster.run('diff', '/p/', `--rev=${newRev}`)).err).to.include('--history-time');
+      },
+    );
+
+    it('at a held feature level, a prefix that ends in the byte 7F or BF behaves like any other', async () => {
+      const admin = await startHeldAt(cluster, '0.4.0');
+      for (const prefix of ['/\x7f', '/¿']) {
+        const { rev } = await admin.set(`${prefix}a`, '1');
+        await admin.set(`${prefix}a`, '2');
+        expect((await cluster.run('diff', prefix, `--rev=${rev}`)).out).to.include('~ a: 1 -> 2');
+        expect((await cluster.run('rollback', prefix, `--rev=${rev}`)).err).to.include('hold-level off');
+      }
+    });
+  }),
+);

@@ -1,0 +1,150 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { expect } from 'chai';
+import { parse as parseYaml } from 'yaml';
+import type { Client } from '../../../../client/client.ts';
+import { eventually } from '../../../shared/cluster.ts';
+import { long, slow } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+
+describe(
+  'render without a template',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const RENDER = ['render', '/common/', '/prod/', '/canary/'];
+    let client: Client;
+    beforeEach(() => {
+      client = cluster.client();
+    });
+
+    const write = (values: Record<string, string>) =>
+      client.transaction(tx => {
+        for (const [key, value] of Object.entries(values)) tx.set(key, value);
+      });
+
+    slow.it('YAML and JSON have the document that settings sees in the same layers', async () => {
+      await write({ '/common/db/host': 'dev', '/common/db/port': '5432', '/prod/db/host': 'no' });
+      await write({ '/common/hosts': '["a","b"]', '/prod/hosts': '["c"]', '/common/limits/cpu': '1' });
+      await write({ '/prod/limits': '{"disk":2}', '/canary/limits/memory': '3' });
+      const defaults = { db: { host: '', port: 0 }, hosts: [], limits: { cpu: 0, disk: 0, memory: 0 } };
+      const settings = client.settings(RENDER.slice(1), defaults);
+      await settings.$ready;
+      expect(settings.limits).to.deep.equal({ disk: 2, memory: 3 });
+      const json = await cluster.run(...RENDER, '--format', 'json');
+      expect([JSON.parse(json.out), json.err]).to.deep.equal([{ ...settings }, '']);
+      const yaml = await cluster.run(...RENDER, '--format', 'yaml');
+      expect(parseYaml(yaml.out, { version: '1.1' })).to.deep.equal({ ...settings });
+    });
+
+    slow.it('properties have the names that Spring binds, and Java’s escapes', async () => {
+      const app = { hosts: [{ name: 'a' }, 'b'], none: [], unset: null, map: {}, 'x.y': 1.5 };
+      await write({ '/prod/app': JSON.stringify({ ...app, routes: { '/a b': true, '[/c]': 1 } }) });
+      await write({ '/prod/text': ' é😀=\\\n#' });
+      expect((await cluster.run(...RENDER, '--format', 'properties')).out.split('\n')).to.deep.equal([
+        ...['app.hosts[0].name=a', 'app.hosts[1]=b', 'app.none=', 'app.unset=', 'app.x.y=1.5'],
+        ...['app.routes[/a\\ b]=true', 'app.routes[/c]=1', 'text=\\ \\u00e9\\ud83d\\ude00\\=\\\\\\n\\#', ''],
+      ]);
+      await cluster.run(
+        'import',
+        cluster.write('clash.yaml', 'app: {x: {y: 2}, x.y: 3}'),
+        '--prefix=/canary/',
+      );
+      const clash = await cluster.run(...RENDER, '--format', 'properties');
+      expect([clash.status, clash.out, clash.err.includes('app.x.y is the property name')]).to.deep.equal([
+        2,
+        '',
+        true,
+      ]);
+    });
+
+    it('properties warn if a later layer has only some members of a list item', async () => {
+      await write({ '/prod/db[0]/host': 'a', '/prod/db[0]/port': '1', '/prod/db[1]/host': 'b' });
+      await write({ '/canary/db[0]/port': '2' });
+      const render = () => cluster.run(...RENDER, '--format', 'properties');
+      const partial = await render();
+      expect(partial).to.include({ status: 0, out: 'db[0].port=2\n' });
+      expect(partial.err).to.include('the output lacks "db[0].host", because');
+      await write({ '/canary/db[0]/host': 'c' });
+      expect(await render()).to.deep.equal({ status: 0, out: 'db[0].host=c\ndb[0].port=2\n', err: '' });
+    });
+
+    it('YAML quotes the texts for which PyYAML or SnakeYAML would refuse the file', async () => {
+      await write({ '/prod/<<': '<<', '/prod/a': '=', '/prod/b': '\uffff' });
+      expect((await cluster.run(...RENDER, '--format', 'yaml')).out).to.equal(
+        '"<<": "<<"\na: "="\nb: "\\uffff"\n',
+      );
+    });
+
+    slow.it('a schema types every layer, also during an outage, and a risky guess is noted', async () => {
+      const render = () => cluster.run(...RENDER, '--format', 'json', '--cache-file', cluster.path('cache'));
+      await write({ '/canary/python': '3.10' });
+      expect((await render()).err).to.include('"/canary/python" is written as a number');
+      await client.setPolicy('/prod/', { schema: { properties: { python: { type: 'string' } } } });
+      const out = '{\n  "python": "3.10"\n}\n';
+      expect(await render()).to.deep.equal({ status: 0, out, err: '' });
+      cluster.node('n1').kill();
+      expect(await render()).to.include({ status: 0, out });
+    });
+
+    slow.it(
+      'an exact import keeps its types under an override, and env and templates show no outline',
+      async () => {
+        const file = cluster.write('app.yaml', 'python: "3.9"\nuser: null\nlabels: {}\nroutes: {/api: 1}\n');
+        await cluster.run('import', file, '--prefix', '/common/', '--exact');
+        await write({ '/canary/python': '3.10' });
+        const { out, err } = await cluster.run(...RENDER, '--format', 'yaml');
+        const document = { python: '3.10', user: null, labels: {}, routes: { '/api': 1 } };
+        expect([parseYaml(out), err]).to.deep.equal([document, '']);
+        expect((await cluster.run('env', '/common/')).out).to.equal('PYTHON=3.9\nROUTES_API=1\n');
+        const template = '{% assign all = "/common/" | keys %}{{ all | map: "name" | join: " " }}';
+        expect((await cluster.run('render', cluster.write('t', template))).out).to.equal('python routes/api');
+      },
+    );
+
+    it('env drops what an exact null removes, and warns of a variable that the document lacks', async () => {
+      await write({ '/common/proxy/host': 'dev', '/common/db/host': 'old' });
+      await cluster.run('import', cluster.write('a.yaml', 'proxy: null\n'), '--prefix', '/prod/', '--exact');
+      const env = () => cluster.run('env', ...RENDER.slice(1));
+      expect(await env()).to.deep.equal({ status: 0, out: 'DB_HOST=old\n', err: '' });
+      await write({ '/canary/db': 'off' });
+      const { out, err } = await env();
+      expect(out).to.equal('DB_HOST=old\nDB=off\n');
+      expect(err).to.include(
+        'include "/common/db/host", which settings and render drop because of "/canary/db"',
+      );
+    });
+
+    long.it('--watch rewrites the file, unless --check fails or all layers are empty', async () => {
+      const [out, log] = [cluster.path('app.yml'), cluster.path('log')];
+      const commands = ['--check', 'grep -qv bad "$RAFTLINE_FILE"', '--then', `cat "${out}" >> "${log}"`];
+      const program = cluster.launch(...RENDER, '--out', out, '--watch', ...commands);
+      const waitForErrors = (text: string, count = 1) =>
+        eventually(text, () => program.errors.split(text).length > count);
+      const waitForLog = (text: string) =>
+        eventually(text, () => existsSync(log) && readFileSync(log, 'utf8') === text);
+      await waitForErrors('no key has any of these prefixes');
+      await write({ '/common/a': '1' });
+      await waitForLog('a: 1\n');
+      await write({ '/canary/a': 'bad' });
+      await waitForErrors('was not changed');
+      await write({ '/canary/a': '2' });
+      await waitForLog('a: 1\na: 2\n');
+      await client.request('remove', { prefix: '/' });
+      await waitForErrors('no key has any of these prefixes', 2);
+      expect(readFileSync(out, 'utf8')).to.equal('a: 2\n');
+    });
+
+    it('empty layers and an unknown format are errors', async () => {
+      for (const [args, status, message] of [
+        [['/a', '--format', 'json'], 1, 'no key has this prefix'],
+        [['/a/', '--out', cluster.path('a.toml')], 2, 'need --format'],
+        [['/a/', '--format', 'xml'], 2, 'need --format'],
+        [['/a', '/b'], 2, 'give one template'],
+        [['/a/', '--format', 'json', '--bytes'], 2, 'requires a template'],
+      ] as const) {
+        const result = await cluster.run('render', ...args);
+        expect([result.status, result.err.includes(message)], result.err).to.deep.equal([status, true]);
+      }
+    });
+  }),
+);
