@@ -4,8 +4,10 @@ import { dirname, join, relative, resolve, sep } from 'node:path';
 /** The top-level directories that hold code. */
 const SOURCE_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
 
-/** The layers of `src`, lowest first. A module imports only from itself and from lower layers. */
-const LAYERS: readonly (readonly string[])[] = [
+/** Modules, lowest first. A module imports only from itself and from lower layers. */
+type Layers = readonly (readonly string[])[];
+
+const SRC_LAYERS: Layers = [
   ['collections', 'text', 'tuning'],
   ['wire', 'raft'],
   ['document', 'files', 'ports'],
@@ -16,6 +18,39 @@ const LAYERS: readonly (readonly string[])[] = [
   ['peers'],
   ['replica', 'api'],
   ['node'],
+];
+
+const CLIENT_LAYERS: Layers = [
+  ['errors.ts'],
+  ['options.ts'],
+  ['results.ts'],
+  ['age', 'connection'],
+  ['context'],
+  ['views'],
+  ['coordination', 'keys'],
+  ['config', 'encryption'],
+  ['root.ts'],
+  ['client.ts'],
+  ['testing.ts', 'tooling'],
+];
+
+const CLI_LAYERS: Layers = [
+  ['program'],
+  ['files', 'health', 'options'],
+  ['formats', 'watching'],
+  ['review'],
+  ['documents', 'manifest'],
+  ['console'],
+  ['commands'],
+  ['prompt'],
+  ['main.ts'],
+];
+
+/** Only these import a command from outside its directory. `serve` has a bundle of its own. */
+const COMMAND_LISTS: readonly string[] = [
+  'cli/commands/client-commands.ts',
+  'bin/commands.ts',
+  'bin/serve.ts',
 ];
 
 /** The modules of `src` that run outside a node too. The client library ships with them, so they have no dependencies. */
@@ -133,14 +168,17 @@ function mayImport(file: string, imported: string): boolean {
     return false;
   const entersEngine = imported.startsWith('src/config/') && !file.startsWith('src/config/');
   if (from !== 'test' && entersEngine && !ENGINE_INTERFACE.includes(imported)) return false;
+  const entersCommand = subjectOf(imported) !== undefined && subjectOf(imported) !== subjectOf(file);
+  if (['cli', 'bin'].includes(from) && entersCommand && !COMMAND_LISTS.includes(file)) return false;
   switch (from) {
     case 'src':
       if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
-      return to === 'src' && (fromModule === toModule || isBelow(toModule, fromModule));
+      return to === 'src' && isInOrder(SRC_LAYERS, fromModule, toModule);
     case 'client':
       // No node can check the plain text of an encrypted value, so the client loads the validator on demand.
       if (['age', 'encryption'].includes(fromModule) && imported.startsWith('src/schema/')) return true;
-      return to === 'client' || SHARED.some(module => imported.startsWith(module));
+      if (to === 'client') return isInOrder(CLIENT_LAYERS, fromModule, toModule);
+      return SHARED.some(module => imported.startsWith(module));
     case 'stages':
       // The stage lists import every stage.
       if (!/^stages\/\d/.test(file)) return ['src', 'stages'].includes(to);
@@ -149,7 +187,8 @@ function mayImport(file: string, imported: string): boolean {
       return ['sim', 'client', 'src', 'stages'].includes(to);
     case 'cli':
       if (CLIENT_INTERNALS.includes(imported)) return false;
-      return ['cli', 'client', 'src'].includes(to) || imported === 'stages/stages.ts';
+      if (to === 'cli') return isInOrder(CLI_LAYERS, fromModule, toModule);
+      return ['client', 'src'].includes(to) || imported === 'stages/stages.ts';
     case 'lab':
       return mayImportInLab(fromModule, imported);
     case 'bin':
@@ -170,6 +209,11 @@ function adapterOf(file: string): string | undefined {
   return /^src\/api\/(?!calls\/)([^/]+)\//.exec(file)?.[1];
 }
 
+/** The directory of `cli/commands` that a file belongs to, if any. */
+function subjectOf(file: string): string | undefined {
+  return /^cli\/commands\/([^/]+)\//.exec(file)?.[1];
+}
+
 function mayImportInLab(part: string, imported: string): boolean {
   const allowed: Readonly<Record<string, readonly string[]>> = {
     cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'src/replica/view.ts', 'stages/stages.ts'],
@@ -181,10 +225,10 @@ function mayImportInLab(part: string, imported: string): boolean {
   return allowed[part]?.some(prefix => imported.startsWith(prefix)) ?? false;
 }
 
-/** Whether a module of `src` is in a lower layer than another; false if either is unknown. */
-function isBelow(module: string, other: string): boolean {
-  const levelOf = (name: string) => LAYERS.findIndex(level => level.includes(name));
-  return levelOf(module) !== -1 && levelOf(module) < levelOf(other);
+/** Whether a module imports itself or a lower layer. A module that is in no layer imports only itself. */
+function isInOrder(layers: Layers, importer: string, imported: string): boolean {
+  const levelOf = (name: string) => layers.findIndex(level => level.includes(name));
+  return importer === imported || (levelOf(imported) !== -1 && levelOf(imported) < levelOf(importer));
 }
 
 /** A stage may import its own files and those of earlier stages, except an earlier stage's `raft.ts`. */
