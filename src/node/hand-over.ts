@@ -108,17 +108,19 @@ async function waitWhileClientsMove(node: StoppingNode, signal: AbortSignal): Pr
   const { server } = node;
   const first = await checkOthers(node);
   if (!first.hasMajority) return;
-  const initialSurplus = surplusClientsOf(server).length;
+  const clients = surplusClientsOf(server);
   for (let intervalMs = FIRST_PEER_CHECK_INTERVAL_MS; ; intervalMs *= 2) {
-    // Counted before the pause, so that these clients have time to reconnect.
-    const released = initialSurplus - surplusClientsOf(server).length;
+    // Chosen before the pause, so that these clients have time to reconnect.
+    const released = clients.filter(({ isShuttingDown }) => isShuttingDown);
     await sleep(server.clock, intervalMs, signal);
     if (signal.aborted) return;
+    // A busy client may not have noticed its release yet.
+    const departed = released.filter(({ socket }) => socket.destroyed).length;
     const { hasMajority, connections } = await checkOthers(node);
     if (!hasMajority) return;
     if (connections === undefined || first.connections === undefined) continue;
     const arrived = Math.max(0, connections - first.connections);
-    if (arrived < released * MIN_ARRIVED_SHARE) return;
+    if (arrived < Math.round(departed * MIN_ARRIVED_SHARE)) return;
   }
 }
 

@@ -130,6 +130,18 @@ describe(
       },
     );
 
+    long.it('keeps releasing its clients gradually while they are too busy to leave', async () => {
+      await cluster.bootstrap();
+      const ids = await cluster.idsFromLeader();
+      const clients = Array.from({ length: MANY }, () => cluster.client(ids));
+      await Promise.all(clients.map((client, index) => client.lock(`lock-${index}`)));
+      for (const client of clients) cluster.hostOf(client).pause();
+      const stopped = timeToStop(ids[0] ?? '');
+      await advance(1_000);
+      for (const client of clients) cluster.hostOf(client).resume();
+      expect(await stopped).to.be.above(3_000);
+    });
+
     slow.it('stops waiting after about a second if its clients do not move to other nodes', async () => {
       await cluster.bootstrap();
       const [stopping = '', other = ''] = await cluster.idsFromLeader();
