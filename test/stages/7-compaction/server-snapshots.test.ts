@@ -1,5 +1,6 @@
 import { linkSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
+import type { Entry } from '../../../src/raft/log.ts';
 import { CompactingNode, writesUpTo } from '../../shared/small-server/compacting-node.ts';
 
 describe('a snapshot of the small server', () => {
@@ -75,6 +76,18 @@ describe('a snapshot of the small server', () => {
       expect(state.log.last).to.include({ index: 100, term: 2 });
       expect(keys.rev).to.equal(100);
     }
+  });
+
+  it('an installed snapshot removes the keys that it does not contain (Figure 13, step 8)', async () => {
+    const set: Entry = { index: 1, term: 1, command: { op: 'set', key: '/removed', value: 'x' }, size: 64 };
+    const remove: Entry = { index: 2, term: 1, command: { op: 'remove', key: '/removed' }, size: 64 };
+    const { installSnapshot } = await start().follow([set, remove, ...writesUpTo(100).slice(2)]);
+    const node = await start().follow([set]);
+    const listKeys = () => [...node.keys.entries('')].map(([key]) => key);
+    expect(listKeys(), 'the keys before the snapshot').to.deep.equal(['/removed']);
+    node.receive('n2', installSnapshot);
+    await node.settle();
+    expect(listKeys(), 'the keys after the snapshot').to.deep.equal(['/a']);
   });
 
   it('one that entries have overtaken is not installed', async () => {
