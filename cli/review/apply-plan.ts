@@ -6,7 +6,6 @@ import { baseOf } from '../../client/keys/key-selection.ts';
 import { formatTruncatedList } from '../formats/tree.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../options/identity.ts';
 import { parsePatterns } from '../options/patterns.ts';
-import { containsName } from '../options/prefix.ts';
 import {
   type CommandContext,
   printConfirmation,
@@ -16,7 +15,7 @@ import {
 import { type Flags, type Invocation, MESSAGE_FLAG, UsageError } from '../program/command-spec.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { findingPrinter } from '../program/warnings.ts';
-import { isInteractive, promptYesNo } from './confirm.ts';
+import { confirm } from './confirm.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import type { ClusterPolicy } from './policies.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
@@ -162,17 +161,4 @@ export function describeLeftAlone(
         `${formatCount(paths.length, `${kind} key`)} (${formatTruncatedList(paths.map(path => path || target))})`,
     );
   return parts.length === 0 ? undefined : `${parts.join(' and ')} left alone`;
-}
-
-/** Scripts are not asked, unless the target is a prefix such as `/`, which may come from an unset variable. */
-export async function confirm(
-  command: string,
-  target: string,
-  summary: string,
-  { isPrompt }: CommandContext,
-): Promise<boolean> {
-  if (isInteractive() && !isPrompt) return promptYesNo(`${summary}. Apply? [y/N] `);
-  if (!isInteractive() && containsName(target)) return true;
-  const warning = containsName(target) ? '' : ` to ${quoteIfNeeded(target)} (is a shell variable unset?)`;
-  throw new UsageError(`${command}: nothing was written${warning}; add --yes to apply these changes`);
 }
