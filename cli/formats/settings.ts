@@ -220,8 +220,15 @@ function parseText(text: string, parse: Parser, options: ParseOptions): ConfigDo
 function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonly number[]): ConfigMap[] {
   if (numbers === undefined && documents.length > 1) {
     const lines = formatTruncatedList(documents.map(({ line }) => String(line)));
+    const conditions = findSpreadConditions(
+      documents.map(({ root }) => root).filter(root => root instanceof Map),
+    );
+    const alternative =
+      conditions.length > 0
+        ? `give each Spring profile its own file and layer, without ${formatTruncatedList(conditions)}`
+        : 'apply one over another with --document 1,2';
     throw new SettingsError(
-      `it has ${documents.length} documents, at lines ${lines}; choose one with --document 1, or apply one over another with --document 1,2`,
+      `it has ${documents.length} documents, at lines ${lines}; choose one with --document 1, or ${alternative}`,
     );
   }
   const selected = numbers?.map(number => {

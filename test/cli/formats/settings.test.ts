@@ -194,6 +194,13 @@ describe('reading settings from configuration files', () => {
     expect(await read(text, 'yaml', [1, 2])).to.deep.equal({ 'db/host': 'a', name: '' });
   });
 
+  it('the error for several documents suggests merging them, unless they are Spring profiles', async () => {
+    expect(await rejectionOf('a: 1\n---\na: 2', 'yaml')).to.include('--document 1,2');
+    expect(await rejectionOf('a: 1\n---\nspring.config.activate.on-profile: dev\na: 2', 'yaml'))
+      .to.include('its own file and layer, without spring.config.activate.on-profile')
+      .and.not.include('--document 1,2');
+  });
+
   it('#--- splits a properties file into documents, which require a selection if they conflict or name a profile', async () => {
     expect(await read('a=1\n#---\nb=2', 'properties')).to.deep.equal({ a: '1', b: '2' });
     expect(await read('a=1\n#---\nb=2', 'properties', [2])).to.deep.equal({ b: '2' });
