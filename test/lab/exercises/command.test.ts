@@ -78,10 +78,10 @@ long.describe('npm run learn', function () {
     const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
     const run = learn('2/majority');
     await waitForOutput(run, 'Testing your file');
-    await waitForOutput(run, '6 of 12 tests fail.');
+    await waitForOutput(run, '7 of 12 tests fail.');
     await waitForOutput(run, 'expected: replies to the client');
     edit(WRONG_SOLUTION, 'proposal.written.size >= majority');
-    await waitForOutput(run, '7 of 12 tests fail.');
+    await waitForOutput(run, '8 of 12 tests fail.');
     edit('proposal.written.size >= majority', CORRECT_SOLUTION);
     expect(await run.exit).to.equal(0);
     expect(run.output).to.include('Done: all 12 tests pass.').and.include('What the production code does');
