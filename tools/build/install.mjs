@@ -1,4 +1,5 @@
 // Installs the packages of a clone.
+import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { at, fail, log, npm, root, run } from './shell.mjs';
 
@@ -34,6 +35,18 @@ export async function install() {
     fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');
 }
 
+/** The git URL or the directory that npm was asked to install. */
+function sourceOfInstall() {
+  // npm 11 lists the git URLs that it is preparing in this variable.
+  const listed = process.env._PACOTE_NO_PREPARE_?.split('\n').at(-1);
+  if (listed !== undefined || !root.includes('_cacache')) return listed ?? root;
+  // With npm 12, only the temporary clone in its cache tells, unless a host has sent an archive instead.
+  const git = (/** @type {string[]} */ ...args) =>
+    spawnSync('git', ['--git-dir', at('.git'), ...args], { encoding: 'utf8' }).stdout?.trim();
+  const origin = git('remote', 'get-url', 'origin');
+  return origin ? `git+${origin}#${git('rev-parse', 'HEAD')}` : 'GIT_URL';
+}
+
 /**
  * Fails if npm is about to install the unbuilt source as a package. That happens when installing from a directory, and with a
  * global install from git: npm passes --global on to the install that should fetch the compiler.
@@ -43,10 +56,8 @@ export function rejectInstallWithoutProgram() {
   const isGlobal = npm_config_global === 'true' || npm_config_location === 'global';
   const isDependency = realpathSync(npm_config_local_prefix) !== root;
   if ((!isGlobal && !isDependency) || existsSync(at('dist', 'raftline.cjs'))) return;
-  // npm lists the git URLs that it is preparing in this variable.
-  const source = process.env._PACOTE_NO_PREPARE_?.split('\n').at(-1) ?? root;
   const { version } = JSON.parse(readFileSync(at('package.json'), 'utf8'));
   fail(`npm cannot build raftline during this install. Build the package first, and install that:
-  npm pack --allow-git=all "${source}"
+  npm pack --allow-git=all "${sourceOfInstall()}"
   npm install ${isGlobal ? '--global ' : ''}./raftline-${version}.tgz`);
 }
