@@ -31,7 +31,7 @@ import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { parseRoute } from '../../../lab/web/address.ts';
 import type { Scene } from '../../../lab/web/sandbox/scene.ts';
 import { SCENARIOS } from '../../../sim/scenarios/scenarios.ts';
-import { long, slow } from '../../shared/long.ts';
+import { full, long, slow } from '../../shared/long.ts';
 
 /** Judges a text as if it were the learner's file. */
 function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
@@ -259,7 +259,7 @@ describe('the exercises', () => {
     });
 
     for (const [name, code] of OTHER_SOLUTIONS) {
-      it(`another correct solution passes ${name}`, async () => {
+      full.it(`another correct solution passes ${name}`, async () => {
         const { exercise, text } = exerciseWithSolution(name, code);
         const verdict = await verdictFor(exercise, text);
         expect(verdict.error).to.equal(undefined);

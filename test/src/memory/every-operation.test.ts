@@ -57,7 +57,7 @@ long.describe('every operation on a small heap', function () {
   });
   afterEach(() => node.stop());
 
-  it('the operations that declare to retain nothing never fill the memory', async () => {
+  full.it('the operations that declare to retain nothing never fill the memory', async () => {
     for (const [load, results] of await repeatEach(node, harmless)) {
       expectValid(load, results);
       expect([...results].filter(isRefusal), describeLoad(load)).to.eql([]);

@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { methodOf } from '../../shared/grpc-client.ts';
-import { full, long } from '../../shared/long.ts';
+import { full } from '../../shared/long.ts';
 import { framed, openCall, type PortName, replySize, SmallHeapNode } from '../../shared/small-heap-node.ts';
 import { methodOf as etcdMethodOf } from '../api/etcd/etcd-client.ts';
 
 const TIMEOUT_MS = 120_000;
 
 /** Each test sends more parts than the node may hold decoded, in fewer bytes than it may receive. */
-long.describe('concurrent requests with very many parts', function () {
+full.describe('concurrent requests with very many parts', function () {
   this.timeout(2 * TIMEOUT_MS);
   let node: SmallHeapNode;
 
@@ -58,7 +58,7 @@ long.describe('concurrent requests with very many parts', function () {
     await expectAllServed('grpc', path, message, 32);
   });
 
-  full.it('do not abort the node if tens of thousands of gRPC calls arrive at once', async () => {
+  it('do not abort the node if tens of thousands of gRPC calls arrive at once', async () => {
     const { path, requestSerialize } = methodOf('Remove').definition;
     const message = framed(requestSerialize({ key: 'k', if: removal.if }));
     const sessions = Array.from({ length: 120 }, () => node.http2('grpc'));

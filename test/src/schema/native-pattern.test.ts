@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { expect } from 'chai';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 
 const urlOf = (path: string) => JSON.stringify(new URL(`../../../src/${path}.js`, import.meta.url));
@@ -54,7 +54,7 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('true false');
   });
 
-  it('a pattern with a backreference may nest a thousand repeated captures', () => {
+  full.it('a pattern with a backreference may nest a thousand repeated captures', () => {
     const output = outputOf(String.raw`
       const pattern = new Pattern('^' + '('.repeat(1_010) + 'a' + ')?'.repeat(1_010) + '\\1010$');
       console.log(outcomeOf(pattern, 'aa'), outcomeOf(pattern, 'ab'));`);
@@ -69,7 +69,7 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('TooExpensiveError TooExpensiveError true');
   });
 
-  it('a pattern that V8 cannot compile is too expensive, and is tried only twice', () => {
+  full.it('a pattern that V8 cannot compile is too expensive, and is tried only twice', () => {
     const output = outputOf(String.raw`
       const { mock } = await import('node:test');
       const spawned = mock.method(process.getBuiltinModule('node:child_process'), 'spawnSync').mock;
@@ -124,14 +124,14 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('true true 1');
   });
 
-  it("patterns whose code would together exceed V8's code range all match in a large heap", () => {
+  full.it("patterns whose code would together exceed V8's code range all match in a large heap", () => {
     const script = String.raw`
       const patterns = Array.from({ length: 650 }, (_, index) => new Pattern('\\p{L}'.repeat(120) + '|' + index));
       console.log(patterns.every(pattern => outcomeOf(pattern, 'ж'.repeat(1_001)) === true));`;
     expect(outputOf(script, 4_096)).to.equal('true');
   });
 
-  it('patterns whose code would together exceed the heap all match', () => {
+  full.it('patterns whose code would together exceed the heap all match', () => {
     const output = outputOf(String.raw`
       const patterns = Array.from({ length: 110 }, (_, index) => new Pattern('\\p{L}'.repeat(120) + '|' + index));
       const outcomes = ['a', 'ж'].flatMap(letter => patterns.map(pattern => outcomeOf(pattern, letter.repeat(120))));

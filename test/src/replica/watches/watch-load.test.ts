@@ -10,7 +10,7 @@ import { freePorts } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually, startCluster, waitUntilReady } from '../../../shared/cluster.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
-import { long } from '../../../shared/long.ts';
+import { full, long } from '../../../shared/long.ts';
 
 const TIMEOUT_MS = 120_000;
 const PREFIX = '/load/';
@@ -191,13 +191,16 @@ describe('watches of real nodes under load', function () {
   }
 
   for (const [protocol, startWatch] of Object.entries(PROTOCOLS)) {
-    long.it(`a fast watcher gets every event of a saturated node over ${protocol}`, async () => {
-      const { leader, addressesOf } = await start(1);
-      const received = await watch(startWatch, addressesOf(leader));
-      const revs = await saturate(addressesOf(leader).lines, 100, 40, 50_000);
-      await received.waitFor(Math.max(...revs));
-      expect(received.revs).to.deep.equal(revs);
-    });
+    (protocol === 'lines' ? long : full).it(
+      `a fast watcher gets every event of a saturated node over ${protocol}`,
+      async () => {
+        const { leader, addressesOf } = await start(1);
+        const received = await watch(startWatch, addressesOf(leader));
+        const revs = await saturate(addressesOf(leader).lines, 100, 40, 50_000);
+        await received.waitFor(Math.max(...revs));
+        expect(received.revs).to.deep.equal(revs);
+      },
+    );
 
     long.it(`a fast watcher gets every event of a follower that catches up over ${protocol}`, async () => {
       const { cluster, leader, addressesOf } = await start(3, '--history-size', '8000000');
