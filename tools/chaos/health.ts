@@ -2,6 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { poll } from '../../lab/cluster/poll.ts';
 import { runCommand } from './command.ts';
 import { maxCpuWait, readCpuWaits } from './cpu-wait.ts';
+import { incomingSnapshotBytes } from './node-files.ts';
 import type { World } from './world.ts';
 
 /** The nodes must report the cause once an outage or a member's stall has lasted this long. */
@@ -32,9 +33,9 @@ type Symptom = { readonly kind: 'outage' } | { readonly kind: 'members'; readonl
 type Finding = readonly [name: string, holds: boolean, found: string];
 
 /**
- * Checks that the cluster reports the current fault. The symptom is detected from acknowledged writes and applied
- * indexes alone, independently of the nodes' health reports. `cause` must match the output of `status` and the log.
- * `msSinceLastWrite` returns the time since any client's write was acknowledged.
+ * Checks that the cluster reports the current fault. The symptom is detected from acknowledged writes, applied
+ * indexes and snapshot files, independently of the nodes' health reports. `cause` must match the output of `status` and
+ * the log. `msSinceLastWrite` returns the time since any client's write was acknowledged.
  */
 export async function checkFaultIsReported(
   world: World,
@@ -87,6 +88,10 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
   const progress = new Map(world.ids.map(id => [id, { applied: 0, at: startedAt }]));
   // A new leader restarts its stall timers for all members.
   let election = { term: 0, at: startedAt };
+  // A member that receives a snapshot is neither stalled nor ready, so the members are judged once it has had time to
+  // catch up. Only a new maximum counts, since a transfer that keeps starting over is a stall.
+  const maxSnapshotBytes = new Map<string, number>();
+  let snapshotGrewAt = startedAt;
   while (performance.now() - startedAt < SYMPTOM_TIMEOUT_MS) {
     const statuses = await Promise.all(
       world.ids.map(id => world.request(id, { op: 'status' }, REQUEST_TIMEOUT_MS)),
@@ -100,10 +105,15 @@ async function awaitSymptom(world: World, msSinceLastWrite: () => number): Promi
       const isUnknown = applied === undefined && world.node(id).state === 'running';
       const last = progress.get(id)?.applied ?? 0;
       if (isUnknown || applied > last) progress.set(id, { applied: applied ?? last, at: now });
+      const snapshotBytes = incomingSnapshotBytes(world.disks.pathOf(id));
+      if (snapshotBytes > (maxSnapshotBytes.get(id) ?? 0)) {
+        maxSnapshotBytes.set(id, snapshotBytes);
+        snapshotGrewAt = now;
+      }
     }
     if (msSinceLastWrite() >= REPORT_WITHIN_MS) return { kind: 'outage' };
     const ids = [...progress].flatMap(([id, { at }]) =>
-      now - Math.max(at, election.at) >= REPORT_WITHIN_MS ? [id] : [],
+      now - Math.max(at, election.at, snapshotGrewAt) >= REPORT_WITHIN_MS ? [id] : [],
     );
     if (ids.length > 0 && msSinceLastWrite() <= MAX_WRITE_AGE_WHILE_SERVING_MS)
       return { kind: 'members', ids };

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TraceEvent } from './disk-faults.ts';
 
@@ -18,6 +18,15 @@ export function lastSnapshot(data: string): string | undefined {
   const names = readdirSync(snapshots).filter(name => /^\d+-\d+\.ndjson$/.test(name));
   const last = names.sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10)).at(-1);
   return last === undefined ? undefined : join(snapshots, last);
+}
+
+/** How much a node has received of a snapshot from its leader; 0 if it is receiving none. */
+export function incomingSnapshotBytes(data: string): number {
+  const snapshots = join(data, 'snapshots');
+  if (!existsSync(snapshots)) return 0;
+  const incoming = readdirSync(snapshots).find(name => name.endsWith('.incoming.tmp'));
+  if (incoming === undefined) return 0;
+  return statSync(join(snapshots, incoming), { throwIfNoEntry: false })?.size ?? 0;
 }
 
 /** The events that a node recorded for an audit, in order. */

@@ -39,7 +39,7 @@ function grpcHealth(client: Client, service: string): Promise<string> {
   });
 }
 
-long.describe('health checks on real processes whose fsync stalls', function () {
+long.describe('health checks on real processes', function () {
   this.timeout(180_000);
   const variant = join(DIST_DIR, 'silent', `${process.pid}`);
   let directory: string;
@@ -82,7 +82,7 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     return verdicts;
   }
 
-  it('status, the log, the metrics and /readyz report the stall and the recovery', async () => {
+  it('status, the log, the metrics and /readyz report a stalled fsync and the recovery', async () => {
     const verdicts = await stallFollowers(undefined, async world => {
       await checkStallsEnd(world, 'the stall');
       const isSolved = (line: string) => /solved: the disk of \S+ is stalled/.test(line);
@@ -93,7 +93,31 @@ long.describe('health checks on real processes whose fsync stalls', function () 
     expect(verdicts.all.map(({ name }) => name)).to.include.members(Object.values(HEALTH_CHECKS));
   });
 
-  it('gRPC and the etcd port report the stall and the recovery', async () => {
+  full.it('a learner whose snapshot takes long to arrive does not count as stalled', async () => {
+    const verdicts = new Verdicts();
+    const flags = ['--http', '127.0.0.1:0', '--transport', 'grpc', '--tail-entries', '1'];
+    const world = await World.start({ stage, nodes: 3, spares: 1, directory, verdicts, flags });
+    const service = new AvailabilityMonitor(() => world.founders.map(id => world.node(id).address));
+    try {
+      const leader = (await world.cluster.leader()).id;
+      for (let index = 0; index < 80; index += 1)
+        await world.request(leader, { op: 'set', key: `/${index}`, value: 'v'.repeat(100_000) });
+      expect(await world.request(leader, { op: 'snapshot' })).to.include({ ok: true });
+      // With one window of 64 KiB per round trip, these 8 MB take at least 12 s.
+      world.cluster.delay('n4', 50);
+      await world.settleMembers();
+      const { begin, cause } = lastingFaults.freeze;
+      await begin(world, { on: world.founders.filter(id => id !== leader).slice(0, 1) });
+      await checkFaultIsReported(world, cause, () => service.msSinceLastWrite);
+    } finally {
+      service.close();
+      await world.stop(true);
+    }
+    expect(verdicts.all.flatMap(({ failures }) => failures)).to.deep.equal([]);
+    expect(verdicts.all.map(({ name }) => name)).to.include(HEALTH_CHECKS.status);
+  });
+
+  it('gRPC and the etcd port report a stalled fsync and the recovery', async () => {
     const grpcAddress = `127.0.0.1:${await freePort()}`;
     const flags = ['--grpc-listen', grpcAddress, '--etcd', '127.0.0.1:0'];
     const world = await World.start({ stage, nodes: 1, directory, verdicts: new Verdicts(), flags });
