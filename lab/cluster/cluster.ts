@@ -368,7 +368,7 @@ export class Cluster implements LabCluster {
 
   /** Kills every node at once, when there is no time for `stop`. */
   killAll(): void {
-    for (const { pid } of this.nodes) if (pid !== undefined) process.kill(pid, 'SIGKILL');
+    for (const node of this.nodes) if (node.pid !== undefined) void node.kill();
   }
 }
 

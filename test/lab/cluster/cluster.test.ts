@@ -50,6 +50,18 @@ describe('a test cluster of real processes', () => {
     expect([node.state, node.exit]).to.deep.equal(['ended', { status: 0, signal: null }]);
   });
 
+  long.it('killAll passes over a node that has exited while its output is still open', async () => {
+    const holdOutput = `process.getBuiltinModule('node:child_process').spawn('sleep', ['3'], { stdio: 'inherit' })`;
+    const cluster = await start({
+      stage: 0,
+      nodeFlags: () => [`--import=data:text/javascript,${holdOutput}`],
+    });
+    const { pid = Number.NaN } = cluster.node('n1');
+    process.kill(pid, 'SIGKILL');
+    await eventually('the process is reaped', () => !isAlive(pid) && !existsSync(`/proc/${pid}`));
+    expect(() => cluster.killAll()).not.to.throw();
+  });
+
   it('a failed start leaves no process, and its error contains the output of the node', async () => {
     const attempt = Cluster.start({ stage: 0, flags: ['--transport', 'pigeon'] });
     const failure = await attempt.then(
