@@ -1,6 +1,7 @@
 import {
   type CallOptions,
   Client,
+  type ClientOptions,
   type ClientReadableStream,
   credentials,
   Metadata,
@@ -29,12 +30,13 @@ export interface CallResult {
 export class GrpcClient {
   readonly client: Client;
 
-  constructor(address: string) {
-    this.client = new Client(`dns:${address}`, credentials.createInsecure(), {
+  constructor(address: string, options: ClientOptions = {}) {
+    this.client = new Client(address, credentials.createInsecure(), {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
       'grpc.enable_channelz': 0,
       'grpc.max_send_message_length': -1,
+      ...options,
     });
   }
 

@@ -6,12 +6,14 @@ import { Security } from '../../../src/net/security.ts';
 import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
 import { CLIENT_RELEASE_TIMEOUT_MS } from '../../../src/wire/limits.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { GrpcClient } from '../../shared/grpc-client.ts';
 import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
 import { addUsers, asRoot, WITH_ETCD } from '../api/etcd/etcd-cluster.ts';
+import { channelOptions } from '../api/etcd/simulated-channel.ts';
 
 const FEW = THRESHOLDS.clientsReleasedAtOnce;
 /** Enough clients for a gradual release to take 3 s. */
@@ -78,6 +80,18 @@ describe(
       const clients = Array.from({ length: MANY }, () => new EtcdClient(cluster.etcdAddress(id)));
       const streams = clients.map(client => client.stream('LeaseKeepAlive'));
       for (const stream of streams) stream.write({ ID: 1 });
+      await Promise.all(streams.map(stream => once(stream, 'data')));
+      for (const stream of streams) stream.once('error', () => moveFrom(id));
+      const peakRate = peakRateOf(streams.map(stream => once(stream, 'error')));
+      await cluster.stop(id);
+      expect(await peakRate).to.be.below(50);
+    });
+
+    long.it('ends the watches of native gRPC clients gradually', async () => {
+      const id = await cluster.bootstrap({ grpcListen: ANY_PORT });
+      const address = cluster.node(id).running?.grpcAddress ?? '';
+      const clients = Array.from({ length: MANY }, () => new GrpcClient(address, channelOptions()));
+      const streams = clients.map(client => client.stream('Watch', { prefix: '/' }));
       await Promise.all(streams.map(stream => once(stream, 'data')));
       for (const stream of streams) stream.once('error', () => moveFrom(id));
       const peakRate = peakRateOf(streams.map(stream => once(stream, 'error')));
