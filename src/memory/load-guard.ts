@@ -8,6 +8,7 @@ const CHECK_INTERVAL_BYTES = 1_000_000;
 const SPARE_BYTES = 4 * CHECK_INTERVAL_BYTES;
 /** About what one subschema, or one position in the text, takes while a schema is read. */
 const PART_BYTES = 400;
+const ENTRY_BYTES = 100;
 
 export class NoRoomError extends Error {
   constructor(subject: 'schema' | 'value') {
@@ -27,6 +28,11 @@ export class LoadGuard {
     if (this.#uncheckedBytes < CHECK_INTERVAL_BYTES) return;
     this.#uncheckedBytes = 0;
     if (!hasRoom(SPARE_BYTES)) throw new NoRoomError('schema');
+  }
+
+  /** Counts a further entry of a map or a list. Throws a `NoRoomError`. */
+  addEntry(): void {
+    this.addPart(ENTRY_BYTES);
   }
 }
 

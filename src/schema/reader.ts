@@ -71,6 +71,7 @@ class SchemaReader {
     for (const [schema, located] of this.#bySource.values()) {
       const rules = new Map<string, Located>();
       for (const name of Object.keys(schema.source)) {
+        this.#guard.addEntry();
         const argument = childOf(located, name);
         if (this.#isRule(name, argument, schema.source)) rules.set(name, argument);
         yield WORK_PER_KEYWORD;
@@ -113,7 +114,7 @@ class SchemaReader {
   }
 
   #list(located: Located): Subschema[] {
-    return childrenOf(located).map(([, child]) => this.#subschemaAt(child));
+    return Array.from(childrenOf(located), ([, child]) => this.#subschemaAt(child));
   }
 
   #refuse({ location }: Located, text: string): void {
@@ -180,9 +181,10 @@ class SchemaReader {
     const [test, ifTrue, ifFalse] = ['if', 'then', 'else'].map(name => this.#optional(rules.get(name)));
     schema.condition = test && { test, ifTrue, ifFalse };
     const dependents = ['dependencies', 'dependentRequired', 'dependentSchemas'].flatMap(rule =>
-      childrenOf(rules.get(rule)).map(([name, child]) => {
+      Array.from(childrenOf(rules.get(rule)), ([name, child]) => {
         const isList = rule !== 'dependentSchemas' && Array.isArray(child.value);
         if (!isList) return [name, this.#subschemaAt(child)] as const;
+        this.#guard.addPart();
         // Ajv would generate code for each name of a list in `dependencies`, but loops over one in `required`.
         return [
           name,
@@ -275,6 +277,7 @@ class SchemaReader {
       this.#typeInference.set(schema, 'done');
       return;
     }
+    this.#guard.addEntry();
     this.#typeInference.set(schema, 'pending');
     for (const child of inPlaceSubschemasOf(schema)) this.#inferTypes(child, depth + 1);
     this.#typeInference.set(schema, 'done');
@@ -282,10 +285,10 @@ class SchemaReader {
   }
 }
 
-function childrenOf(located: Located | undefined): [name: string, child: Located][] {
-  return located === undefined
-    ? []
-    : Object.keys(located.value as object).map(name => [name, childOf(located, name)]);
+/** One at a time: a list of them all could fill the heap before the `LoadGuard` has counted the first. */
+function* childrenOf(located: Located | undefined): Iterable<[name: string, child: Located]> {
+  if (located === undefined) return;
+  for (const name of Object.keys(located.value as object)) yield [name, childOf(located, name)];
 }
 
 /** The types that a subschema allows. The types of its `inPlaceSubschemasOf` must already be inferred. */

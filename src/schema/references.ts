@@ -58,6 +58,7 @@ export class References {
       const base = this.#register(located, object[idKeyword], outerBase);
       for (const anchor of [object.$anchor, object.$dynamicAnchor])
         if (typeof anchor === 'string') this.#register(located, `#${anchor}`, base);
+      this.#guard.addEntry();
       this.#bases.set(object, base);
       for (const name of Object.keys(object)) {
         const value = object[name];
