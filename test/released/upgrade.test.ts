@@ -15,7 +15,8 @@ import { makeScratchDirectory } from '../shared/scratch.ts';
 import { type Build, buildRelease } from './build-release.ts';
 
 const RELEASES = [
-  { version: '0.9.0', commit: 'e1c7f40b', tier: long },
+  { version: '0.10.0', commit: 'ec68e823', tier: long },
+  { version: '0.9.0', commit: 'e1c7f40b', tier: full },
   { version: '0.8.0', commit: 'c98a3e17', tier: full },
 ];
 const CURRENT: Build = { program: PROGRAM, connect };

@@ -1,0 +1,21 @@
+#!/bin/sh
+# Continues the work of store.sh: the token decrypts, and the records still know their commit and their manifest.
+set -eu
+. "$(dirname "$0")/checkout.sh"
+step() { echo "== $1" && shift && { raftline "$@" || echo "status $?"; } | sed 's/revision [0-9]*/revision N/'; }
+step 'the stored secret' render /shop/common/ /shop/production/ --format yaml --identity test.key
+step 'the secret of the file' secrets decrypt /shop/production/db/password --identity test.key
+
+git checkout -q HEAD~1
+step 'an old checkout' apply --yes
+git checkout -q -
+
+sed 's/host: pg/host: pg2/' "$config/production.yaml" >production.yaml
+sed 's/name: shop/name: other/' "$config/raftline.yaml" >raftline.yaml
+step 'another manifest' apply --yes
+
+sed '/shop.old/d' "$config/raftline.yaml" >raftline.yaml
+commit third
+step 'an edit' apply --yes
+step 'a layer that has left the manifest' apply --yes --prune
+step 'its key' get /shop/old/greeting
