@@ -23,8 +23,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'the longer log counts as the more up to date',
     file: ELECTION_FILE,
-    find: 'canVote && isUpToDate',
-    replace: 'canVote && lastIndex >= lastEntry.index',
+    find: 'lastTerm !== lastEntry.term',
+    replace: 'false',
     caughtBy: 'a longer log of an older term does not lead',
   },
   {

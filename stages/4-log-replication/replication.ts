@@ -141,17 +141,22 @@ export class Replication {
    * check and carries the commit index.
    */
   #sendEntries(id: string, progress: Progress): void {
-    const { log, term, commitIndex: commit } = this.#state;
-    const prevIndex = progress.nextIndex - 1;
-    const prevTerm = log.termAt(prevIndex);
-    if (prevTerm === undefined) {
+    const { log, commitIndex } = this.#state;
+    const { nextIndex } = progress;
+    if (log.termAt(nextIndex - 1) === undefined) {
       this.#onSnapshotNeeded(progress);
       return;
     }
-    progress.sentCommitIndex = commit;
+    progress.sentCommitIndex = commitIndex;
     const entries = takeBatch(log, progress, this.#lastSendableIndex);
-    const request: AppendEntries = { type: 'append', term, prevIndex, prevTerm, commit, entries };
-    this.#state.send(id, withStoredRange(request, log, progress));
+    this.#state.send(id, withStoredRange(this.#makeAppendEntries(nextIndex, entries), log, progress));
+  }
+
+  /** The request for entries that start at `nextIndex`. */
+  #makeAppendEntries(nextIndex: number, entries: readonly Entry[]): AppendEntries {
+    const { log, term, commitIndex: commit } = this.#state;
+    const prevIndex = nextIndex - 1;
+    return { type: 'append', term, prevIndex, prevTerm: log.termAt(prevIndex) as number, commit, entries };
   }
 
   /** Raises the follower's `matchIndex` and `nextIndex`. */
@@ -172,8 +177,12 @@ export class Replication {
     if (progress.mode === 'probe' && prevIndex !== progress.nextIndex - 1) return; // stale response
     const { log } = this.#state;
     // The last common entry has been compacted.
-    if (hint < log.base.index || prevIndex <= log.base.index) this.#onSnapshotNeeded(progress);
-    else progress.becomeProbe(log.findConflictByTerm(hint, hintTerm) + 1);
+    if (hint < log.base.index || prevIndex <= log.base.index) {
+      this.#onSnapshotNeeded(progress);
+      return;
+    }
+    // Figure 2 goes back by one entry. The hint can save many round trips (§5.3).
+    progress.becomeProbe(log.findConflictByTerm(hint, hintTerm) + 1);
   }
 
   /** Commits what is durable on a majority, this node included. */

@@ -30,8 +30,7 @@ export interface ElectionOptions {
  *
  * This is correct only if a vote is durable before it is sent. Otherwise a node could restart and vote twice.
  *
- * The methods follow Figure 2 of the paper. On a first reading, take `pre` and `transfer` to be false. They belong to
- * the extensions at the end of the class.
+ * The methods follow Figure 2 of the paper. The extensions are at the end of the class.
  *
  * Four extensions improve availability. A node checks that it could win before it increments its term (PreVote,
  * thesis §9.6). A leader that loses contact with a majority steps down (CheckQuorum, thesis §6.2). A node that has
@@ -68,10 +67,12 @@ export class Election {
   step(from: string, message: Message): void {
     switch (message.type) {
       case 'request-vote':
-        this.#onRequestVote(from, message);
+        if (message.pre) this.#onPreVoteRequest(from, message);
+        else this.#onRequestVote(from, message);
         return;
       case 'vote':
-        this.#onVote(from, message);
+        if (message.pre) this.#onPreVote(from, message);
+        else this.#onVote(from, message);
         return;
       case 'timeout-now':
         this.#onTimeoutNow(from);
@@ -81,28 +82,27 @@ export class Election {
   // Figure 2, "RequestVote RPC": the receiver.
 
   /** Step 1, the rejection of an earlier term, is in `checkTerm`. This is step 2. */
-  #onRequestVote(from: string, { term, pre, lastIndex, lastTerm }: RequestVote): void {
+  #onRequestVote(from: string, request: RequestVote): void {
     const state = this.#state;
-    const { last: lastEntry } = state.log;
+    const { term } = state;
     // One vote in a term (§5.2), and none when the term has a leader.
-    const canVote = pre
-      ? term > state.term
-      : state.votedFor === from || (state.votedFor === null && state.leader === null);
-    // The log whose last entry has the later term is more up to date. With equal terms it is the longer log (§5.4.1).
-    const isUpToDate =
-      lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex >= lastEntry.index);
-    const granted = canVote && isUpToDate;
+    const canVote = state.votedFor === from || (state.votedFor === null && state.leader === null);
+    const granted = canVote && this.#isUpToDate(request);
     if (!granted) {
-      state.send(from, { type: 'vote', term: state.term, pre, granted });
-      return;
-    }
-    if (pre) {
-      state.send(from, { type: 'vote', term, pre, granted });
+      state.send(from, { type: 'vote', term, pre: false, granted: false });
       return;
     }
     state.setTermAndVote(term, from);
     this.#electionElapsed = 0;
-    state.sendWhenDurable(from, { type: 'vote', term, pre, granted });
+    state.sendWhenDurable(from, { type: 'vote', term, pre: false, granted: true });
+  }
+
+  /** The election restriction: whether the candidate's log is at least as up to date as this node's (§5.4.1). */
+  #isUpToDate({ lastIndex, lastTerm }: RequestVote): boolean {
+    const { last: lastEntry } = this.#state.log;
+    // The log whose last entry has the later term is more up to date. With equal terms it is the longer log.
+    if (lastTerm !== lastEntry.term) return lastTerm > lastEntry.term;
+    return lastIndex >= lastEntry.index;
   }
 
   // Figure 2, "Rules for Servers": all servers.
@@ -110,15 +110,14 @@ export class Election {
   /** Applies the term rules of §5.1 before a message is handled. Returns false if the message must be dropped. */
   checkTerm(from: string, message: Message): boolean {
     const { term } = this.#state;
+    // Beyond Figure 2: two kinds of messages do not start their term.
+    if (message.term > term && this.#isDisruptive(message)) return false;
+    if (message.term > term && isAboutFutureTerm(message)) return true;
     if (message.term < term) {
       this.#rejectStaleTerm(from, message);
       return false;
     }
     if (message.term > term) {
-      if (message.type === 'request-vote' && !message.transfer && this.#hasRecentLeader()) return false;
-      // A pre-vote and its grant refer to a term that has not started (thesis §9.6).
-      if (message.type === 'request-vote' && message.pre) return true;
-      if (message.type === 'vote' && message.pre && message.granted) return true;
       this.#becomeFollower(message.term);
     }
     if (isFromLeader(message)) this.#acceptLeader(from);
@@ -151,10 +150,8 @@ export class Election {
 
   /** Becomes a follower that does not know its leader yet. */
   #becomeFollower(term: number): void {
-    if (term > this.#state.term) {
-      this.#state.setTermAndVote(term, null);
-      this.#termsWithoutLeader += 1;
-    }
+    if (term > this.#state.term) this.#termsWithoutLeader += 1;
+    if (term > this.#state.term) this.#state.setTermAndVote(term, null);
     if (this.#state.role === 'leader') this.#restartTimer();
     this.#state.role = 'follower';
     this.#state.leader = null;
@@ -172,10 +169,7 @@ export class Election {
       return;
     }
     this.#electionElapsed += 1;
-    if (this.#electionElapsed < this.#electionTimeout * this.#backoffFactor && !this.#isSoleVoter) return;
-    if (this.#mayCampaign()) this.requestPreVotes();
-    // A node that cannot campaign must still stop redirecting clients to a silent leader.
-    else this.#state.leader = null;
+    if (this.#electionElapsed >= this.#effectiveTimeout) this.#onElectionTimeout();
   }
 
   #restartTimer(): void {
@@ -195,14 +189,19 @@ export class Election {
 
   // Figure 2, "Rules for Servers": candidates.
 
-  /** Starts an election, or with `pre` only the PreVote phase. */
-  #campaign(pre: boolean, transfer: boolean): void {
+  /** Starts an election. `transfer` says that the leader has asked for it. */
+  #campaign(transfer: boolean): void {
     const state = this.#state;
+    this.#termsWithoutLeader += 1;
+    state.role = 'candidate';
+    state.setTermAndVote(state.term + 1, state.id);
     this.#restartTimer();
-    state.role = pre ? 'pre-candidate' : 'candidate';
-    state.leader = null;
-    if (!pre) state.setTermAndVote(state.term + 1, state.id);
-    const term = pre ? state.term + 1 : state.term;
+    this.#requestVotes({ term: state.term, pre: false, transfer });
+  }
+
+  /** Asks every other voter. */
+  #requestVotes({ term, pre, transfer }: Pick<RequestVote, 'term' | 'pre' | 'transfer'>): void {
+    const state = this.#state;
     const { index: lastIndex, term: lastTerm } = state.log.last;
     const request: RequestVote = { type: 'request-vote', term, pre, transfer, lastIndex, lastTerm };
     this.#votes.clear();
@@ -210,8 +209,6 @@ export class Election {
       // The new term and the candidate's own vote must be durable before the request is sent.
       if (voter !== state.id) state.sendWhenDurable(voter, request);
     }
-    if (pre) this.#recordVote(state.id, true);
-    else this.#termsWithoutLeader += 1;
   }
 
   /**
@@ -223,22 +220,15 @@ export class Election {
     if (role === 'candidate' && isVoteDurable && !this.#votes.has(id)) this.#recordVote(id, true);
   }
 
-  #onVote(from: string, { term, pre, granted }: RequestVoteResponse): void {
-    const { role, term: currentTerm } = this.#state;
-    const isCampaigning = pre ? role === 'pre-candidate' : role === 'candidate';
-    if (!isCampaigning || (pre && granted && term !== currentTerm + 1)) return;
-    this.#recordVote(from, granted);
+  #onVote(from: string, { granted }: RequestVoteResponse): void {
+    if (this.#state.role === 'candidate') this.#recordVote(from, granted);
   }
 
   #recordVote(voter: string, granted: boolean): void {
-    const { role, quorum } = this.#state;
+    const { quorum } = this.#state;
     this.#votes.set(voter, granted);
-    if (quorum.hasMajority(id => this.#votes.get(id) === true)) {
-      if (role === 'pre-candidate') this.#campaign(false, false);
-      else this.#becomeLeader();
-    } else if (quorum.isMajorityImpossible(id => this.#votes.get(id) === false)) {
-      this.#state.role = 'follower';
-    }
+    if (quorum.hasMajority(id => this.#votes.get(id) === true)) this.#onMajority();
+    else if (quorum.isMajorityImpossible(id => this.#votes.get(id) === false)) this.#state.role = 'follower';
   }
 
   /** `onElected` starts the rules for leaders, which are in the chapters of stages 4 and 5. */
@@ -253,9 +243,39 @@ export class Election {
 
   // Beyond Figure 2: PreVote, CheckQuorum and leader stickiness.
 
+  #onElectionTimeout(): void {
+    if (this.#mayCampaign()) this.requestPreVotes();
+    // A node that cannot campaign must still stop redirecting clients to a silent leader.
+    else this.#state.leader = null;
+  }
+
   /** Asks the voters whether this node could win. If so, it starts an election. */
   requestPreVotes(): void {
-    this.#campaign(true, false);
+    const state = this.#state;
+    state.role = 'pre-candidate';
+    state.leader = null;
+    this.#restartTimer();
+    this.#requestVotes({ term: state.term + 1, pre: true, transfer: false });
+    this.#recordVote(state.id, true);
+  }
+
+  /** A pre-vote promises nothing, so nothing is written. */
+  #onPreVoteRequest(from: string, request: RequestVote): void {
+    const { term } = this.#state;
+    const granted = request.term > term && this.#isUpToDate(request);
+    this.#state.send(from, { type: 'vote', term: granted ? request.term : term, pre: true, granted });
+  }
+
+  #onPreVote(from: string, { term, granted }: RequestVoteResponse): void {
+    const { role, term: currentTerm } = this.#state;
+    if (role !== 'pre-candidate' || (granted && term !== currentTerm + 1)) return;
+    this.#recordVote(from, granted);
+  }
+
+  /** A majority of pre-votes starts the election, and a majority of votes wins it. */
+  #onMajority(): void {
+    if (this.#state.role === 'pre-candidate') this.#campaign(false);
+    else this.#becomeLeader();
   }
 
   /** Becomes a follower without a leader, for example after losing the quorum (CheckQuorum, thesis §6.2). */
@@ -263,8 +283,9 @@ export class Election {
     this.#becomeFollower(this.#state.term);
   }
 
-  /** Leader stickiness: such a node ignores candidates (thesis §4.2.3). */
-  #hasRecentLeader(): boolean {
+  /** Leader stickiness: a node that has recently heard from its leader ignores candidates (thesis §4.2.3). */
+  #isDisruptive(message: Message): boolean {
+    if (message.type !== 'request-vote' || message.transfer) return false;
     return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
   }
 
@@ -287,6 +308,11 @@ export class Election {
     if (this.#state.role === 'pre-candidate') return 1;
     const failedElections = Math.max(0, this.#termsWithoutLeader - 1);
     return Math.min(2 ** failedElections, MAX_BACKOFF_FACTOR);
+  }
+
+  /** The election timeout, as the extensions lengthen or shorten it. */
+  get #effectiveTimeout(): number {
+    return this.#isSoleVoter ? 0 : this.#electionTimeout * this.#backoffFactor;
   }
 
   /** The election timer, in ticks, as the lab's page shows it. */
@@ -327,8 +353,14 @@ export class Election {
 
   #onTimeoutNow(from: string): void {
     const { leader, role, quorum, id } = this.#state;
-    if (role === 'follower' && leader === from && quorum.has(id)) this.#campaign(false, true);
+    if (role === 'follower' && leader === from && quorum.has(id)) this.#campaign(true);
   }
+}
+
+/** A pre-vote and its grant refer to a term that has not started (thesis §9.6). */
+function isAboutFutureTerm(message: Message): boolean {
+  if (message.type === 'request-vote') return message.pre;
+  return message.type === 'vote' && message.pre && message.granted;
 }
 
 /** Whether only a leader sends this type of message. */

@@ -53,11 +53,11 @@ export class Snapshots {
     const shouldResume =
       pending !== undefined &&
       (pending.snapshot.index === snapshot.index || pending.retries < MAX_SNAPSHOT_RETRIES);
-    progress.becomeSnapshot(
-      shouldResume && pending.snapshot.index > progress.matchIndex
-        ? { ...pending, next: pending.offset, retries: pending.retries + 1 }
-        : { snapshot, offset: 0, next: 0, retries: 0 },
-    );
+    if (shouldResume && pending.snapshot.index > progress.matchIndex) {
+      progress.becomeSnapshot({ ...pending, next: pending.offset, retries: pending.retries + 1 });
+      return;
+    }
+    progress.becomeSnapshot({ snapshot, offset: 0, next: 0, retries: 0 });
   }
 
   /**
@@ -87,8 +87,7 @@ export class Snapshots {
 
   /** Sends the next chunk of each transfer that is within its in-flight limit. */
   broadcast(): void {
-    const { progress: progressByNode, term } = this.#state;
-    for (const [id, progress] of progressByNode) {
+    for (const [id, progress] of this.#state.progress) {
       if (progress.mode !== 'snapshot') continue;
       const { pendingSnapshot: pending } = progress;
       if (pending === undefined) {
@@ -99,10 +98,15 @@ export class Snapshots {
       if (nextOffset === undefined || nextOffset - offset >= MAX_INFLIGHT_BYTES) continue;
       pending.next = undefined;
       progress.isWaiting = true;
-      const { index: lastIndex, term: lastTerm } = snapshot;
-      const fields = { lastIndex, lastTerm, offset: nextOffset, chunk: [], bytes: 0, hash: '' };
-      this.#state.send(id, { type: 'install', term, ...fields });
+      this.#sendChunk(id, snapshot, nextOffset);
     }
+  }
+
+  /** Sends InstallSnapshot (Figure 13). The host fills in `chunk`, `bytes` and `hash`. */
+  #sendChunk(to: string, snapshot: Position, offset: number): void {
+    const { index: lastIndex, term: lastTerm } = snapshot;
+    const fields = { lastIndex, lastTerm, offset, chunk: [], bytes: 0, hash: '' };
+    this.#state.send(to, { type: 'install', term: this.#state.term, ...fields });
   }
 
   /** Leader only: called after sending the chunks up to `nextOffset`, which is undefined at the end of the file. */

@@ -89,10 +89,11 @@ export class Membership {
    * configuration (thesis §4.2.2). Its own vote then does not count.
    */
   get mayCampaign(): boolean {
+    if (this.#isReportedRemoved) return false;
     const { id, configurations, committedConfigurationIndex: committedIndex } = this.#state;
     const isVoter = ({ index, configuration: { voters, old = [] } }: IndexedConfiguration) =>
       index >= committedIndex && (voters.includes(id) || old.includes(id));
-    return !this.#isReportedRemoved && configurations.some(isVoter);
+    return configurations.some(isVoter);
   }
 
   /** The index of the latest configuration that has this node as a member; 0 when none has. */
@@ -195,10 +196,17 @@ export class Membership {
     const size = 64 * (Object.keys(configuration.nodes).length + 1);
     this.#replication.propose([{ command: configuration, size }]);
     for (const id of this.#state.peers) {
+      if (!progress.has(id)) progress.set(id, new Progress(log.last.index + 1));
+    }
+    this.#updateRemovedNodes();
+  }
+
+  /** Starts the grace period of each node that has left the configuration, and ends it for each that is back. */
+  #updateRemovedNodes(): void {
+    const { progress, log } = this.#state;
+    for (const id of this.#state.peers) {
       // A node that is re-added may have a new data directory, so its old progress is invalid.
-      const isReadded = this.#ticksSinceRemoval.delete(id);
-      if (progress.has(id) && !isReadded) continue;
-      progress.set(id, new Progress(log.last.index + 1));
+      if (this.#ticksSinceRemoval.delete(id)) progress.set(id, new Progress(log.last.index + 1));
     }
     for (const id of progress.keys()) {
       if (!this.#state.peers.includes(id) && !this.#ticksSinceRemoval.has(id))

@@ -67,7 +67,7 @@ describe('the search of short histories', function () {
   });
 
   long.it('finds a missing comparison of logs', async () => {
-    const bug = { file: ELECTION_FILE, find: 'canVote && isUpToDate', replace: 'canVote' };
+    const bug = { file: ELECTION_FILE, find: 'if (lastTerm !==', replace: 'return true; if (lastTerm !==' };
     const { lines } = await expectFound(searchesOf(6), bug, 'Leader Completeness');
     expect(lines).to.have.length(13);
   });

@@ -56,8 +56,8 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
       'Two candidates campaign in the same term. Each needs a majority, and any two majorities overlap. Election Safety depends on the node that is in both.',
     file: ELECTION_SOURCE,
     rule: 'decide whether this node may vote for the candidate `from` in this term. Requests can be duplicated, and responses can be lost.',
-    code: ': state.votedFor === from || (state.votedFor === null && state.leader === null);',
-    stub: ': true;',
+    code: 'const canVote = state.votedFor === from || (state.votedFor === null && state.leader === null);',
+    stub: 'const canVote = true;',
     tests: [PAPER_TESTS, SCHEDULE_TESTS],
     hints: [
       '`state.votedFor` is the candidate that this node voted for in this term, or null.',
@@ -76,9 +76,9 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
       'A node was down while the others committed entries. Now it is back, and it is the first to time out. If it became the leader, it would overwrite the other logs with its own, and committed entries would be lost.',
     file: ELECTION_SOURCE,
     rule: "vote only for a candidate whose log is at least as up to date as this node's. The candidate's log ends at `lastIndex` and `lastTerm`, and this node's at `lastEntry`.",
-    code: `const isUpToDate =
-      lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex >= lastEntry.index);`,
-    stub: 'const isUpToDate = true;',
+    code: `if (lastTerm !== lastEntry.term) return lastTerm > lastEntry.term;
+    return lastIndex >= lastEntry.index;`,
+    stub: 'return true;',
     tests: [PAPER_TESTS, SCHEDULE_TESTS, { scenario: 'a longer log of an older term does not lead' }],
     hints: [
       'A longer log is not always more up to date. A leader without a majority can append many entries that are never committed.',
@@ -162,7 +162,7 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
     hints: [
       'The votes of a majority must all be from the same term.',
       'Where does a candidate keep its votes, and what happens to them when it campaigns again?',
-      '`#votes` must hold only the responses to the current request. Read `#campaign`.',
+      '`#votes` must hold only the responses to the current request. Read `#requestVotes`.',
     ],
     production:
       "Every campaign starts with no votes, not even the candidate's own, which counts only once it is durable. PreVote responses do not count as votes either.",

@@ -64,10 +64,10 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
   ],
   ['4/majority', '  return values.toSorted((a, b) => b - a)[Math.floor(values.length / 2)] ?? 0;'],
   ['6/election-timeout', 'this.#electionTimeout = Math.round(electionTicks * (1 + this.#random()));'],
-  ['6/one-vote', ': state.votedFor === null || state.votedFor === from;'], // Figure 2, word for word
+  ['6/one-vote', 'const canVote = state.votedFor === null || state.votedFor === from;'], // Figure 2, word for word
   [
     '6/up-to-date',
-    'const isUpToDate = lastTerm === lastEntry.term ? lastIndex >= lastEntry.index : lastTerm > lastEntry.term;',
+    'return lastTerm === lastEntry.term ? lastIndex >= lastEntry.index : lastTerm > lastEntry.term;',
   ],
   ['7/log-retention', 'if (isHeldFor(id)) return [matchIndex];\n      return [];'],
   ['8/joint', 'const sets = [voters, old].filter(set => set !== undefined);\n  return new Quorum(...sets);'],

@@ -6,9 +6,9 @@ const GET_ENTRY =
 const REJECT_FIELD = 'throw new Error(field.name);';
 const UNCHECKED_COMMIT = 'state.commitTo(Math.min(leaderCommit, log.last.index));';
 const ACKNOWLEDGEMENT = "(from, { type: 'appended', term, match: matchIndex });";
-const VOTE = "(from, { type: 'vote', term, pre, granted });";
+const VOTE = "(from, { type: 'vote', term, pre: false, granted: true });";
 const GRANT = 'state.setTermAndVote(term, from);\n    this.#electionElapsed = 0;\n   ';
-const CAMPAIGN = "state.role = pre ? 'pre-candidate' : 'candidate';";
+const CAMPAIGN = 'term: lastTerm } = state.log.last;';
 const NEEDS_SNAPSHOT = "return this.#state.role !== 'leader';";
 const TRUNCATE = 'this.log.truncate(from);';
 const ACTIVE_COUNT = '[...progress.values()].filter(peer => peer.isActive).length';
@@ -176,20 +176,20 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
       'this.#electionTimeout = electionTicks + Math.floor(Math.random() * (electionTicks + 1));',
   },
   '6/one-vote': {
-    'a repeated request is denied': ': state.votedFor === null && state.leader === null;',
-    'only the leader is checked': ': state.leader === null;',
+    'a repeated request is denied': 'const canVote = state.votedFor === null && state.leader === null;',
+    'only the leader is checked': 'const canVote = state.leader === null;',
     'a candidate changes its vote':
-      ': [null, from, state.id].includes(state.votedFor) && state.leader === null;',
+      'const canVote = [null, from, state.id].includes(state.votedFor) && state.leader === null;',
   },
   '6/up-to-date': {
     'an equal log is rejected':
-      'const isUpToDate = lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex > lastEntry.index);',
-    'only the index': 'const isUpToDate = lastIndex >= lastEntry.index;',
-    'only the term': 'const isUpToDate = lastTerm >= lastEntry.term;',
-    'both term and index': 'const isUpToDate = lastTerm >= lastEntry.term && lastIndex >= lastEntry.index;',
-    'either term or index': 'const isUpToDate = lastTerm > lastEntry.term || lastIndex >= lastEntry.index;',
+      'return lastTerm > lastEntry.term || (lastTerm === lastEntry.term && lastIndex > lastEntry.index);',
+    'only the index': 'return lastIndex >= lastEntry.index;',
+    'only the term': 'return lastTerm >= lastEntry.term;',
+    'both term and index': 'return lastTerm >= lastEntry.term && lastIndex >= lastEntry.index;',
+    'either term or index': 'return lastTerm > lastEntry.term || lastIndex >= lastEntry.index;',
     'the current term':
-      'const isUpToDate = lastTerm > state.term || (lastTerm === state.term && lastIndex >= lastEntry.index);',
+      'return lastTerm > this.#state.term || (lastTerm === this.#state.term && lastIndex >= lastEntry.index);',
   },
   '6/current-term': {
     'the term of the last entry': unlessCommittable('log.last.term !== state.term'),
@@ -211,8 +211,8 @@ export const WRONG_SOLUTIONS: Readonly<Record<string, Readonly<Record<string, Wr
   },
   '6/two-leaders': {
     'denials wait instead': [
-      "state.send(from, { type: 'vote', term: state.term,",
-      "state.sendWhenDurable(from, { type: 'vote', term: state.term,",
+      "state.send(from, { type: 'vote', term, pre: false, granted: false",
+      "state.sendWhenDurable(from, { type: 'vote', term, pre: false, granted: false",
     ],
     'only the first response waits': [
       `${GRANT} state.send${VOTE}`,
