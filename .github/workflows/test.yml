@@ -32,9 +32,20 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      # .ci/run installs packages only as root.
-      - run: sudo apt-get update && sudo apt-get install --yes netcat-openbsd ncat netcat-traditional busybox
+      - run: sudo .ci/install
       - run: .ci/run ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}
+
+  # A new advisory says nothing about a commit, so it does not fail a push or a release.
+  audit:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - run: npm audit
 
   macos:
     runs-on: macos-latest

@@ -120,7 +120,7 @@ describe('the files of the package', function () {
   });
 
   long.it(
-    'a global install from git fails and prints working alternatives, instead of silently installing no binary',
+    'a global install from git fails and prints working alternatives, instead of silently installing no binary @newest',
     function () {
       this.timeout(600_000);
       // The install fails before it needs source files or dependencies, so they are not copied.
@@ -208,14 +208,14 @@ long.describe('the package', function () {
     expect(mapsWithMissingSources).to.deep.equal([]);
   });
 
-  it('the installed program runs', () => {
+  it('the installed program runs @newest', () => {
     const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     const { status, stdout, stderr } = run('npx', ['--no-install', 'raftline', '--version'], project);
     expect(status, stderr).to.equal(0);
     expect(stdout).to.equal(`${version}\n`);
   });
 
-  it('the manual’s command installs the tarball from its URL', async () => {
+  it('the manual’s command installs the tarball from its URL @newest', async () => {
     const [, flags = ''] = /`npm install ([^`]*) URL`/.exec(INSTALLATION_GUIDE) ?? [];
     const server = createServer((_, response) => response.end(readFileSync(archive)));
     await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -282,7 +282,7 @@ long.describe('the package', function () {
       expect(notices).to.match(new RegExp(`^${name} [\\d.]+\n\n(.|\n){0,200}Copyright`, 'm'));
   });
 
-  it('the installed client can connect, set and get', async () => {
+  it('the installed client can connect, set and get @newest', async () => {
     const lab = await LabProgram.start(['0']);
     try {
       writeFileSync(
@@ -539,31 +539,34 @@ describe('the client-only package', function () {
     return packageDirectory;
   }
 
-  long.it('the client package runs without any other package, and is smaller than 1.4 MB', async () => {
-    const installed = installAlone();
-    const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
-    expect(dependencies).to.deep.equal({});
-    const sizes = readdirSync(installed, { recursive: true, encoding: 'utf8' }).map(
-      path => statSync(join(installed, path)).size,
-    );
-    expect(sizes.reduce((sum, size) => sum + size, 0)).to.be.below(1_400_000);
-    const store = await startStore();
-    try {
-      expect(runProgram(store.address)).to.include({ status: 0, stdout: 'pg\n' });
-      expect(runProgram(`grpc://${store.address}`).stdout).to.contain('npm install @grpc/grpc-js');
-      const client = connect(store.address, { timeout: 60_000 });
-      const recipients = [(await generateKeyPair()).recipient];
-      await client.setPolicy('/app/', { encrypt: ['db'], recipients });
-      expect(runProgram(store.address).stdout).to.contain('npm install age-encryption');
-      await client.setPolicy('/app/', { schema: {} }).finally(() => client.close());
-      expect(runProgram(store.address).stdout).to.contain('npm install ajv');
-      for (const name of ['age-encryption', 'ajv', 'ajv-formats', 're2js'])
-        symlinkSync(join(root, 'node_modules', name), join(directory, 'node_modules', name));
-      expect(runProgram(store.address).stdout).to.match(/^-----BEGIN AGE/);
-    } finally {
-      await store.close();
-    }
-  });
+  long.it(
+    'the client package runs without any other package, and is smaller than 1.4 MB @newest',
+    async () => {
+      const installed = installAlone();
+      const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
+      expect(dependencies).to.deep.equal({});
+      const sizes = readdirSync(installed, { recursive: true, encoding: 'utf8' }).map(
+        path => statSync(join(installed, path)).size,
+      );
+      expect(sizes.reduce((sum, size) => sum + size, 0)).to.be.below(1_400_000);
+      const store = await startStore();
+      try {
+        expect(runProgram(store.address)).to.include({ status: 0, stdout: 'pg\n' });
+        expect(runProgram(`grpc://${store.address}`).stdout).to.contain('npm install @grpc/grpc-js');
+        const client = connect(store.address, { timeout: 60_000 });
+        const recipients = [(await generateKeyPair()).recipient];
+        await client.setPolicy('/app/', { encrypt: ['db'], recipients });
+        expect(runProgram(store.address).stdout).to.contain('npm install age-encryption');
+        await client.setPolicy('/app/', { schema: {} }).finally(() => client.close());
+        expect(runProgram(store.address).stdout).to.contain('npm install ajv');
+        for (const name of ['age-encryption', 'ajv', 'ajv-formats', 're2js'])
+          symlinkSync(join(root, 'node_modules', name), join(directory, 'node_modules', name));
+        expect(runProgram(store.address).stdout).to.match(/^-----BEGIN AGE/);
+      } finally {
+        await store.close();
+      }
+    },
+  );
 
   long.it(
     'an installed application restarts during a total outage with its settings, and catches up',
@@ -681,7 +684,7 @@ describe('the client-only package', function () {
   );
 
   long.it(
-    'npm can install the client from a git branch, and committing an unchanged client adds no commit',
+    'npm can install the client from a git branch, and committing an unchanged client adds no commit @newest',
     async function () {
       const before = process.env;
       const git = (...args: string[]) => {
@@ -723,7 +726,7 @@ describe('the client-only package', function () {
 long.describe('an installation from a git repository', function () {
   this.timeout(900_000).slow(120_000);
 
-  it('npm install from a git repository builds the program', function () {
+  it('npm install from a git repository builds the program @only-newest', function () {
     const listed = run('git', ['ls-files', '--cached', '--others', '--exclude-standard', '-z'], root);
     if (listed.status !== 0 || spawnSync('npm', ['--version']).error !== undefined)
       skip(this, 'needs git and npm');

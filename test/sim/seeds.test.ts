@@ -8,7 +8,7 @@ import { long } from '../shared/long.ts';
 const SEED_COUNT = 60;
 const FAULT_SECONDS = 60;
 
-describe('random simulations', () => {
+describe('random simulations @only-newest', () => {
   long.it('simulated clusters keep every invariant through random faults, and recover', async function () {
     // The workers yield the CPU to other tests, so their total time means nothing. The pool ends a seed that hangs.
     this.timeout(0).slow(60_000);
