@@ -33,6 +33,30 @@ export const STAGES: readonly Stage[] = [
   })),
 ];
 
+/** The name of each stage, by its number. Its directory has both: `6-election`. */
+const STAGE_NAMES: readonly string[] = [
+  'kv',
+  'client',
+  'naive-replication',
+  'protobuf',
+  'log-replication',
+  'heartbeats',
+  'election',
+  'compaction',
+  'membership',
+];
+
+/** For an error message: `0 kv, 1 client, …`. */
+export const STAGE_CHOICES: string = STAGE_NAMES.map((name, number) => `${number} ${name}`).join(', ');
+
+/** The number of the stage that a user means by `6`, `election` or `6-election`, if there is one. */
+export function stageNumberOf(word: string): number | undefined {
+  const index = STAGE_NAMES.findIndex((name, number) =>
+    /^[+-]?\d+$/.test(word) ? Number(word) === number : word === name || word === `${number}-${name}`,
+  );
+  return index === -1 ? undefined : index;
+}
+
 async function loadSingle(stageNumber: number): ReturnType<Stage['load']> {
   const { startSingleNode } = await import('./production/single-node.ts');
   return { start: options => startSingleNode(options, stageNumber) };

@@ -9,7 +9,7 @@ import {
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import type { Status } from '../../src/wire/status.ts';
-import { STAGES, type Stage } from '../../stages/stages.ts';
+import { STAGE_CHOICES, STAGES, type Stage, stageNumberOf } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { LoadGenerator } from './load.ts';
 import { fetchReply, type NodeProcess, StartFailure } from './node-process.ts';
@@ -402,10 +402,11 @@ export async function* reserveLayouts(
   }
 }
 
-export function findStage(number: number | undefined): Stage {
-  const stage = number === undefined ? STAGES.at(-1) : STAGES.find(candidate => candidate.number === number);
+/** The stage with this number or name, and by default the last one. */
+export function findStage(choice: number | string = STAGES.length - 1): Stage {
+  const stage = STAGES.find(({ number }) => number === stageNumberOf(String(choice)));
   if (stage !== undefined) return stage;
-  throw new Error(`unknown stage ${number}: the stages are ${STAGES.map(other => other.number).join(', ')}`);
+  throw new Error(`unknown stage ${choice}: the stages are ${STAGE_CHOICES}`);
 }
 
 export function defaultClusterSize({ hasPeers }: Stage): number {

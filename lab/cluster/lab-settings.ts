@@ -22,9 +22,7 @@ export function checkSettings(
   flags: Readonly<Record<string, unknown>>,
   defaultSizeOf: (stage: Stage) => number,
 ): LabSettings {
-  if (stageArg !== undefined && !/^\d+$/.test(stageArg))
-    throw new Error(`invalid stage ${JSON.stringify(stageArg)}: expected a number`);
-  const stage = findStage(stageArg === undefined ? undefined : Number(stageArg));
+  const stage = findStage(stageArg);
   const isUpTo = (value: number, max: number) => Number.isInteger(value) && value >= 1 && value <= max;
   const nodes = Number(flags.nodes ?? defaultSizeOf(stage));
   if (!isUpTo(nodes, MAX_NODES)) throw new Error(`--nodes ${flags.nodes}: a lab has 1 to ${MAX_NODES} nodes`);

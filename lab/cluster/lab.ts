@@ -1,6 +1,6 @@
 import { defineCommand, type Flags, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import { FIRST_STAGE_WITH_DATA, STAGES } from '../../stages/stages.ts';
+import { FIRST_STAGE_WITH_DATA, STAGE_CHOICES, STAGES } from '../../stages/stages.ts';
 import { defaultClusterSize } from './cluster.ts';
 import { checkSettings, DEFAULT_FIRST_PORT, type LabSettings } from './lab-settings.ts';
 import { ProductionServers } from './production-servers.ts';
@@ -38,7 +38,7 @@ running afterwards. At a terminal, it also narrates each election and each write
   raftline lab --secure
   printf 'set /a 1\\nget /a\\nquit\\n' | raftline lab 0
 
-Stages: ${STAGES.map(stage => `${stage.number} ${stage.title}`).join(', ')}.`,
+STAGE is a number or a name: ${STAGE_CHOICES}.`,
   flags: LAB_FLAGS,
   arity: [0, 1],
   run,

@@ -8,7 +8,7 @@ import { endWithNpm, IS_UNDER_NPX, PROGRAM_NAME } from '../../cli/program/npm.ts
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { STAGES } from '../../stages/stages.ts';
+import { STAGE_CHOICES, STAGES, stageNumberOf } from '../../stages/stages.ts';
 import { CHECKS, PING, requiredChecks, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
 import { EXACTLY_ONCE } from './checks/exactly-once.ts';
@@ -252,9 +252,9 @@ function formatSuccess({ stage, checks, results, milliseconds }: Outcome): strin
 
 function readStage(arg: string | undefined): number {
   if (arg === undefined) throw new UsageError(`judge: missing argument STAGE. Usage: ${USAGE}`);
-  const stage = STAGES.find(({ number }) => String(number) === arg);
-  if (stage !== undefined) return stage.number;
-  throw new UsageError(`judge: invalid stage ${JSON.stringify(arg)}: expected 0 to ${STAGES.at(-1)?.number}`);
+  const stage = stageNumberOf(arg);
+  if (stage !== undefined) return stage;
+  throw new UsageError(`judge: invalid stage ${JSON.stringify(arg)}: the stages are ${STAGE_CHOICES}`);
 }
 
 function selectChecks(flags: JudgeInvocation['flags'], stage: number): Check[] {

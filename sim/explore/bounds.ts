@@ -1,3 +1,5 @@
+import { stageNumberOf } from '../../stages/stages.ts';
+
 /** The limits of a search. Timeouts, restarts, reconnects and lost messages are unlimited. */
 export interface Bounds {
   /** The stage whose wiring runs. */
@@ -46,7 +48,7 @@ export class InvalidBoundError extends Error {}
 export function parseBounds(words: readonly string[]): Bounds {
   const bounds = { ...DEFAULTS };
   for (const word of words) {
-    const [, name = '', value] = /^(\w+)=(\d{1,9})$/.exec(word) ?? [];
+    const [, name = '', value] = /^(\w+)=(\d{1,9})$/.exec(withStageNumber(word)) ?? [];
     if (!Object.hasOwn(DEFAULTS, name))
       throw new InvalidBoundError(
         `invalid bound "${word}": expected NAME=NUMBER, with one of ${Object.keys(DEFAULTS).join(', ')}`,
@@ -58,6 +60,10 @@ export function parseBounds(words: readonly string[]): Bounds {
   if (snapshots > 0 && stage < 7) throw new InvalidBoundError('snapshots need stage 7 or 8');
   if (changes > 0 && stage < 8) throw new InvalidBoundError('changes need stage 8');
   return bounds;
+}
+
+function withStageNumber(word: string): string {
+  return word.replace(/(?<=^stage=).+/, stage => String(stageNumberOf(stage) ?? stage));
 }
 
 /** The bounds as `parseBounds` takes them. */

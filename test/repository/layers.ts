@@ -219,7 +219,15 @@ function mayImportInLab(part: string, imported: string): boolean {
     cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'src/replica/view.ts', 'stages/stages.ts'],
     web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
     servers: ['lab/servers/', 'lab/cluster/', 'client/', 'src/', 'stages/stages.ts'],
-    exercises: ['lab/exercises/', 'lab/cluster/', 'lab/web/replay.ts', 'cli/', 'sim/', 'src/'],
+    exercises: [
+      'lab/exercises/',
+      'lab/cluster/',
+      'lab/web/replay.ts',
+      'cli/',
+      'sim/',
+      'src/',
+      'stages/stages.ts',
+    ],
     judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', ...SHARED, 'stages/stages.ts'],
   };
   return allowed[part]?.some(prefix => imported.startsWith(prefix)) ?? false;

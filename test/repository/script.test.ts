@@ -371,12 +371,21 @@ long.describe('tools/build/raftline.mjs', function () {
         "import '../../shared/test-cluster.ts';\nit('serves', () => {});\n",
       );
       write('test/stages/6-six/b.test.ts', "it('votes', done => done(process.env.MISTAKE));\n");
-      const wrong = new Script(project, ['test', '6'], { ...env, MISTAKE: 'votes twice' });
+      const wrong = new Script(project, ['test', 'six'], { ...env, MISTAKE: 'votes twice' });
       expect(await wrong.exit, wrong.output).to.equal(1);
       expect(wrong.output).to.contain('votes twice').and.not.contain('serves');
       const right = new Script(project, ['test', '6'], env);
       expect(await right.exit, right.output).to.equal(0);
       expect(right.output).to.match(/✔ votes.*✔ serves/s);
+    });
+
+    it('a stage is selected by its name, and a directory by any path to it', async () => {
+      write('test/stages/2-two-words/a.test.ts', "it('copies', () => {});\n");
+      for (const selector of ['two-words', 'two-words/a', './test/stages/2-two-words/']) {
+        const script = new Script(project, ['test', selector], env);
+        expect(await script.exit, script.output).to.equal(0);
+        expect(script.output).to.contain('✔ copies').and.contain('1 passing');
+      }
     });
 
     it('a named file runs its long tests, and a selection without tests fails', async () => {
@@ -409,12 +418,28 @@ long.describe('tools/build/raftline.mjs', function () {
         .and.not.match(/one per term|6-six\/b/);
     });
 
+    it('a test fails if it is skipped for a required program, and only then', async () => {
+      cpSync(join(root, 'test/shared/skip.ts'), join(project, 'test/shared/skip.ts'));
+      write(
+        'test/needs.test.ts',
+        `import { skip } from './shared/skip.ts';
+        for (const reason of ['needs age, and a key', 'needs node.exe', 'needs a package'])
+          describe(reason, () => {
+            before(function () { skip(this, reason); });
+            it('runs', () => {});
+          });\n`,
+      );
+      const script = new Script(project, ['test', 'needs'], { ...env, REQUIRED_PROGRAMS: 'age node.exe' });
+      expect(await script.exit, script.output).not.to.equal(0);
+      expect(script.output).to.contain('2 of 2 failed, 1 skipped').and.contain('1 test: needs a package');
+    });
+
     it('a comment that the shell passes on selects nothing', async () => {
       const script = new Script(project, ['test', 'quick', '#', 'one', 'directory'], env);
       expect(await script.exit, script.output).to.equal(0);
     });
 
-    it('npx mocha builds, and runs a TypeScript file or all tests but the long ones', () => {
+    it('npx mocha builds, and runs a TypeScript file or all tests but the long ones @newest', () => {
       write(
         'test/quick/c.test.ts',
         "import { slow } from '../shared/long.ts';\nslow.it('runs', () => {});\n",
@@ -455,7 +480,7 @@ long.describe('tools/build/raftline.mjs', function () {
 });
 
 long.describe("this clone's test files", () => {
-  it('all load through require, as npx mocha loads them', () => {
+  it('all load through require, as npx mocha loads them @newest', () => {
     const mocha = join(root, 'node_modules/mocha/bin/mocha.js');
     // Naming a compiled file skips the build, which must not run beside other tests.
     const args = [mocha, '--dry-run', 'test', 'dist/test/shared/long.js'];

@@ -1,10 +1,10 @@
 // `npm test`: selects test files, builds what they run, and starts Mocha.
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { basename, dirname, join } from 'node:path';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from './build.mjs';
 import { outputOf } from './compile.mjs';
-import { at, fail, filesIn, log, run } from './shell.mjs';
+import { at, fail, filesIn, log, root, run } from './shell.mjs';
 import { testOnEachChange } from './watch.mjs';
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
@@ -34,14 +34,31 @@ function leaveCertificatesToNpm() {
 const JOBS = availableParallelism() + 1;
 
 /**
- * The compiled tests of a directory or file below test/. A number stands for the directory of that stage: `6/failover`.
+ * The paths below test/ that a selector may mean. A stage's number or name stands for its directory: `6/failover`,
+ * `election`. So `client` means both test/client and stage 1.
+ * @param {string} selector
+ */
+function pathsOf(selector) {
+  const fromRoot = relative(root, resolve(root, selector)).replaceAll(sep, '/');
+  const path = fromRoot.replace(/\.test\.ts$/, '');
+  if (/^test(\/|$)/.test(path)) return [path];
+  const [first = '', ...rest] = path.split('/');
+  const stages = readdirSync(at('test/stages')).filter(directory => {
+    const [, number, name] = /^(\d+)-(.+)/.exec(directory) ?? [];
+    return first === name || first.split('-')[0] === number;
+  });
+  return [`test/${path}`, ...stages.map(stage => ['test/stages', stage, ...rest].join('/'))];
+}
+
+/**
+ * The compiled tests of a stage, or of a directory or file below test/.
  * @param {string[]} specs
  * @param {string} selector
  */
 function selectSpecs(specs, selector) {
-  const name = selector.replace(/^test\//, '').replace(/(\.test\.ts|\/)$/, '');
-  const pattern = name.replace(/[^\w/-]/g, '\\$&').replace(/^(\d+)(-[^/]*)?(?=\/|$)/, 'stages/$1-[^/]+');
-  const selected = specs.filter(spec => new RegExp(`^dist/test/${pattern}(/|\\.test\\.js$)`).test(spec));
+  const selected = pathsOf(selector).flatMap(path =>
+    specs.filter(spec => spec.startsWith(`dist/${path}/`) || spec === `dist/${path}.test.js`),
+  );
   if (selected.length > 0) return selected;
   const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)?.[1]));
   fail(
@@ -56,8 +73,8 @@ function selectSpecs(specs, selector) {
  * @param {string} selector
  */
 function namesFile(specs, selector) {
-  const [spec = '', ...others] = selectSpecs(specs, selector);
-  return others.length === 0 && basename(spec, '.test.js') === basename(selector, '.test.ts');
+  const files = pathsOf(selector).map(path => `dist/${path}.test.js`);
+  return selectSpecs(specs, selector).every(spec => files.includes(spec));
 }
 
 export const allSpecs = () =>
@@ -124,7 +141,7 @@ export async function test(args) {
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
   leaveCertificatesToNpm();
   const isOneRaftStage =
-    words.length === 1 && /^(test\/)?(stages\/)?[4-8](-[\w-]+)?\/?$/.test(words[0] ?? '');
+    words.length === 1 && selectors.flatMap(pathsOf).some(path => /^test\/stages\/[4-8]-[^/]+$/.test(path));
   return isOneRaftStage ? runRulesThenServers(specs) : runMocha(specs, flags);
 }
 

@@ -104,11 +104,10 @@ async function main(): Promise<number> {
   const plan = {
     seed: Math.floor(parseNumberFlag('seed', flags.seed, Math.random() * 2 ** 32)),
     nodes: parseNumberFlag('nodes', flags.nodes, (lines ?? flags.successors) === undefined ? 5 : 3),
-    stage: parseNumberFlag('stage', flags.stage, LAST_STAGE),
+    stage: findStage(flags.stage).number,
     ...(flags.transport !== undefined && { transport: flags.transport }),
     print,
   };
-  findStage(plan.stage);
   const isDiskTest = flags.durability === true || flags['crash-points'] === true;
   if (!isDiskTest && plan.stage < FIRST_ELECTION_STAGE) {
     throw new Error(

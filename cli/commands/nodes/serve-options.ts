@@ -30,7 +30,13 @@ import {
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../../src/wire/limits.ts';
 import { OPS } from '../../../src/wire/ops.ts';
-import { FIRST_STAGE_WITH_DATA, STAGES, type Stage } from '../../../stages/stages.ts';
+import {
+  FIRST_STAGE_WITH_DATA,
+  STAGE_CHOICES,
+  STAGES,
+  type Stage,
+  stageNumberOf,
+} from '../../../stages/stages.ts';
 import { type Flags, type Invocation, namesOf } from '../../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';
 import { readSecurity, rejectOption, SECURITY_FLAGS } from './security-options.ts';
@@ -206,9 +212,9 @@ export const SERVE_FLAGS = {
     about: 'bootstrap a single-node cluster, and remove its data when it stops; for tests',
   },
   stage: {
-    type: 'integer',
-    value: 'N',
-    about: `which stage of the course to run (${STAGES.map(candidate => candidate.number).join(', ')}; default ${lastStage})`,
+    type: 'string',
+    value: 'STAGE',
+    about: `which stage of the course to run, by number or name (default ${lastStage})`,
   },
   transport: {
     type: 'string',
@@ -262,11 +268,10 @@ export function readLogFormat({ flags }: ServeInvocation): LogFormat {
 }
 
 export function readStage({ flags }: ServeInvocation): Stage {
-  const number = flags.stage ?? lastStage;
+  const number = flags.stage === undefined ? lastStage : stageNumberOf(flags.stage);
   const stage = STAGES.find(candidate => candidate.number === number);
   if (stage !== undefined) return stage;
-  const stageNumbers = STAGES.map(candidate => candidate.number).join(', ');
-  rejectOption(`--stage ${flags.stage}: unknown stage; the stages are ${stageNumbers}`);
+  rejectOption(`--stage ${flags.stage}: unknown stage; the stages are ${STAGE_CHOICES}`);
 }
 
 function parseFlag<Name extends keyof typeof SERVE_FLAGS, T>(

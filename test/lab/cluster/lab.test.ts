@@ -371,8 +371,8 @@ describe('raftline lab', () => {
   });
 
   const invalidCases: [title: string, args: string[], words: RegExp][] = [
-    ['a stage that does not exist yet', ['99'], /unknown stage 99: the stages are 0, 1/],
-    ['an invalid stage', ['six'], /invalid stage "six": expected a number/],
+    ['a stage that does not exist yet', ['99'], /unknown stage 99: the stages are 0 kv, 1 client/],
+    ['an invalid stage', ['six'], /unknown stage six: .* 6 election/],
     ['a lab without nodes', ['0', '--nodes', '0'], /a lab has 1 to/],
     ['several nodes at stage 0', ['0', '--nodes', '3'], /stage 0 \(.*\) runs one node/],
   ];
