@@ -51,9 +51,10 @@ export class AddressRotation {
  *
  * - `refused`: nothing listens at the peer's address.
  * - `unavailable`: the attempt failed at once, but the peer may be up. For example, its proxy is down.
+ * - `unresolved`: the lookup of the peer's host name failed.
  * - `rejected`: one side rejects the other.
  */
-export type BreakCode = 'refused' | 'unavailable' | 'rejected' | 'lost';
+export type BreakCode = 'refused' | 'unavailable' | 'unresolved' | 'rejected' | 'lost';
 
 /** The response of an HTTP proxy that could not connect to the target. */
 const BAD_GATEWAY_STATUS = 502;
@@ -70,6 +71,7 @@ class ProxyError extends Error {
 /** Classifies an error of `connectToNode`. If the proxy itself refuses the connection, the node may still be up. */
 export function breakCodeOf(error: NodeJS.ErrnoException, proxy: URL | undefined): BreakCode {
   if (error instanceof ProxyError && error.status === BAD_GATEWAY_STATUS) return 'refused';
+  if (error.syscall === 'getaddrinfo') return 'unresolved';
   if (error.code !== 'ECONNREFUSED') return 'lost';
   return proxy === undefined ? 'refused' : 'unavailable';
 }

@@ -10,7 +10,7 @@ import { PEER_CONNECT_TIMEOUT_MS } from '../wire/limits.ts';
 import { AddressRotation, type BreakCode } from './dialling.ts';
 import { controlHandshake, type Handshake } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
-import type { Dial, LinkEvents, PeerLink } from './peers.ts';
+import type { Dial, LinkEvents, LinkFailure, PeerLink } from './peers.ts';
 
 /**
  * The reconnect delay doubles after each failure, with ±50% jitter. It is measured from the start of the previous
@@ -124,7 +124,7 @@ class Link<Encoded> implements PeerLink {
   /** Whether this attempt uses plaintext, because the peer may not have enabled TLS yet. */
   #isPlaintext = false;
   #isUp = false;
-  isRejected = false;
+  failure: LinkFailure | undefined;
   acceptsPasswords = false;
   /** Whether `send` queues frames while the link is down: in the first attempt, and after the peer dials this node. */
   #queuesWhileConnecting = true;
@@ -262,6 +262,7 @@ class Link<Encoded> implements PeerLink {
     this.#connectTimer?.stop();
     log('up: %s at %s', this.#route.peer.id, this.#route.peer.address);
     this.#isUp = true;
+    this.failure = undefined;
     this.#backoff.onSuccess();
     this.#outbox.open(write);
     this.acceptsPasswords = welcome.passwords === true;
@@ -287,13 +288,18 @@ class Link<Encoded> implements PeerLink {
     this.#controlLink = undefined;
   }
 
+  #recordFailure(reason: string, code: BreakCode): void {
+    const cause = code === 'rejected' || code === 'unresolved' ? code : 'unreachable';
+    this.failure = { cause, reason, since: this.failure?.since ?? this.#route.platform.clock.now() };
+  }
+
   #onBroken(reason: string, code: BreakCode = 'lost'): void {
     const { peer, addresses, security } = this.#route;
     const wasUp = this.#isUp;
     const hasLostMessages = wasUp || !this.#outbox.isEmpty;
     const mayLackTls = this.#connection?.mayLackTls === true;
     this.#isUp = false;
-    this.isRejected = code === 'rejected';
+    if (!wasUp) this.#recordFailure(reason, code);
     this.#queuesWhileConnecting = false;
     this.#outbox.close();
     this.#outbox = this.#createOutbox();

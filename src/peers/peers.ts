@@ -33,11 +33,25 @@ const LINGER_MS = 1_000;
 
 const log = logger('peers');
 
+/** Why the last attempt to connect to a peer has failed. */
+export interface LinkFailure {
+  /** `rejected`: one side rejects the other, as when the address leads to another node. */
+  readonly cause: 'unresolved' | 'unreachable' | 'rejected';
+  readonly reason: string;
+  /** When the first of the consecutive attempts failed, on the monotonic clock. */
+  readonly since: number;
+}
+
+export interface DialFailure extends NodeAddress, LinkFailure {
+  /** The peer is connected to this node, so it was running a moment ago. */
+  readonly isConnectedInbound: boolean;
+}
+
 /** An outbound connection to a peer, which reconnects whenever it breaks. */
 export interface PeerLink extends PasswordLink {
   readonly isUp: boolean;
-  /** The last attempt reached the peer, but one side rejected the other. */
-  readonly isRejected?: boolean;
+  /** Undefined while the link is up, and until an attempt has failed. */
+  readonly failure?: LinkFailure | undefined;
   /** Sends a frame. Returns false if it is known to have been dropped. */
   send(frame: Frame): boolean;
   /**
@@ -309,7 +323,14 @@ export class Peers<Message> implements Transport<Message> {
 
   /** Whether the peer is reachable, but one side rejects the other. */
   isRejected(to: string): boolean {
-    return !this.isUp(to) && this.#links.get(to)?.link.isRejected === true;
+    return this.#links.get(to)?.link.failure?.cause === 'rejected';
+  }
+
+  /** The peers to which this node cannot connect. */
+  get dialFailures(): readonly DialFailure[] {
+    return [...this.#links].flatMap(([id, { address, link }]) =>
+      link.failure ? [{ id, address, ...link.failure, isConnectedInbound: this.#inbound.has(id) }] : [],
+    );
   }
 
   /** Why peers reject this node, and whose messages do not arrive, for `status`. */

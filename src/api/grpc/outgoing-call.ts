@@ -77,7 +77,7 @@ class OutgoingCall implements OutgoingConnection {
     else if (isIP(host) !== 0) this.#startCall(destination.peer.address);
     else
       destination.addresses.lookup(host, { all: false }, (error, resolvedHost) => {
-        if (error !== null) events.onBroken(error.message);
+        if (error !== null) events.onBroken(error.message, 'unresolved');
         else if (!this.#isDestroyed) this.#startCall(formatAddress({ host: String(resolvedHost), port }));
       });
   }

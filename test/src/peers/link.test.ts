@@ -253,10 +253,10 @@ describe(
       sockets[0]?.write('{"ok":false,"error":{"code":"NOT_INITIALISED","message":"not yet"}}\n');
       await eventually('the link is reported as down', () => downCount === 1);
       expect([upCount, wasUpBefore]).to.deep.equal([0, false]);
-      expect(link?.isRejected, 'the other node has answered').to.equal(true);
+      expect(link?.failure).to.include({ cause: 'rejected' });
       server.close();
       sockets.at(-1)?.destroy();
-      await eventually('no node is reachable any more', () => link?.isRejected === false);
+      await eventually('no node is reachable any more', () => link?.failure?.cause === 'unreachable');
     });
   }),
 );
