@@ -4,6 +4,7 @@ import type { Condition } from '../src/wire/key-ops.ts';
 import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
+import type { ExactFieldsOf, FieldsOf } from '../src/wire/request-fields.ts';
 import type { ReviewablePlan } from './config/change-plan.ts';
 import {
   listPolicies,
@@ -23,7 +24,7 @@ import {
 } from './config/promote-and-rollback.ts';
 import type { Fields, ReplyTo } from './connection/call.ts';
 import type { ClientEvents } from './connection/monitor.ts';
-import { type ClientContext, contextsByClient } from './context/context.ts';
+import { contextsByClient, type UntypedContext } from './context/context.ts';
 import { Namespace } from './context/namespace.ts';
 import { lead, type Turn } from './coordination/lead.ts';
 import { Lease, setWithTtl } from './coordination/lease.ts';
@@ -147,9 +148,11 @@ type WithoutMethod =
   | 'users'
   | 'roles';
 
-interface NamespaceParts {
-  readonly root: RootContext;
-  readonly context: ClientContext;
+/** The private option with which `namespace` makes a client that shares a connection. */
+const NAMESPACE = Symbol('namespace');
+
+interface InternalOptions extends ClientOptions {
+  readonly [NAMESPACE]?: { readonly root: RootContext; readonly context: Namespace };
 }
 
 /** Makes the compiler check that every other store operation has a method. */
@@ -166,13 +169,13 @@ type StoreMethods = {
  */
 export class Client implements StoreMethods {
   readonly #root: RootContext;
-  readonly #context: ClientContext;
+  readonly #context: UntypedContext;
 
   constructor(addresses: string | readonly string[], options?: ClientOptions);
-  constructor(addresses: string | readonly string[] | NamespaceParts, options: ClientOptions = {}) {
-    const parts = (addresses ?? {}) as Partial<NamespaceParts>;
-    this.#root = parts.root ?? new RootContext(addresses as string | readonly string[], options);
-    this.#context = parts.context ?? this.#root;
+  constructor(addresses: string | readonly string[], options: InternalOptions = {}) {
+    const namespace = options?.[NAMESPACE];
+    this.#root = namespace?.root ?? new RootContext(addresses, options);
+    this.#context = namespace?.context ?? this.#root;
     contextsByClient.set(this, this.#context);
   }
 
@@ -182,8 +185,9 @@ export class Client implements StoreMethods {
    * closes both.
    */
   namespace(prefix: string): Client {
-    const parts: NamespaceParts = { root: this.#root, context: new Namespace(this.#context, prefix) };
-    return new Client(parts as never);
+    const context = new Namespace(this.#context, prefix);
+    const options: InternalOptions = { [NAMESPACE]: { root: this.#root, context } };
+    return new Client([], options);
   }
 
   /** The address of the node that currently receives requests, such as `127.0.0.1:7001`. */
@@ -272,8 +276,8 @@ export class Client implements StoreMethods {
     options: RemoveOptions = {},
   ): Promise<RemoveReply> {
     const { if: conditions, prev, message, ...rest } = options;
-    const { key, prefix, to } =
-      typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : (keyOrPrefix as Fields);
+    const { key, prefix, to }: FieldsOf<'remove'> =
+      typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : keyOrPrefix;
     return this.#send('remove', { key, prefix, to, if: conditions, prev, message }, rest);
   }
 
@@ -490,7 +494,7 @@ export class Client implements StoreMethods {
 
   /** Removes the policy of a prefix, and the versions that only it kept. Rejects with BAD_REQUEST if there is none. */
   removePolicy(prefix: string, options?: CallOptions): Promise<Success> {
-    return this.request('remove-policy', { prefix: this.#context.absoluteKey(prefix) }, options);
+    return this.#send('remove-policy', { prefix: this.#context.absoluteKey(prefix) }, options);
   }
 
   /**
@@ -569,12 +573,12 @@ export class Client implements StoreMethods {
 
   /** Resets the TTL of a lease. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
   renew(lease: LeaseId, options?: CallOptions): Promise<LeaseReply> {
-    return this.request('renew', { lease }, options) as Promise<LeaseReply>;
+    return this.#send('renew', { lease }, options) as Promise<LeaseReply>;
   }
 
   /** Revokes a lease and removes its keys. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
   revoke(lease: LeaseId, options?: CallOptions): Promise<Success> {
-    return this.request('revoke', { lease }, options);
+    return this.#send('revoke', { lease }, options);
   }
 
   /** Iterates over all leases of the cluster, in the order of their ids. */
@@ -723,10 +727,14 @@ export class Client implements StoreMethods {
   }
 
   /** A typed `request`. It goes through the public method, which a subclass may override. */
-  #send<Op extends OpName>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>> {
+  #send<Op extends OpName, Given extends string>(
+    op: Op,
+    fields: ExactFieldsOf<Op, Given>,
+    options?: CallOptions,
+  ): Promise<ReplyTo<Op>> {
     return this.#decrypt(
       this.request(op, fields, options),
-      fields.key,
+      (fields as Fields).key,
       op === 'txn' || op === 'remove',
     ) as Promise<ReplyTo<Op>>;
   }

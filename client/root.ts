@@ -11,7 +11,7 @@ import { Exchange } from './connection/exchange.ts';
 import type { Stream, StreamListener } from './connection/link.ts';
 import { type ClientEvents, ConnectionMonitor } from './connection/monitor.ts';
 import { currentPlatform } from './connection/platform.ts';
-import type { ClientContext, ClientIdentity } from './context/context.ts';
+import type { ClientIdentity, UntypedContext } from './context/context.ts';
 import { resolveAnchors } from './context/guards.ts';
 import { notRevokedError } from './coordination/lease.ts';
 import { RequestEncrypter } from './encryption/request-encrypter.ts';
@@ -23,7 +23,7 @@ import { followLeader } from './views/watch.ts';
 const CLOSE_TIMEOUT_MS = 1_000;
 
 /** The state that a client and its recipes share: the request exchange, and the handles to release on close. */
-export class RootContext implements ClientContext {
+export class RootContext implements UntypedContext {
   readonly clock: Clock;
   readonly awakeClock: Clock;
   readonly random: () => number;

@@ -163,8 +163,15 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     async save({ key, value, mod, keepLease, message }) {
       // etcd clients can write values above the usual limit, and these must be editable too.
       const large = isLargeValue(value);
-      const fields = { key, value, ...writeOptions(mod, message), ...(keepLease && { keep: 'lease' }) };
-      return revisionOf(currentClient().request('set', large ? { ...fields, large } : fields));
+      const fields = {
+        key,
+        value,
+        ...writeOptions(mod, message),
+        ...(keepLease && { keep: 'lease' as const }),
+      };
+      return revisionOf(
+        sendRequest({ client: currentClient() }, 'set', large ? { ...fields, large } : fields),
+      );
     },
 
     remove: ({ key, mod, message }) => revisionOf(currentClient().remove(key, writeOptions(mod, message))),

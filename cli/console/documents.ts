@@ -9,11 +9,12 @@ import {
 } from '../documents/prefix-document.ts';
 import { KEPT_VALUE } from '../formats/settings.ts';
 import { keyPrefix } from '../options/prefix.ts';
+import { sendRequest } from '../program/command-context.ts';
 import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';
 import type { LocatedPlan } from './pending-plans.ts';
 
 export async function openDocument(client: Client, { prefix, format }: DocumentName): Promise<DocumentView> {
-  const { rev } = await client.request('list', { prefix: keyPrefix(prefix), limit: 1 });
+  const { rev } = await sendRequest({ client }, 'list', { prefix: keyPrefix(prefix), limit: 1 });
   const document = await readDocument(client, prefix, { format: formatOf(format) });
   const { text, version, masked } = document;
   checkDocumentSize(text);

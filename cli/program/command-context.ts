@@ -5,6 +5,7 @@ import { getOwn } from '../../src/collections/get-own.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import type { OpName } from '../../src/wire/ops.ts';
+import type { ExactFieldsOf, FieldsOf } from '../../src/wire/request-fields.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import {
   CLIENT_FLAGS,
@@ -123,10 +124,10 @@ function withAddresses<T>({ flags: { address } }: Invocation, use: (addresses: s
  * Sends a request, and resolves with the reply. With `--json`, prints the reply line, even if it is an error.
  * `defaultTimeout` is in milliseconds.
  */
-export async function sendRequest<Op extends OpName>(
+export async function sendRequest<Op extends OpName, Given extends string>(
   { client, signal, isJson }: RequestContext,
   op: Op,
-  fields: Readonly<Record<string, unknown>>,
+  fields: ExactFieldsOf<Op, Given>,
   defaultTimeout?: number,
 ): Promise<ReplyTo<Op>> {
   const options = {
@@ -144,15 +145,15 @@ export async function sendRequest<Op extends OpName>(
 }
 
 /** Yields each page of a list. The request field named by `cursor` is set to the previous page's `next`. */
-export async function* pagesOf<Op extends OpName>(
+export async function* pagesOf<Op extends OpName, Given extends string>(
   context: RequestContext,
   op: Op,
-  cursor: 'after' | 'from',
-  fields: object = {},
+  cursor: ('after' | 'from') & keyof FieldsOf<Op>,
+  fields: ExactFieldsOf<Op, Given>,
 ): AsyncGenerator<ReplyTo<Op>> {
   let next: unknown;
   do {
-    const page = await sendRequest(context, op, { ...fields, [cursor]: next });
+    const page = await sendRequest<Op, Given>(context, op, { ...fields, [cursor]: next });
     yield page;
     next = page.next ?? undefined;
   } while (next !== undefined && !context.signal?.aborted);

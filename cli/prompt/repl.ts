@@ -2,7 +2,7 @@ import type { Client } from '../../client/client.ts';
 import { textLines } from '../../src/files/text-stream.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { loadClientCommands } from '../commands/client-commands.ts';
-import { type ClientCommand, clientFor, closeClient } from '../program/command-context.ts';
+import { type ClientCommand, clientFor, closeClient, sendRequest } from '../program/command-context.ts';
 import { CONNECTION_FLAGS, defineCommand, resolveAlias, subcommandsIn } from '../program/command-spec.ts';
 import { reportError } from '../program/error-report.ts';
 import { exitOnOutputError, print } from '../program/output.ts';
@@ -125,7 +125,7 @@ function startingWith(prefix: string, words: readonly string[]): string[] {
 async function completeKeys(client: Client, prefix: string): Promise<string[]> {
   try {
     const fields = { prefix, depth: 1, limit: MAX_COMPLETED_KEYS };
-    const page = await client.request('list', fields, { timeout: COMPLETION_TIMEOUT_MS });
+    const page = await sendRequest({ client }, 'list', fields, COMPLETION_TIMEOUT_MS);
     const candidates = (page.keys ?? []) as readonly string[];
     const plain = candidates.filter(key => quoteWord(key) === key);
     return plain.map(key => (key.endsWith('/') ? key : `${key} `));

@@ -45,7 +45,7 @@ export function isRangeConflict(error: unknown): boolean {
   return hasCode(error, 'CONFLICT') && error.failure.key === undefined;
 }
 
-export function operationOf({ key, after, guard, lease }: Write): TxnOp {
+export function operationOf({ key, after, guard, lease }: Write): Extract<TxnOp, { op: 'set' | 'remove' }> {
   const condition = guard !== undefined && { if: [guard === 0 ? { absent: true as const } : { mod: guard }] };
   if (after === undefined) return { op: 'remove', key, ...condition };
   const expiry = lease === 'kept' ? { keep: 'lease' as const } : lease !== undefined && { lease };

@@ -49,6 +49,18 @@ export interface Policy extends ListedPolicy {
   readonly base?: string;
 }
 
+type NewSettings = { [Name in keyof PolicyChange]: NonNullable<PolicyChange[Name]> };
+
+/** Separates the settings that a change sets from those that it removes, with null or an empty list. */
+function splitRemovals(change: PolicyChange): { settings: NewSettings; unset: (keyof PolicyChange)[] } {
+  const settings = { ...change };
+  const isRemoval = (setting: unknown) =>
+    setting === null || (Array.isArray(setting) && setting.length === 0);
+  const unset = POLICY_SETTINGS.filter(name => isRemoval(settings[name]));
+  for (const name of unset) delete settings[name];
+  return { settings: settings as NewSettings, unset };
+}
+
 export async function setPolicy(
   context: ClientContext,
   prefix: string,
@@ -61,11 +73,8 @@ export async function setPolicy(
     const field = `recipients[${index}]`;
     if (problem !== undefined) rejectField(field, `"${field}" ${problem}`);
   }
-  const fields: Record<string, unknown> = { ...change, prefix: context.absoluteKey(prefix) };
-  const isRemoval = (setting: unknown) =>
-    setting === null || (Array.isArray(setting) && setting.length === 0);
-  const unset = POLICY_SETTINGS.filter(name => isRemoval(fields[name]));
-  for (const name of unset) fields[name] = undefined;
+  const { settings, unset } = splitRemovals(change);
+  const fields = { ...settings, prefix: context.absoluteKey(prefix) };
   // Send the schema as text, so that the nesting limit of a request does not apply to it.
   if (typeof fields.schema === 'object') fields.schema = JSON.stringify(fields.schema);
   const reply = await context.request(

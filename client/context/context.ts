@@ -1,4 +1,6 @@
 import { type Clock, sleep } from '../../src/ports/clock.ts';
+import type { OpName } from '../../src/wire/ops.ts';
+import type { ExactFieldsOf } from '../../src/wire/request-fields.ts';
 import type { Identity } from '../age/identity.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import type { Fields, ReplyTo } from '../connection/call.ts';
@@ -36,8 +38,16 @@ export interface ClientContext {
   readonly timeout: number;
   /** Whether long-lived calls also fail at once when no node is reachable. */
   readonly failFast: boolean;
-  request<Op extends string>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>>;
-  open(op: string, fields: Fields, listener: StreamListener): Stream;
+  request<Op extends OpName, Given extends string>(
+    op: Op,
+    fields: ExactFieldsOf<Op, Given>,
+    options?: CallOptions,
+  ): Promise<ReplyTo<Op>>;
+  open<Given extends string>(
+    op: 'watch',
+    fields: ExactFieldsOf<'watch', Given>,
+    listener: StreamListener,
+  ): Stream;
   /** Normalises a key. Only in a namespace can two different strings name the same key. */
   canonicalKey(key: string): string;
   /** A key with the prefixes of all namespaces. */
@@ -65,6 +75,12 @@ export interface ClientContext {
    * the monotonic time at which the lease expires if it cannot be revoked.
    */
   endOnClose(end: () => Promise<void>, until?: () => number): () => void;
+}
+
+/** A context that also passes on an application's own requests, which may be malformed or newer than this client. */
+export interface UntypedContext extends ClientContext {
+  request<Op extends string>(op: Op, fields: Fields, options?: CallOptions): Promise<ReplyTo<Op>>;
+  open(op: string, fields: Fields, listener: StreamListener): Stream;
 }
 
 /** The context of each `Client`, for the commands that use a recipe which the library does not export. */

@@ -6,7 +6,7 @@ import { OPS } from '../../src/wire/ops.ts';
 import type { Fields, ReplyTo } from '../connection/call.ts';
 import type { Stream, StreamListener } from '../connection/link.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext, ClientIdentity } from './context.ts';
+import type { ClientContext, ClientIdentity, UntypedContext } from './context.ts';
 import { anchorOf } from './guards.ts';
 
 const NAMESPACED_OPS: ReadonlyMap<unknown, Op> = new Map(
@@ -19,15 +19,15 @@ const NAMESPACED_OPS: ReadonlyMap<unknown, Op> = new Map(
  *
  * A leading `/` is optional: both forms name the same key, and a reply uses the form of the request.
  */
-export class Namespace implements ClientContext {
+export class Namespace implements UntypedContext {
   readonly clock: Clock;
   readonly awakeClock: Clock;
   readonly random: () => number;
   readonly processName: () => string;
-  readonly #parent: ClientContext;
+  readonly #parent: UntypedContext;
   readonly #prefix: string;
 
-  constructor(parent: ClientContext, prefix: string) {
+  constructor(parent: UntypedContext, prefix: string) {
     this.clock = parent.clock;
     this.awakeClock = parent.awakeClock;
     this.random = parent.random;

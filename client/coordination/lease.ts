@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { backoffMs } from '../connection/backoff.ts';
-import type { Fields } from '../connection/call.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { ClientError, closedError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -211,7 +211,7 @@ export class Lease {
 /** Writes a key that expires. Below `FEATURE_LEVEL.implicitLeases`, its lease has to be granted separately. */
 export async function setWithTtl(
   context: ClientContext,
-  fields: Fields,
+  fields: FieldsOf<'set'>,
   ttl: number,
   options: CallOptions = {},
 ): Promise<SetReply> {

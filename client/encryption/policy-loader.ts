@@ -1,6 +1,6 @@
 import { textPrefix } from '../../src/wire/fields.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
-import type { Fields } from '../connection/call.ts';
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import type { ClientContext } from '../context/context.ts';
 import { hasCode, ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -41,7 +41,11 @@ export class PolicyLoader {
   }
 
   /** Sends one request for the keys of each encrypting prefix. */
-  async #load(keys: readonly string[], fields: Fields, options: CallOptions): Promise<ListedPolicy[]> {
+  async #load(
+    keys: readonly string[],
+    fields: FieldsOf<'policies'>,
+    options: CallOptions,
+  ): Promise<ListedPolicy[]> {
     const commonPrefixes = new Map<string | undefined, string>();
     for (const key of keys) {
       const group = this.#prefixes.prefixOf(key);
@@ -55,7 +59,7 @@ export class PolicyLoader {
     return distinctPolicies(lists.flat());
   }
 
-  async #list(fields: Fields, options: CallOptions): Promise<ListedPolicy[]> {
+  async #list(fields: FieldsOf<'policies'>, options: CallOptions): Promise<ListedPolicy[]> {
     const policies: ListedPolicy[] = [];
     let after: string | undefined;
     do {

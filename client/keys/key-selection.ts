@@ -3,6 +3,7 @@
 import { stemOfPrefix } from '../../src/wire/binary-key.ts';
 import { prefixEnd } from '../../src/wire/key-order.ts';
 import { type KeyRange, rangeOfKey, successorOf } from '../../src/wire/key-ranges.ts';
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ClientError, ignoreUnsupported, localError } from '../errors.ts';
@@ -95,7 +96,7 @@ async function kindOf(
   when: number | Date | undefined,
 ): Promise<'key' | 'directory' | 'missing'> {
   if (!endsWithName(name)) return 'directory';
-  const hasKeys = async (fields: object) =>
+  const hasKeys = async (fields: FieldsOf<'range'>) =>
     (await context.request('range', { ...fields, only: 'keys', limit: 1 }, options)).entries.length > 0;
   try {
     if (await hasKeys({ key: name })) return 'key';

@@ -2,6 +2,7 @@ import { type Clock, sleep, type Timer } from '../../src/ports/clock.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { type ClientContext, interruptedError } from '../context/context.ts';
 import { anchor, anchorOf } from '../context/guards.ts';
 import { ClientError, localError } from '../errors.ts';
@@ -315,7 +316,7 @@ class Attempt implements Transaction {
     return reply;
   }
 
-  #buildRequest(guards: readonly Condition[]): Readonly<Record<string, unknown>> {
+  #buildRequest(guards: readonly Condition[]): FieldsOf<'txn'> {
     const reads = [...this.#readSet.values()].map(({ condition }) => condition);
     const conditions = [...guards, ...reads];
     const removals = [...this.#removedPrefixes].map(prefix => ({ op: 'remove', prefix }) as const);

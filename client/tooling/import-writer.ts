@@ -147,8 +147,9 @@ export class ImportWriter {
     } catch (error) {
       if (isRangeConflict(error)) return false;
       if (isReviewed || !hasCode(error, 'WRONG_STAGE')) throw error;
+      const { message, ...callOptions } = options;
       for (const { op, ...fields } of changes.map(operationOf))
-        await this.#context.request(op, { ...fields, ...options });
+        await this.#context.request(op, { ...fields, message }, callOptions);
     }
     for (const { after } of changes) counts[after === undefined ? 'removed' : 'imported'] += 1;
     onProgress(counts);

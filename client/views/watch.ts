@@ -1,4 +1,5 @@
 import type { Success } from '../../src/wire/reply.ts';
+import type { ExactFieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Push, StreamListener } from '../connection/link.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
@@ -171,13 +172,13 @@ function attributionOf({ time, user }: Attribution): Attribution {
 }
 
 /** Yields the reply and the messages of one stream. Returns if the caller must resume it, as after an overflow. */
-export async function* streamWatch(
+export async function* streamWatch<Given extends string>(
   context: ClientContext,
-  fields: Readonly<Record<string, unknown>>,
+  fields: ExactFieldsOf<'watch', Given>,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<WatchMessage, void, void> {
   const buffer: StreamBuffer = new StreamBuffer(MAX_BUFFERED_CHARS, () => stream.close());
-  const stream = context.open('watch', fields, buffer);
+  const stream = context.open<Given>('watch', fields, buffer);
   try {
     const { rev } = await buffer.waitForReply(signal);
     const requestProgress = (onReopen: () => void): void =>

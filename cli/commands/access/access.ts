@@ -243,7 +243,7 @@ export const roles = clientCommand({
   about: 'lists the roles and what they allow',
   usage: 'roles',
   async perform(_invocation, context) {
-    for await (const page of pagesOf(context, 'roles', 'after')) {
+    for await (const page of pagesOf(context, 'roles', 'after', {})) {
       for (const { limits, ...permissions } of context.isJson ? [] : page.roles) {
         const limitCells = limits === undefined ? [] : [describeLimits(limits)];
         await print([permissions.role, describePermissions(permissions), ...limitCells].join('\t'));

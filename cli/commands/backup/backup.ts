@@ -13,7 +13,7 @@ import { describeSystemError, isSystemError } from '../../../src/files/system-er
 import { type Address, formatAddress } from '../../../src/wire/address.ts';
 import { OPS } from '../../../src/wire/ops.ts';
 import { AtomicFile, withFileErrors } from '../../files/atomic-file.ts';
-import { clientFor, targetsOf } from '../../program/command-context.ts';
+import { clientFor, sendRequest, targetsOf } from '../../program/command-context.ts';
 import {
   CONNECTION_FLAGS,
   defineCommand,
@@ -104,7 +104,7 @@ async function recordBackup(invocation: Invocation): Promise<void> {
   try {
     // During an upgrade, the cluster's feature level may be too low to record backups.
     const { level = 0 } = await client.status();
-    if (level >= OPS['note-backup'].level) await client.request('note-backup', {});
+    if (level >= OPS['note-backup'].level) await sendRequest({ client }, 'note-backup', {});
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
     printError(

@@ -2,7 +2,7 @@ import { LEASED_OMISSION_WARNING } from '../../../client/keys/history.ts';
 import type { Change, ChangesReply } from '../../../client/results.ts';
 import { isInitialRevision } from '../../../src/wire/limits.ts';
 import { truncateText } from '../../../src/wire/text.ts';
-import { clientCommand, reportNoResult } from '../../program/command-context.ts';
+import { clientCommand, reportNoResult, sendRequest } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
 import { formatLocalTime, formatVersionTime, parseTime } from '../../program/times.ts';
@@ -46,7 +46,7 @@ no changes.
     let page: ChangesReply | undefined;
     do {
       const after: string | undefined = page?.next ?? undefined;
-      page = (await client.request('changes', { ...fields, after }, signal && { signal })) as ChangesReply;
+      page = await sendRequest({ client, signal }, 'changes', { ...fields, after });
       if (after === undefined && !quiet) warnIfCompacted(page, time, from);
       if (after === undefined && !quiet && page.omitsLeased)
         printError(`changes: ${LEASED_OMISSION_WARNING}`);

@@ -61,7 +61,7 @@ async function fetchClientsAt(address: string, { flags }: Invocation, context: C
 
 async function fetchClients(context: CommandContext) {
   const connected: ClientRow[] = [];
-  for await (const { node, clients } of pagesOf(context, 'clients', 'from'))
+  for await (const { node, clients } of pagesOf(context, 'clients', 'from', {}))
     connected.push(...clients.map(client => ({ ...client, node })));
   return connected;
 }

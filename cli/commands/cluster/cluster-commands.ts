@@ -1,6 +1,6 @@
-import type { Fields } from '../../../client/client.ts';
 import { ADDRESS_SEPARATORS } from '../../../client/connection/addresses.ts';
 import { parseNodes } from '../../../src/wire/address.ts';
+import type { ExactFieldsOf } from '../../../src/wire/request-fields.ts';
 import { readInput } from '../../program/arguments.ts';
 import { monotonicNow } from '../../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../../program/command-context.ts';
@@ -83,14 +83,16 @@ const FORCE_FLAG = {
   about: 'proceed even if a majority of the new voters is down, which stops the cluster until they return',
 } satisfies Flag;
 
+type MembersOp = 'add-learner' | 'change-membership' | 'remove-node' | 'members' | 'init';
+
 /** Sends a request, and prints the member list from its reply. */
-async function requestMembers(
+async function requestMembers<Op extends MembersOp, Given extends string>(
   context: CommandContext,
-  op: 'add-learner' | 'change-membership' | 'remove-node' | 'members' | 'init',
-  fields: Fields,
+  op: Op,
+  fields: ExactFieldsOf<Op, Given>,
   timeout?: number,
 ): Promise<number> {
-  const reply = await sendRequest(context, op, fields, timeout);
+  const reply = await sendRequest<Op, Given>(context, op, fields, timeout);
   const rows = reply.members.map(({ id, address, role }) => [id, address, role]);
   if (!context.isJson) await printTable(['MEMBER', 'ADDRESS', 'ROLE'], rows);
   return 0;
@@ -175,7 +177,7 @@ automatically.
   flags: { force: FORCE_FLAG },
   arity: [1, 1],
   perform: (invocation, context) =>
-    requestMembers(context, 'remove-node', { node: invocation.args[0], ...forceField(invocation) }),
+    requestMembers(context, 'remove-node', { node: invocation.args[0] ?? '', ...forceField(invocation) }),
 });
 
 export const ping = clientCommand({

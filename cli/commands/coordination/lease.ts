@@ -27,7 +27,7 @@ const SUBCOMMANDS: Subcommands = {
   },
   async list(invocation, context) {
     if (invocation.args.length > 1) throw new UsageError('lease list: takes no arguments');
-    for await (const page of pagesOf(context, 'leases', 'from')) {
+    for await (const page of pagesOf(context, 'leases', 'from', {})) {
       const rows = page.leases.map(({ lease, ttl, left, keys }) => [
         String(lease),
         `${ttl} s`,

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
-import type { Client, ClientError, Fields } from '../../../client/client.ts';
+import type { Client, ClientError } from '../../../client/client.ts';
 import type { Entry, PageReply, SetReply } from '../../../client/results.ts';
 import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../../client/tooling/secret-keys.ts';
 import { reviewSpelling } from '../../../client/tooling/spellings.ts';
@@ -15,9 +15,10 @@ import {
 } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
-import { type LeaseId, parseLeaseId } from '../../../src/wire/fields.ts';
+import { type LeaseId, parseLeaseId, type ReadMode } from '../../../src/wire/fields.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
+import type { FieldsOf } from '../../../src/wire/request-fields.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
@@ -53,7 +54,7 @@ const STALE_FLAG = {
   about: 'read local state, which works without a leader but may be stale',
 } as const;
 
-function readMode(isStale: boolean | undefined): string | undefined {
+function readMode(isStale: boolean | undefined): ReadMode | undefined {
   return isStale ? 'stale' : undefined;
 }
 
@@ -205,8 +206,8 @@ With --ttl, the key expires after that time unless it is set again.
         return 0;
       }
     }
-    const condition = mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
-    const write = (expiry: Fields) =>
+    const condition = mod !== undefined ? { mod } : absent ? { absent: true as const } : undefined;
+    const write = (expiry: Pick<FieldsOf<'set'>, 'ttl' | 'lease'>) =>
       sendRequest(context, 'set', {
         key,
         value,
@@ -230,7 +231,7 @@ With --ttl, the key expires after that time unless it is set again.
 async function writeWithTtl(
   client: Client,
   ttl: number,
-  write: (expiry: Fields) => Promise<SetReply>,
+  write: (expiry: Pick<FieldsOf<'set'>, 'ttl' | 'lease'>) => Promise<SetReply>,
 ): Promise<SetReply> {
   if (await hasFeatureLevel(client, FEATURE_LEVEL.implicitLeases)) return write({ ttl });
   const { lease } = await client.grant(ttl);
@@ -477,7 +478,8 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
   },
 });
 
-function parseTxn(text: string): Readonly<Record<string, unknown>> {
+/** The node checks the fields. */
+function parseTxn(text: string): FieldsOf<'txn'> {
   const input = parseJson(text);
   if (input === undefined)
     throw new UsageError(`txn: invalid JSON${describeJsonFault(text)}${strippedQuotesHint(text)}`);
@@ -489,7 +491,7 @@ function parseTxn(text: string): Readonly<Record<string, unknown>> {
     throw new UsageError(
       `txn: expected a transaction, not the operation ${JSON.stringify(op)}: wrap it as {"then":[{"op":…}]}`,
     );
-  return fields;
+  return fields as FieldsOf<'txn'>;
 }
 
 function parseLeaseFlag(lease: string | undefined): LeaseId | undefined {

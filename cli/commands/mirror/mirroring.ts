@@ -21,6 +21,7 @@ import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { keyBytes } from '../../../src/wire/text.ts';
 import { sleep } from '../../program/clock.ts';
+import { sendRequest } from '../../program/command-context.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 import { compareWithEntries, type SourceEntry } from './mirror-compare.ts';
 import { checkOverlap } from './mirror-overlap.ts';
@@ -311,7 +312,7 @@ async function* batchUpdates(
 
 /** Gets the revision with a linearizable read that needs no permission beyond the source prefix. */
 async function currentRevision(source: Client, mapping: PrefixMapping): Promise<number> {
-  return (await source.request('list', { prefix: mapping.from, limit: 1 })).rev;
+  return (await sendRequest({ client: source }, 'list', { prefix: mapping.from, limit: 1 })).rev;
 }
 
 /** The replication lag in changes. Undefined if some have been compacted, so that the mirror must resync. */

@@ -191,15 +191,15 @@ export class Registry {
   /** Maintains this node's leased liveness key while it runs. The key expires soon after the node has stopped. */
   async keepAlive({ id, address }: NodeAddress, signal: AbortSignal): Promise<void> {
     const key = `${this.#tokenPrefix}/alive/${id}`;
-    let lease: unknown;
+    let lease: number | undefined;
     while (!signal.aborted) {
       try {
         if (lease === undefined) {
-          const granted = await this.#client.request('grant', { ttl: LIVENESS_TTL_SECONDS }, { signal });
-          await this.#client.request('set', { key, value: address, lease: granted.lease }, { signal });
+          const granted = await this.#client.grant(LIVENESS_TTL_SECONDS, { signal });
+          await this.#client.set(key, address, { lease: granted.lease, signal });
           lease = granted.lease;
         } else {
-          await this.#client.request('renew', { lease }, { signal });
+          await this.#client.renew(lease, { signal });
         }
       } catch (error) {
         if (!(error instanceof RaftlineError)) throw error;
@@ -208,7 +208,7 @@ export class Registry {
       }
       await sleep((LIVENESS_TTL_SECONDS * 1_000) / 4, signal);
     }
-    if (lease !== undefined) await this.#client.request('revoke', { lease }).catch(() => {});
+    if (lease !== undefined) await this.#client.revoke(lease).catch(() => {});
   }
 
   /** Resolves with the first `size` nodes when that many have registered. */

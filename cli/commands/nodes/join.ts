@@ -1,4 +1,4 @@
-import { type Client, connect, type Fields } from '../../../client/client.ts';
+import { type Client, connect } from '../../../client/client.ts';
 import { parseTargets } from '../../../client/connection/addresses.ts';
 import type { ReplyTo } from '../../../client/connection/call.ts';
 import { type ClusterId, isSameCluster } from '../../../client/connection/cluster-identity.ts';
@@ -19,6 +19,7 @@ import { failure, RaftlineError, rejectRequest } from '../../../src/wire/errors.
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import type { OpName } from '../../../src/wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../../src/wire/reply.ts';
+import type { ExactFieldsOf } from '../../../src/wire/request-fields.ts';
 import { sleep } from '../../program/clock.ts';
 
 const RETRY_DELAY_MS = 500;
@@ -135,7 +136,11 @@ export async function rejoinCluster(options: JoinOptions): Promise<void> {
  * Sends a request to any member of the cluster. `timeout` is in milliseconds. Throws a RaftlineError when the request
  * fails, or when no member can be reached.
  */
-type SendRequest = <Op extends OpName>(op: Op, fields?: Fields, timeout?: number) => Promise<ReplyTo<Op>>;
+type SendRequest = <Op extends OpName, Given extends string>(
+  op: Op,
+  fields: ExactFieldsOf<Op, Given>,
+  timeout?: number,
+) => Promise<ReplyTo<Op>>;
 
 /** Whether this node has peer credentials. Otherwise it logs in as the user set in the environment. */
 function hasNodeCredentials({ security }: JoinOptions): boolean {
@@ -143,7 +148,7 @@ function hasNodeCredentials({ security }: JoinOptions): boolean {
 }
 
 function createUserSender(client: Client, { signal }: JoinOptions): SendRequest {
-  return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
+  return async (op, fields, timeout = REQUEST_TIMEOUT_MS) => {
     const outcome = requireMember(op, await client.request(op, fields, { timeout, signal }));
     if (outcome.ok) return outcome;
     throw new RaftlineError(outcome.error);
@@ -174,7 +179,7 @@ function query(address: string, request: object, timeoutMs: number, options: Joi
 
 function createNodeSender(options: JoinOptions): SendRequest {
   const addresses = parseTargets(options.seeds).addresses.map(formatAddress);
-  return async (op, fields = {}, timeout = REQUEST_TIMEOUT_MS) => {
+  return async (op, fields, timeout = REQUEST_TIMEOUT_MS) => {
     let lastError: unknown;
     for (const address of addresses) {
       const reply = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
@@ -244,7 +249,7 @@ class JoinProcedure {
   async advance(): Promise<boolean> {
     const { self, wantsVote } = this.#options;
     const { id, address } = self;
-    const status = await this.#send('status');
+    const status = await this.#send('status', {});
     const { members } = status;
     const ownMember = members.find(member => member.id === id);
     if (this.#pendingStep?.isDone(ownMember) === true) this.#completeStep();

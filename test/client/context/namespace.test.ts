@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Client, ClientError, Condition } from '../../../client/client.ts';
 import type { Fields } from '../../../client/connection/call.ts';
-import type { ClientContext } from '../../../client/context/context.ts';
+import type { UntypedContext } from '../../../client/context/context.ts';
 import { Namespace } from '../../../client/context/namespace.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -15,7 +15,7 @@ describe('a namespace', () => {
       requests.push(fields);
       return { ok: true, rev: 1, removed: 0 };
     };
-    const namespace = new Namespace({ request } as unknown as ClientContext, '/app/');
+    const namespace = new Namespace({ request } as unknown as UntypedContext, '/app/');
     for (const [key, to, from, end] of [
       ['a', 'c', '/app/a', '/app/c'],
       ['/a', '/c', '/app/a', '/app/c'],
@@ -34,7 +34,7 @@ describe('a namespace', () => {
       requests.push(fields);
       return { ok: true, rev: 1 };
     };
-    const namespace = new Namespace({ request } as unknown as ClientContext, '/app/');
+    const namespace = new Namespace({ request } as unknown as UntypedContext, '/app/');
     for (const op of ['list', 'changes', 'remove']) await namespace.request(op, {});
     await namespace.request('changes', { key: 'a' });
     expect(requests).to.deep.equal([{ prefix: '/app/' }, { prefix: '/app/' }, {}, { key: '/app/a' }]);

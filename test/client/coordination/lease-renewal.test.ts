@@ -188,9 +188,9 @@ long.describe(
 
     it('a write with a TTL is one request from feature level 7, and cannot also name a lease', async () => {
       context.clusterLevel = 7;
-      void setWithTtl(context, { key: '/k' }, 5);
+      void setWithTtl(context, { key: '/k', value: 'v' }, 5);
       await context.take('set', { ttl: 5 });
-      const error = await failureOf(setWithTtl(context, { key: '/k', lease: 1 }, 5));
+      const error = await failureOf(setWithTtl(context, { key: '/k', value: 'v', lease: 1 }, 5));
       expect(error).to.include({ code: 'BAD_REQUEST' });
     });
 
@@ -200,7 +200,7 @@ long.describe(
     ] as const)
       it(`on an older cluster, a write with a TTL that fails with ${code} ${ops.length > 0 ? 'revokes' : 'keeps'} its lease`, async () => {
         context.clusterLevel = 0;
-        const written = outcomeOf(setWithTtl(context, { key: '/k' }, 5, { timeout: 1_000 }));
+        const written = outcomeOf(setWithTtl(context, { key: '/k', value: 'v' }, 5, { timeout: 1_000 }));
         await advance(400);
         await context.answer('status', { level: 6 });
         expect(context.pending[0]?.options.timeout).to.be.closeTo(600, 3);

@@ -91,12 +91,12 @@ describe(
         const rev = await set('/app/a');
         await eventually('no watch is open', async () => (await source.client.status()).watches === 0);
         const mirror = startMirror(source, target);
-        const send = mirror.source.request.bind(mirror.source);
+        const send = mirror.source.requestLine.bind(mirror.source);
         const openWatches: number[] = [];
-        mirror.source.request = async (op, fields, options) => {
+        mirror.source.requestLine = async (op, fields, options) => {
           if (op === 'list' && fields?.limit === 1) {
             await set('/unrelated');
-            openWatches.push(Number((await send('status', {})).watches));
+            openWatches.push(Number((await mirror.source.status()).watches));
           }
           return send(op, fields, options);
         };
