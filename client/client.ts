@@ -1,7 +1,7 @@
 import { RaftlineError } from '../src/wire/errors.ts';
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition } from '../src/wire/key-ops.ts';
-import type { OpName, ReadRequest, WriteRequest } from '../src/wire/ops.ts';
+import { isMutating, type OpName, type ReadRequest, type WriteRequest } from '../src/wire/ops.ts';
 import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { ExactFieldsOf, FieldsOf } from '../src/wire/request-fields.ts';
@@ -735,7 +735,7 @@ export class Client implements StoreMethods {
     return this.#decrypt(
       this.request(op, fields, options),
       (fields as Fields).key,
-      op === 'txn' || op === 'remove',
+      isMutating(op),
     ) as Promise<ReplyTo<Op>>;
   }
 

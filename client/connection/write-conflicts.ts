@@ -1,9 +1,14 @@
 import { prefixEnd } from '../../src/wire/key-order.ts';
 import { isInRange, type KeyRange, rangeOfKey, rangesOverlap } from '../../src/wire/key-ranges.ts';
+import { opsWhere } from '../../src/wire/ops.ts';
 import { type Call, type Fields, objectsIn } from './call.ts';
 
-const KEY_WRITES: ReadonlySet<unknown> = new Set(['set', 'add', 'remove']);
-const LEASE_WRITES: ReadonlySet<unknown> = new Set(['grant', 'revoke']);
+const KEY_WRITES = opsWhere(({ right }) => right === 'write');
+/** A renewal only reads its lease: it changes nothing that another request depends on. */
+const LEASE_WRITES = opsWhere(({ kind, required, optional }, op) => {
+  const hasLease = 'lease' in required || 'lease' in optional;
+  return kind === 'change' && hasLease && !KEY_WRITES.has(op) && op !== 'renew';
+});
 
 const partsByCall = new WeakMap<Call, readonly Fields[]>();
 

@@ -1,4 +1,10 @@
+import type { ValueWrite } from '../../src/wire/ops.ts';
 import { type Call, type Fields, objectsIn } from '../connection/call.ts';
+
+/** Whether an operation has a whole value in its field `value`, which the client can then encrypt. */
+const HAS_WHOLE_VALUE: ReadonlyMap<unknown, boolean> = new Map(
+  Object.entries({ set: true, add: false } satisfies Record<ValueWrite['op'], boolean>),
+);
 
 /** A value in a request: one to store or validate, or one that a condition compares. */
 export interface ValueField {
@@ -17,7 +23,7 @@ export function valueFieldsOf(op: unknown, fields: Fields): ValueField[] {
   };
   const keepsValue = fields.keep === 'value' || fields.keep === 'both';
   return [
-    ...((op === 'set' && !keepsValue) || op === 'validate' ? fieldOf(fields, false) : []),
+    ...((HAS_WHOLE_VALUE.get(op) && !keepsValue) || op === 'validate' ? fieldOf(fields, false) : []),
     ...objectsIn(fields.if).flatMap(condition => fieldOf(condition, true)),
     ...[...objectsIn(fields.then), ...objectsIn(fields.else)].flatMap(step => valueFieldsOf(step.op, step)),
   ];

@@ -12,7 +12,7 @@ import {
 import { CONDITION_FIELDS, KEY_OPS } from '../wire/key-ops.ts';
 import { LIMITS } from '../wire/limits.ts';
 import type { LoggedOp, Op } from '../wire/op-traits.ts';
-import { OPS, type RequestOf, type WriteRequest } from '../wire/ops.ts';
+import { OPS, type OpName, type RequestOf, valueFieldOf, type WriteRequest } from '../wire/ops.ts';
 import { truncateText } from '../wire/text.ts';
 import type { FailedLogins } from './access-log.ts';
 
@@ -133,7 +133,8 @@ for (const [op, spec] of Object.entries<Op>(OPS)) {
   if (op === 'txn' || op === 'remove') levels.set('ticket', FEATURE_LEVEL.largeResults);
   if (op === 'renew') levels.set('ahead', unloggedRenewals);
   if (spec.writesValue) levels.set('violations', FEATURE_LEVEL.policies);
-  if (op === 'set' || op === 'txn') levels.set('withheld', FEATURE_LEVEL.withheldValues);
+  if (op === 'txn' || valueFieldOf(op as OpName) !== undefined)
+    levels.set('withheld', FEATURE_LEVEL.withheldValues);
   if (spec.writesValue || spec.right === 'write')
     levels.set('documentViolation', FEATURE_LEVEL.standardSchemas);
   writeLevels.set(op, levels.set('epoch', auditLog).set('who', auditLog));

@@ -5,6 +5,7 @@ import { THRESHOLDS } from '../tuning/thresholds.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import {
   type Condition,
+  isSingleWrite,
   type KeyOp,
   operationsOf,
   type SingleOp,
@@ -83,7 +84,7 @@ export function processesValues(txn: TxnBranches): boolean {
   const processesValue = (op: KeyOp): boolean => {
     if (op.op === 'txn') return hasValueRange(op);
     if (op.op === 'range') return op.by === 'value';
-    return op.op !== 'get' && op.op !== 'list' && keepsValue(op);
+    return isSingleWrite(op) && keepsValue(op);
   };
   return hasValueRange(txn) || operationsOf(txn).some(processesValue);
 }

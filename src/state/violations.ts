@@ -4,7 +4,7 @@ import { maySpanKeys } from '../schema/policy-schemas.ts';
 import { storesValue, valueWritesOf } from '../schema/write-validation.ts';
 import { type KeyOp, operationsOf } from '../wire/key-ops.ts';
 import { prefixEnd } from '../wire/key-order.ts';
-import { OPS, type WriteRequest } from '../wire/ops.ts';
+import { OPS, valueFieldOf, type WriteRequest } from '../wire/ops.ts';
 import type { LoggedViolation, Violation } from '../wire/policy-ops.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Policies, Policy } from './policies.ts';
@@ -69,9 +69,10 @@ export function checkViolations(
   return violation && rejectionFor(violation);
 }
 
-/** The fields that replace those of a write, so that some of its `set` operations have an empty value. */
+/** The fields that replace those of a write, so that some of its operations have an empty value. */
 export function withoutValues(write: WriteRequest | KeyOp, isWithheld: (op: object) => boolean): object {
-  if (write.op === 'set') return isWithheld(write) ? { value: '' } : {};
+  const valueField = valueFieldOf(write.op);
+  if (valueField !== undefined) return isWithheld(write) ? { [valueField]: '' } : {};
   if (write.op !== 'txn') return {};
   const emptied = (ops: readonly KeyOp[]) => ops.map(op => ({ ...op, ...withoutValues(op, isWithheld) }));
   return { then: emptied(write.then), ...(write.else && { else: emptied(write.else) }) };

@@ -157,6 +157,8 @@ export const SINGLE_OPS = {
     level: 1,
     retains: 'data',
     writesValue: true,
+    valueField: 'value',
+    computesValue: false,
     needsTime: false,
     about:
       'set key value [if, lease, ttl, prev, keep, message, large]: writes a key if all conditions hold; "ttl" expires it after that many seconds, and "keep" preserves its current value or lease',
@@ -179,6 +181,8 @@ export const SINGLE_OPS = {
     level: 4,
     retains: 'data',
     writesValue: true,
+    valueField: null,
+    computesValue: true,
     needsTime: false,
     about:
       'add key by [ttl, window, if, prev, message]: atomically adds "by" to the integer in a key, starting from 0; "ttl" sets a TTL in seconds if the key is new; "window" sets one on any key without a lease, for rate limits',
@@ -286,6 +290,10 @@ export interface NestedTxn extends TxnBranches {
 }
 
 export type KeyOp = SingleOp | NestedTxn;
+
+export function isSingleWrite(op: KeyOp): op is SingleWrite {
+  return op.op !== 'txn' && SINGLE_OPS[op.op].kind === 'change';
+}
 
 export const keyOps: Field<readonly KeyOp[]> = {
   type: 'a list of operations, such as [{"op":"set","key":"/a","value":"1"}]',

@@ -78,6 +78,17 @@ interface WriteTraits extends StoreTraits {
   readonly needsTime: boolean;
 }
 
+/** Where a write to a key gets the value that it stores. */
+type ValueTraits =
+  | { readonly writesValue: false }
+  | {
+      readonly writesValue: true;
+      /** The field with text for the value. It may be secret, so the leader empties it in a write that a schema rejects. */
+      readonly valueField: string | null;
+      /** Whether the new value is computed from the stored one, so that earlier writes decide whether it is valid. */
+      readonly computesValue: boolean;
+    };
+
 /** A row of `OPS`. Every write has the fields of a session, so that clients can retry it. */
 export type Op = AdminOp | ReadOp | (WriteTraits & LoggedOp & { readonly optional: typeof SESSION_FIELDS });
 
@@ -87,8 +98,10 @@ export type Op = AdminOp | ReadOp | (WriteTraits & LoggedOp & { readonly optiona
  */
 export type KeyOpRow = LoggedOp & { readonly isNamespaced: true } & (
     | (ReadOp & { readonly right: 'read'; readonly standalone: Fields })
-    | (WriteTraits & {
-        readonly right: 'write';
-        readonly standalone: LoggedFields & typeof SESSION_FIELDS & { readonly message: typeof writeMessage };
-      })
+    | (WriteTraits &
+        ValueTraits & {
+          readonly right: 'write';
+          readonly standalone: LoggedFields &
+            typeof SESSION_FIELDS & { readonly message: typeof writeMessage };
+        })
   );

@@ -610,3 +610,21 @@ export function writesValue(write: WriteRequest | KeyOp): write is ValueWrite {
   const row = OPS[write.op];
   return row.kind === 'change' && write.op !== 'txn' && row.writesValue;
 }
+
+/** The field of an operation that has text for the value that it stores, if there is one. */
+export function valueFieldOf(op: OpName): string | undefined {
+  const row = OPS[op];
+  return 'valueField' in row ? (row.valueField ?? undefined) : undefined;
+}
+
+/** The names of the operations whose rows pass a test. */
+export function opsWhere(test: (row: Op, name: OpName) => boolean): ReadonlySet<unknown> {
+  return new Set((Object.keys(OPS) as OpName[]).filter(name => test(OPS[name], name)));
+}
+
+const COMPUTING_OPS = opsWhere(row => 'computesValue' in row && row.computesValue === true);
+
+/** Whether an operation, or a command in the log, computes a new value from the stored one. */
+export function computesValue(write: { readonly op: string }): write is RequestWith<{ computesValue: true }> {
+  return COMPUTING_OPS.has(write.op);
+}

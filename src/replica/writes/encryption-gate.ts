@@ -6,7 +6,7 @@ import type { Policies } from '../../state/policies.ts';
 import type { Work } from '../../state/work.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import { type Condition, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
-import type { WriteRequest } from '../../wire/ops.ts';
+import type { ValueWrite, WriteRequest } from '../../wire/ops.ts';
 import { excerpt } from '../../wire/text.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Slice } from '../scheduler.ts';
@@ -82,10 +82,7 @@ function* findPlainText(
   for (const op of ops) {
     if (op !== write) yield;
     if (storesValue(op)) {
-      const plain =
-        op.op === 'set'
-          ? (yield* findPlainPart(policies, op.key, op.value))?.key
-          : encryptsKey(policies, op.key) && op.key;
+      const plain = yield* findPlainKey(policies, op);
       if (plain) return mustBeEncrypted(op.key, plain);
     }
     for (const condition of ('if' in op && op.if) || []) {
@@ -94,6 +91,16 @@ function* findPlainText(
     }
   }
   return undefined;
+}
+
+/** The key, or the member of its value, that an operation would store as plain text against a policy. */
+function* findPlainKey(policies: readonly EncryptionPolicy[], op: ValueWrite): Work<string | undefined> {
+  switch (op.op) {
+    case 'set':
+      return (yield* findPlainPart(policies, op.key, op.value))?.key;
+    case 'add':
+      return encryptsKey(policies, op.key) ? op.key : undefined;
+  }
 }
 
 function* comparesPlainText(

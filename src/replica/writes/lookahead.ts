@@ -1,4 +1,3 @@
-import { getOwn } from '../../collections/get-own.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
 import { type Command, isCommand } from '../../state/command-levels.ts';
 import { apply, startLongCommand } from '../../state/commands.ts';
@@ -7,8 +6,7 @@ import { Store } from '../../state/store.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { type KeyOp, operationsOf } from '../../wire/key-ops.ts';
-import type { Op } from '../../wire/op-traits.ts';
-import { OPS, type ValueWrite } from '../../wire/ops.ts';
+import { computesValue } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
@@ -157,18 +155,12 @@ function* applyInSteps(store: Store, logged: Command): Work<Outcome> {
   return work === undefined ? apply(store, command) : yield* work;
 }
 
-/** Any write of a value other than `set`, such as `add`, may compute it from the stored one. */
-function mayComputeValue(op: Command | KeyOp): op is ValueWrite {
-  const row = getOwn<Op>(OPS, op.op);
-  return op.op !== 'set' && row?.kind === 'change' && row.writesValue;
-}
-
 /** Whether a lease expiry could change what a successful write does, other than by making it fail. */
 function dependsOnLeasedKeys(store: Store, command: Command): boolean {
   const isLeased = (key = '') => store.get(key)?.lease !== undefined;
   const depends = (op: Command | KeyOp) =>
     op.op === 'txn'
       ? op.if?.some(({ key, to, skipLeased }) => (to === undefined ? isLeased(key) : !skipLeased))
-      : mayComputeValue(op) && isLeased(op.key);
+      : computesValue(op) && isLeased(op.key);
   return [command, ...(command.op === 'txn' ? operationsOf(command) : [])].some(depends);
 }

@@ -8,8 +8,8 @@ import { isRetryOfCompleteWrite } from '../../state/commands.ts';
 import type { Store } from '../../state/store.ts';
 import { type Findings, withoutValues } from '../../state/violations.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
-import { type KeyOp, operationsOf } from '../../wire/key-ops.ts';
-import type { WriteRequest } from '../../wire/ops.ts';
+import { isSingleWrite, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
+import { computesValue, type ValueWrite, valueFieldOf, type WriteRequest } from '../../wire/ops.ts';
 
 type Operation = KeyOp | WriteRequest;
 
@@ -34,7 +34,9 @@ export function withheldFields(
   const findings = isRetry ? NOT_VALIDATED : found;
   if (findings === undefined) return found;
   const secrets = new Set<object>(
-    neverStored(write, findings).filter(op => op.op === 'set' && policies.mayBeSecret(op.key)),
+    neverStored(write, findings).filter(
+      op => valueFieldOf(op.op) !== undefined && policies.mayBeSecret(op.key),
+    ),
   );
   // The log has had the values of such a write before, and the session knows it by them.
   if (secrets.size === 0 || (isRetry && isRetryOfCompleteWrite(store, command()))) return found;
@@ -45,7 +47,7 @@ export function withheldFields(
 export function neverStored(
   write: WriteRequest,
   { violations = [], documentViolation }: Findings,
-): Operation[] {
+): ValueWrite[] {
   const writes = valueWritesOf(write);
   if (documentViolation !== undefined || violations.some(({ index }) => index === undefined))
     return [...writes];
@@ -53,7 +55,7 @@ export function neverStored(
     violations.filter(({ from }) => from === undefined).map(({ index = 0 }) => writes[index]),
   );
   const readKeys = new Set((write.op === 'txn' ? operationsOf(write) : []).flatMap(keysReadBy));
-  const unstored: Operation[] = [];
+  const unstored: ValueWrite[] = [];
   function visit(branch: readonly Operation[], isDoomed: boolean, isUnreachable: boolean): void {
     const fails = isDoomed || branch.some(op => invalid.has(op));
     let hasFailed = isUnreachable;
@@ -70,7 +72,7 @@ export function neverStored(
 
 /** The keys whose values, as earlier operations left them, can make an operation fail. */
 function keysReadBy(op: KeyOp): (string | undefined)[] {
-  if (op.op !== 'set' && op.op !== 'add' && op.op !== 'remove') return [];
+  if (!isSingleWrite(op)) return [];
   const compared = (op.if ?? []).filter(({ value }) => value !== undefined).map(({ key }) => key ?? op.key);
-  return op.op === 'add' ? [op.key, ...compared] : compared;
+  return computesValue(op) ? [op.key, ...compared] : compared;
 }

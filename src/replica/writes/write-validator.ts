@@ -8,6 +8,7 @@ import type { Policies, Policy } from '../../state/policies.ts';
 import { type Findings, schemasAffectedBy } from '../../state/violations.ts';
 import type { Work } from '../../state/work.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
+import { OPS } from '../../wire/ops.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
@@ -58,7 +59,7 @@ export class WriteValidator {
     const { policies } = store;
     // The entry is still logged, since it may be the retry of a write whose result a session retains.
     if (this.#rules.willBeDenied(request, responder.login))
-      return request.op === 'remove' ? PASS : { type: 'pass', fields: NOT_VALIDATED };
+      return OPS[request.op].writesValue ? { type: 'pass', fields: NOT_VALIDATED } : PASS;
     // Under an outline, single keys too are checked on the result of the dry run. The store lacks a pending outline.
     const isExact = isInFlight(state, this.#outlineChange) || involvesOutline(request, schemas, store);
     const checksKeysLater = (policy: Policy) => isExact && policy.isStandard === true;

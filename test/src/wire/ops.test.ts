@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { loginField } from '../../../src/state/command-levels.ts';
 import { Policies } from '../../../src/state/policies.ts';
-import { schemasAffectedBy } from '../../../src/state/violations.ts';
+import { schemasAffectedBy, withoutValues } from '../../../src/state/violations.ts';
 import { key, prefix, rangeEnd, rangeStart, textPrefix, value } from '../../../src/wire/fields.ts';
 import type { Op } from '../../../src/wire/op-traits.ts';
 import { OPS } from '../../../src/wire/ops.ts';
@@ -54,6 +54,18 @@ describe('the operation table', () => {
     for (const { op, row } of ROWS)
       if (row.kind === 'change' && row.writesValue)
         expect(schemasAffectedBy(JSON.parse(row.example), policies), op).to.deep.equal([policy]);
+  });
+
+  it('the leader can withhold every value of a write', () => {
+    const writes = ROWS.filter(({ row }) => row.right === 'write');
+    for (const { op, row, fields } of writes) {
+      const valueFields = fields.filter(([, { check }]) => check === value.check);
+      const emptied = Object.fromEntries(valueFields.map(([name]) => [name, '']));
+      expect(
+        withoutValues(JSON.parse(row.example), () => true),
+        op,
+      ).to.deep.equal(emptied);
+    }
   });
 
   it('no write has a field that the leader adds to its log entry', () => {
