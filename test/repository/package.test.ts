@@ -179,7 +179,7 @@ long.describe('the package', function () {
 
   it('the package contains the program, the page and the licence, but no tests or TypeScript sources', () => {
     const expected =
-      /^((package|raftline\.schema)\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
+      /^((package|raftline\.schema)\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
     const builtPattern =
       /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|serve|program)\.cjs|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|svg|txt|json)$/;
@@ -192,6 +192,11 @@ long.describe('the package', function () {
     const lessons = files.filter(file => /^stages\/.*README\.md$/.test(file));
     expect(lessons).to.have.length(9);
     expect(files).to.include.members(lessons.map(file => file.replace('README.md', 'picture.svg')));
+  });
+
+  it('the package has the pictures of the manual', () => {
+    const pictures = readdirSync(join(root, 'docs/pictures')).map(name => `docs/pictures/${name}`);
+    expect(files).to.include.members(pictures);
   });
 
   it('the sources of every source map are in the package', () => {
