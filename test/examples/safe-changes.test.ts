@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
+import { parse } from 'yaml';
 import { splitWords } from '../../cli/program/split-words.ts';
 import { long } from '../shared/long.ts';
 import { simulated } from '../shared/simulated.ts';
@@ -65,5 +66,23 @@ describe(
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
     it('the commands of its example print what it shows', () => follow(cluster, reference));
+
+    it('the items in its table keep their secrets, unless nothing matches them', async () => {
+      const rows = [...reference.matchAll(/^\| `(\{.*\})` \| `(\{.*\})` \| (.*) \|$/gm)].map(
+        ([, stored = '', wanted = '', rule], index) => ({
+          stored: { ...parse(stored), password: `secret ${index}` },
+          wanted: { ...parse(wanted), password: '' },
+          expected: { ...parse(wanted), password: rule === 'nothing' ? '' : `secret ${index}` },
+        }),
+      );
+      expect(rows).to.have.length(5);
+      const client = cluster.client();
+      await client.setPolicy('/app/', { sensitive: ['*password'] });
+      await client.set('/app/db', JSON.stringify(rows.map(({ stored }) => stored)));
+      cluster.write('values.json', JSON.stringify({ db: rows.map(({ wanted }) => wanted) }));
+      await cluster.run('import', cluster.path('values.json'), '--prefix', '/app/', '--keep-secrets');
+      const { value } = await client.get('/app/db');
+      expect(JSON.parse(value ?? '')).to.deep.equal(rows.map(({ expected }) => expected));
+    });
   }),
 );

@@ -1,6 +1,20 @@
 /*
  * Works out what an import, a promotion or a rollback must write so that readers see its effect. Copying keys is not
  * enough: outlines are merged member by member, and a value can hide the keys below it.
+ *
+ * For example, an exact import of `{port: "80", db: {host: pg}}` over `{port: 80, db: none, debug: true}`:
+ *
+ *   key          current         goal            result
+ *   (outline)    port: number    port: string    port: string      a member has the type of the side of its value
+ *                debug: boolean                  debug: boolean    copying the goal's outline would lose this
+ *                db: string
+ *   port         80              80              80
+ *   debug        true                            true
+ *   db           none                                              removed, since it would hide db/host
+ *   db/(outline)                 host: string    host: string
+ *   db/host                      pg              pg
+ *
+ * Only the differences are written: both outlines, `db/host`, and the removal of `db`.
  */
 import { isPlaceholder } from '../../document/document.ts';
 import { isCiphertext } from '../../document/encrypted.ts';
@@ -130,7 +144,8 @@ class Resolver {
     if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
     const hasPlainName = current && !isObjectListed(current.name, key.slice(current.directory.length));
     if (hasPlainName && this.#goal.values.has(key)) return wanted ?? current;
-    return (this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key)) ? wanted : current;
+    const followsGoal = this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key);
+    return followsGoal ? wanted : current;
   }
 
   /** The object whose members are changed keeps its name. A value in its place stays, and so keeps its type too. */
