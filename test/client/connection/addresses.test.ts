@@ -86,18 +86,28 @@ long.describe(
         await lookup;
         return lookup !== undefined;
       };
-      const results = [await resolves(), await resolves()];
-      for (const step of [
-        () => addresses.advance(),
-        () => addresses.advance(),
-        () => addresses.recordReply(),
-      ]) {
+      const resolvesAfter = (step: () => void) => {
         step();
-        results.push(await resolves());
-      }
-      addresses.recordReply();
-      addresses.preferLeader('other:1');
-      expect([...results, await resolves()]).to.deep.equal([true, false, false, true, true, false]);
+        return resolves();
+      };
+      expect({
+        atFirst: await resolves(),
+        withoutAnyEvent: await resolves(),
+        withinRound: await resolvesAfter(() => addresses.advance()),
+        afterRound: await resolvesAfter(() => addresses.advance()),
+        afterReply: await resolvesAfter(() => addresses.recordReply()),
+        afterLeaderHint: await resolvesAfter(() => {
+          addresses.recordReply();
+          addresses.preferLeader('other:1');
+        }),
+      }).to.deep.equal({
+        atFirst: true,
+        withoutAnyEvent: false,
+        withinRound: false,
+        afterRound: true,
+        afterReply: true,
+        afterLeaderHint: false,
+      });
     });
 
     it('known addresses keep their order and their turn when DNS changes, and are kept when it fails', async () => {

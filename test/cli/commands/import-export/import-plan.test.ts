@@ -108,9 +108,13 @@ describe(
       return JSON.parse((await cluster.run('export', '/p/', '--format', 'json')).out);
     }
 
+    const { apply } = Importer.prototype;
+    afterEach(() => {
+      Importer.prototype.apply = apply;
+    });
+
     /** Holds each of the next `count` imports before its commit until all have been planned, so that they conflict. */
     function planTogether(count: number): void {
-      const { apply } = Importer.prototype;
       const waiting: (() => void)[] = [];
       Importer.prototype.apply = async function (...args) {
         await new Promise<void>(resolve => {
@@ -159,16 +163,13 @@ describe(
     long.it(
       'an import succeeds soon although an application writes a key before each of its attempts',
       async () => {
-        const { apply } = Importer.prototype;
         let attempts = 0;
         Importer.prototype.apply = async function (...args) {
           attempts += 1;
           await client.set('/p/counter', String(await revision()));
           return apply.call(this, ...args);
         };
-        const result = await importText('a: 1').finally(() => {
-          Importer.prototype.apply = apply;
-        });
+        const result = await importText('a: 1');
         expect(result).to.include({ status: 0, out: '1 key imported, 1 key removed\n' });
         expect(attempts).to.be.below(10);
       },

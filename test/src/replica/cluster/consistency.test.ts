@@ -1,3 +1,4 @@
+import assert from 'node:assert';
 import { expect } from 'chai';
 import type { StateHashCheck } from '../../../../src/peers/heartbeat-extensions.ts';
 import type { Clock } from '../../../../src/ports/clock.ts';
@@ -135,7 +136,7 @@ describe('comparing members’ state hashes at the same log index', () => {
   it('states are compared only at the same log index, even if a member is behind or ahead', () => {
     const members = new Members({ n1: 'B', n2: 'B', n3: 'A' });
     const [, , lateMember] = members.all;
-    if (lateMember === undefined) return;
+    assert(lateMember);
     lateMember.state.lastApplied = LAST_INDEX - 1;
     expect(members.pass(3).stopped, 'behind').to.deep.equal({});
     lateMember.state.lastApplied = LAST_INDEX + 1;
@@ -148,7 +149,7 @@ describe('comparing members’ state hashes at the same log index', () => {
   it('a follower does not answer a state hash request after its term has changed', () => {
     const members = new Members({ n1: 'A', n2: 'A', n3: 'A' });
     const [leader, follower] = members.all;
-    if (leader === undefined || follower === undefined) return;
+    assert(leader && follower);
     leader.consistency.sweep();
     const hashRequest = leader.consistency.annotate('n2', {});
     expect(hashRequest).to.deep.equal({ at: LAST_INDEX });
@@ -160,7 +161,7 @@ describe('comparing members’ state hashes at the same log index', () => {
   it('a re-elected leader does not compare state hashes from its earlier term with those of a later check', () => {
     const members = new Members({ n1: 'A', n2: 'A', n3: 'A', n4: 'A', n5: 'A' }).pass(1);
     const [first, , third] = members.all;
-    if (first === undefined || third === undefined) return;
+    assert(first && third);
     for (const { state, store } of members.all) {
       state.lastApplied = LAST_INDEX + 1;
       apply(store, { op: 'set', key: '/later', value: '' });
