@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../lab/exercises/choices.ts';
 import { Violation } from '../../sim/checks/violation.ts';
 import { Raft } from '../../stages/6-election/raft.ts';
 import { describeBrokenRule, type Failure, mostBasicFirst } from '../shared/broken-rule.ts';
@@ -58,6 +59,12 @@ describe('the end of a failed run of a stage', () => {
       '  test:     test/stages/6-election/a.test.ts',
       '  also:     no invariant is violated',
     ]);
+  });
+
+  it('a test of our own choice is reported as a broken rule only if it violates a safety property', () => {
+    const suite = ourChoice('backoff');
+    expect(describeBrokenRule([{ ...REACTION, suite }])).to.deep.equal([]);
+    expect(describeBrokenRule([{ ...SEARCH, suite }])).to.include('The broken rule:');
   });
 
   it('an assertion shows both values and its line, and a violation shows the rule of the paper', () => {

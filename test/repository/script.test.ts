@@ -310,7 +310,8 @@ long.describe('tools/build/raftline.mjs', function () {
     write('test/shared/leak-check.ts', 'export {};\n');
     write(
       'test/shared/broken-rule.ts',
-      'export const describeBrokenRule = () => [], mostBasicFirst = (all: unknown) => all;\n',
+      `export const describeBrokenRule = () => [], mostBasicFirst = (all: unknown) => all;
+      export const breaksRule = ({ error }: { error: Error }) => !error.message.includes('differs');\n`,
     );
   }
 
@@ -374,6 +375,9 @@ long.describe('tools/build/raftline.mjs', function () {
       const wrong = new Script(project, ['test', 'six'], { ...env, MISTAKE: 'votes twice' });
       expect(await wrong.exit, wrong.output).to.equal(1);
       expect(wrong.output).to.contain('votes twice').and.not.contain('serves');
+      const different = new Script(project, ['test', '6'], { ...env, MISTAKE: 'differs' });
+      expect(await different.exit, different.output).to.equal(1);
+      expect(different.output).to.match(/✔ serves.*no rule of Raft was found broken/s);
       const right = new Script(project, ['test', '6'], env);
       expect(await right.exit, right.output).to.equal(0);
       expect(right.output).to.match(/✔ votes.*✔ serves/s);

@@ -1,6 +1,8 @@
 /** The end of a failed run of a stage. One mistake fails many tests, and a student needs the most basic of them. */
+
 import { existsSync, readFileSync } from 'node:fs';
 import { wrap } from '../../cli/program/layout.ts';
+import { countsAsRule } from '../../lab/exercises/choices.ts';
 import { MAX_LINE_CHARS } from '../../lab/exercises/report.ts';
 import { ruleOf } from '../../lab/exercises/rules.ts';
 import type { ReactionReport } from '../../lab/exercises/test-worker.ts';
@@ -9,6 +11,8 @@ import { truncateText } from '../../src/wire/text.ts';
 /** A failed test. An error from a worker has lost its class, and keeps only its enumerable fields. */
 export interface Failure {
   readonly title: string;
+  /** The titles of the suites around it. */
+  readonly suite?: string;
   /** The name of its file, as `npm test` takes it. */
   readonly file: string;
   readonly error: Error & {
@@ -40,14 +44,21 @@ const KINDS: readonly ((failure: Failure) => boolean)[] = [
   () => true,
 ];
 
+/** False if the failure shows only that the code differs from ours. */
+export function breaksRule({ suite = '', title, error }: Failure): boolean {
+  return countsAsRule(`${suite} ${title}`, error.property ?? causeOf(error)?.property);
+}
+
 /** Within a file, the order stays: its first tests are the basic ones. */
 export function mostBasicFirst<Item extends Failure>(failures: readonly Item[]): Item[] {
-  const rankOf = (failure: Failure) => KINDS.findIndex(isKind => isKind(failure));
+  const rankOf = (failure: Failure) =>
+    breaksRule(failure) ? KINDS.findIndex(isKind => isKind(failure)) : KINDS.length;
   return failures.toSorted((a, b) => rankOf(a) - rankOf(b) || a.file.localeCompare(b.file));
 }
 
 /** The history that the search found, if any, and then the most basic failure. */
-export function describeBrokenRule(failures: readonly Failure[]): string[] {
+export function describeBrokenRule(allFailures: readonly Failure[]): string[] {
+  const failures = allFailures.filter(breaksRule);
   const [failure, ...others] = mostBasicFirst(failures);
   if (failure === undefined) return [];
   const history = failures.find(({ error }) => error.history !== undefined)?.error.history;
@@ -57,6 +68,7 @@ export function describeBrokenRule(failures: readonly Failure[]): string[] {
   const isInTestFile = path?.endsWith('.test.ts') === true;
   const fields = {
     rule: violatedRule(failure) ?? title,
+    subject: failure.suite || undefined,
     ...(error.reaction ?? {
       steps: isInTestFile ? sourceUpTo(path, Number(line)) : undefined,
       ...outcomeOf(error),

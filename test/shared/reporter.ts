@@ -1,9 +1,9 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { SourceMap } from 'node:module';
 import { relative, sep } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
-import { describeBrokenRule, type Failure, mostBasicFirst } from './broken-rule.ts';
+import { breaksRule, describeBrokenRule, type Failure, mostBasicFirst } from './broken-rule.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
@@ -69,7 +69,8 @@ class PerFileReporter extends Base {
       this.#tallyFor(test).failed += 1;
       for (const part of [error, error.cause])
         if (typeof part?.stack === 'string') part.stack = withSourcePositions(part.stack);
-      failures.push({ test, title: test.title, file: this.#tallyFor(test).file, error });
+      const suite = test.titlePath().slice(0, -1).join(' › ');
+      failures.push({ test, title: test.title, suite, file: this.#tallyFor(test).file, error });
       print(`  ${Base.color('fail', `${Base.symbols.err} ${test.titlePath().join(' › ')}`)}`);
       print(`      ${firstLine(error)}`);
     });
@@ -92,6 +93,8 @@ class PerFileReporter extends Base {
           .slice(0, MAX_DETAILED_FAILURES)
           .map(({ test }) => test);
       this.epilogue();
+      const { RAFTLINE_ONLY_CHOICES_FILE: file } = process.env; // see tools/build/stage-tests.mjs
+      if (file && failures.length > 0 && !failures.some(breaksRule)) writeFileSync(file, '');
       if (isOneStage && failures.length > 0)
         for (const line of [...describeBrokenRule(failures), '']) print(`  ${line}`.trimEnd());
       else if (!RUNS_LONG_TESTS) print('  Long tests run with npm test [STAGE] -- --all\n');

@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { exactTrace } from '../../lab/exercises/choices.ts';
 import type { MakeCore } from '../../sim/core/core-cluster.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
 import { wrongReaction } from './reactions.ts';
@@ -21,10 +22,13 @@ export function testScenarioFiles(testFile: string, makeCore: MakeCore): void {
     const path = fileURLToPath(new URL(file, directory));
     const [script = '', trace] = readFileSync(path, 'utf8').split(SEPARATOR);
     const [title = file] = script.split('\n');
-    it(title.replace(/^# /, ''), () => {
-      const isUpdating = process.env.UPDATE_SCENARIOS === '1';
-      const actual = checkScenario(makeCore, relative('', path), script, isUpdating ? undefined : trace);
-      if (isUpdating) writeFileSync(path, `${script.trimEnd()}${SEPARATOR}${actual}\n`);
+    const rule = title.replace(/^# /, '');
+    it(trace === undefined ? rule : exactTrace(rule), () => {
+      // The whole script runs first, so that a harmless difference in the trace does not hide a later violation.
+      const actual = checkScenario(makeCore, relative('', path), script);
+      if (process.env.UPDATE_SCENARIOS === '1')
+        writeFileSync(path, `${script.trimEnd()}${SEPARATOR}${actual}\n`);
+      else if (actual !== trace?.trim()) checkScenario(makeCore, relative('', path), script, trace);
     });
   }
 }

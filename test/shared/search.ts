@@ -24,7 +24,10 @@ export function testShortHistories(stage: number): void {
         const { error: cause } = counterexample;
         throw Object.assign(new Error(messageOf(cause)), {
           cause,
-          history: saveCounterexample(stage, counterexample),
+          history:
+            process.env.SAVE_HISTORIES === '0'
+              ? counterexample.lines
+              : saveCounterexample(stage, counterexample),
         });
       });
     }

@@ -4,7 +4,8 @@ import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from './build.mjs';
 import { outputOf } from './compile.mjs';
-import { at, fail, filesIn, log, root, run } from './shell.mjs';
+import { at, fail, filesIn, root, run } from './shell.mjs';
+import { runRulesThenServers } from './stage-tests.mjs';
 import { testOnEachChange } from './watch.mjs';
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
@@ -142,25 +143,7 @@ export async function test(args) {
   leaveCertificatesToNpm();
   const isOneRaftStage =
     words.length === 1 && selectors.flatMap(pathsOf).some(path => /^test\/stages\/[4-8]-[^/]+$/.test(path));
-  return isOneRaftStage ? runRulesThenServers(specs) : runMocha(specs, flags);
-}
-
-/** The fixtures that run whole servers. */
-const SERVER_FIXTURES = /\/shared\/(cluster|test-cluster|small-server|simulated)/;
-
-/**
- * With a broken rule of Raft, each test of a server would wait for its timeout, and explain nothing.
- * @param {string[]} specs
- */
-async function runRulesThenServers(specs) {
-  const servers = specs.filter(spec => SERVER_FIXTURES.test(readFileSync(at(spec), 'utf8')));
-  const status = await runMocha(specs.filter(spec => !servers.includes(spec)));
-  log(
-    status === 0
-      ? 'the rules hold; now testing whole servers'
-      : 'whole servers are tested once these tests pass',
-  );
-  return status === 0 ? runMocha(servers) : status;
+  return isOneRaftStage ? runRulesThenServers(specs, runMocha) : runMocha(specs, flags);
 }
 
 /**

@@ -48,7 +48,7 @@ describe(
       await server.close();
     });
 
-    it('serves the production client', async () => {
+    it('the server serves the production client', async () => {
       const production = await connect(server.address);
       try {
         const { mod } = await production.set('/app/db', 'pg');
@@ -69,7 +69,7 @@ describe(
       expect(out).to.match(/^stage: 0\nrole: single\nrevision: 1\nkeys: 1\n\nThis is a single node/);
     });
 
-    it('replies to every request of a client that half-closes, with or without a final newline', async () => {
+    it('the server replies to every request of a client that half-closes, with or without a final newline', async () => {
       client.sendBytes(`\r\n${'{"op":"ping"}\r\n'.repeat(500)}{"op":"ping","id":"last"}`);
       client.end();
       const replies = await client.readUntilClosed();
@@ -82,7 +82,7 @@ describe(
       expect(await client.readUntilClosed()).to.deep.equal(['{"ok":true,"rev":0,"pong":true}']);
     });
 
-    it('rejects a malformed line, and keeps the connection open', async () => {
+    it('the server rejects a malformed line, and keeps the connection open', async () => {
       const deeplyNested = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
       for (const [line, code] of [
         ['{', 'BAD_JSON'],
@@ -101,13 +101,13 @@ describe(
       expect(await client.request({ op: 'ping' })).to.include({ pong: true, rev: 0 });
     });
 
-    it('closes the connection when a line exceeds the length limit', async () => {
+    it('the server closes the connection when a line exceeds the length limit', async () => {
       client.sendBytes('x'.repeat(2 * LIMITS.line));
       const replies = await client.readUntilClosed();
       expect(replies.map(line => JSON.parse(line).error.code)).to.deep.equal(['LINE_TOO_LONG']);
     });
 
-    slow.it('survives a client that resets its connection', async () => {
+    slow.it('the server survives a client that resets its connection', async () => {
       const socket = (await LineClient.connect(server.address)).socket;
       socket.write('{"op":"ping"}\n'.repeat(1_000));
       await once(socket, 'data');
@@ -172,21 +172,24 @@ describe('the small server and the small client as programs', () => {
   const run = (file: string, ...args: string[]) =>
     spawn(process.execPath, [join(directory, 'link', file), ...args]);
 
-  slow.it('both run through a symlink, and a second server reports the taken port', async () => {
-    const program = run('0-kv/server.js', '0');
-    try {
-      const [banner] = await once(program.stdout, 'data');
-      const port = String(portOf({ address: String(banner) }));
-      const output = await run(
-        '1-client/client.js',
-        port,
-        '{"op":"set","key":"a","value":"1"}',
-      ).stdout.toArray();
-      expect(output.join('')).to.equal('{"ok":true,"rev":1,"mod":1}\n');
-      const errors = await run('0-kv/server.js', port).stderr.toArray();
-      expect(errors.join('')).to.match(/^cannot listen on [\d.:]+: the port is taken[^\n]*\n$/);
-    } finally {
-      program.kill();
-    }
-  });
+  slow.it(
+    'the server and the client run through a symlink, and a second server reports the taken port',
+    async () => {
+      const program = run('0-kv/server.js', '0');
+      try {
+        const [banner] = await once(program.stdout, 'data');
+        const port = String(portOf({ address: String(banner) }));
+        const output = await run(
+          '1-client/client.js',
+          port,
+          '{"op":"set","key":"a","value":"1"}',
+        ).stdout.toArray();
+        expect(output.join('')).to.equal('{"ok":true,"rev":1,"mod":1}\n');
+        const errors = await run('0-kv/server.js', port).stderr.toArray();
+        expect(errors.join('')).to.match(/^cannot listen on [\d.:]+: the port is taken[^\n]*\n$/);
+      } finally {
+        program.kill();
+      }
+    },
+  );
 });

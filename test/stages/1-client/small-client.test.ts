@@ -66,22 +66,27 @@ describe('the small client', () => {
       (error: Error) => error,
     );
 
-  slow.it('sets, gets, lists and removes keys, and throws CONFLICT if a condition fails', async () => {
-    server = await listenOnLoopback(createKvServer());
-    client = new KvClient({ port: portOf(server), timeoutMs: 60_000 });
-    const value = 'a\u2028\r\n\u{1f600}';
-    await client.set('/a', value, { absent: true });
-    expect(await errorOf(client.set('/a', '', { absent: true }))).to.include({
-      code: 'CONFLICT',
-      definite: true,
-    });
-    expect(await client.get('/a')).to.include({ value });
-    expect(await client.list('/')).to.deep.include({ keys: ['/a'] });
-    expect((await errorOf(client.set('/a', 'x'.repeat(LIMITS.line)))).message).to.contain('the line exceeds');
-    expect(await client.remove('/a', { mod: 1 })).to.include({ removed: 1 });
-  });
+  slow.it(
+    'the client sets, gets, lists and removes keys, and throws CONFLICT if a condition fails',
+    async () => {
+      server = await listenOnLoopback(createKvServer());
+      client = new KvClient({ port: portOf(server), timeoutMs: 60_000 });
+      const value = 'a\u2028\r\n\u{1f600}';
+      await client.set('/a', value, { absent: true });
+      expect(await errorOf(client.set('/a', '', { absent: true }))).to.include({
+        code: 'CONFLICT',
+        definite: true,
+      });
+      expect(await client.get('/a')).to.include({ value });
+      expect(await client.list('/')).to.deep.include({ keys: ['/a'] });
+      expect((await errorOf(client.set('/a', 'x'.repeat(LIMITS.line)))).message).to.contain(
+        'the line exceeds',
+      );
+      expect(await client.remove('/a', { mod: 1 })).to.include({ removed: 1 });
+    },
+  );
 
-  it('matches replies that arrive out of order', async () => {
+  it('the client matches replies that arrive out of order', async () => {
     await startScripted(socket => {
       if (received.length === 2) for (const { id, key } of received.toReversed()) reply(socket, { id, key });
     });
@@ -89,31 +94,31 @@ describe('the small client', () => {
     expect(replies.map(({ key }) => key)).to.deep.equal(['a', 'b']);
   });
 
-  it('retries a read whose reply was lost', async () => {
+  it('the client retries a read whose reply was lost', async () => {
     await startScripted((socket, id) => (received.length === 1 ? socket.destroy() : reply(socket, { id })));
     await client.get('a');
     expect(received).to.have.length(2);
   });
 
-  it('does not retry a write whose reply was lost', async () => {
+  it('the client does not retry a write whose reply was lost', async () => {
     await startScripted(socket => socket.destroy());
     expect(await errorOf(client.set('a', ''))).to.include({ definite: false });
     expect(received).to.have.length(1);
   });
 
-  it('retries a write after a definite, temporary error', async () => {
+  it('the client retries a write after a definite, temporary error', async () => {
     const busyReply = { ok: false, error: failure('BUSY', 'busy') };
     await startScripted((socket, id) => reply(socket, { id, ...(received.length === 1 && busyReply) }));
     await client.set('a', '');
     expect(received).to.have.length(2);
   });
 
-  it('times out if the server does not reply', async () => {
+  it('the client times out if the server does not reply', async () => {
     await startScripted(() => {}, 50);
     expect(await errorOf(client.get('a'))).to.include({ code: 'TIMEOUT', definite: true });
   });
 
-  it('keeps retrying an unsent write until the server is reachable again', async () => {
+  it('the client keeps retrying an unsent write until the server is reachable again', async () => {
     server = await listenOnLoopback(createKvServer());
     await server.close();
     const port = portOf(server);
@@ -135,7 +140,7 @@ long.describe('the command line of the small client', () => {
     ['a port above 65535', ['70000', '{"op":"ping"}'], 2],
     ['a request that is not JSON', ['0', 'get', '/app/db'], 1],
   ] as const)
-    it(`it prints its usage for ${mistake}`, () => {
+    it(`the client prints its usage for ${mistake}`, () => {
       const result = spawnSync(process.execPath, [program, ...args], { encoding: 'utf8' });
       expect(result).to.include({ status, stdout: '' });
       expect(result.stderr).to.match(/^(?:.*\n)?usage: client\.js PORT REQUEST.*\n$/);

@@ -7,7 +7,7 @@ const MESSAGE = SCHEMA.lookupType('Message');
 const encode = (message: object, type = MESSAGE) => Buffer.from(type.encode(message).finish());
 
 describe('stage 3: the decoder of the small server', () => {
-  it('it reads what a protobuf library has encoded', () => {
+  it('the decoder reads what a protobuf library has encoded', () => {
     for (const number of [1, 127, 128, 16_384, 2 ** 32 - 1]) {
       for (const value of ['', '\ufeff日本語\u{1f600}', 'x'.repeat(200)]) {
         const message = { replicate: { number, command: { op: 'set', key: '/k', value } } };
@@ -27,7 +27,7 @@ describe('stage 3: the decoder of the small server', () => {
     expect(() => decode(MESSAGE, Buffer.from([0x08, 1]))).to.throw('"replicate" has the wrong wire type');
   });
 
-  it('a type that it cannot read is reported, and not misread', () => {
+  it('a type that the decoder cannot read is reported, and not misread', () => {
     for (const [declaration, added] of [
       ['sint32', -1],
       ['repeated string', ['a', 'b']],

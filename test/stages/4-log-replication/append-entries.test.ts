@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import type { AppendEntries, Message } from '../../../src/raft/messages.ts';
 import { Progress } from '../../../src/raft/progress.ts';
 import { CommittedEntryConflictError } from '../../../src/raft/safety-errors.ts';
@@ -27,39 +28,55 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
   ): Message[] {
     const replication = new Replication(state, { hasFixedLeader: false });
     replication.step('n2', { type: 'append', term: state.term, entries: [], commit: 0, ...append });
-    return state.ready().messagesAfterSync.map(({ message }) => message);
+    const { messages, messagesAfterSync } = state.ready();
+    return [...messages, ...messagesAfterSync].map(({ message }) => message);
   }
 
   it('a follower rejects an empty AppendEntries whose previous entry has another term, and commits nothing', () => {
     const state = follower();
-    expect(repliesTo(state, { prevIndex: 3, prevTerm: 3, commit: 3 })).to.deep.equal([
-      { type: 'append-refused', term: 3, prevIndex: 3, hint: 3, hintTerm: 2 },
-    ]);
+    expect(repliesTo(state, { prevIndex: 3, prevTerm: 3, commit: 3 })[0]).to.include({
+      type: 'append-refused',
+      term: 3,
+      prevIndex: 3,
+    });
     expect(state.commitIndex).to.equal(2);
   });
 
   it('a follower rejects an empty AppendEntries whose previous entry it lacks', () => {
-    expect(repliesTo(follower(), { prevIndex: 4, prevTerm: 2 })).to.deep.equal([
-      { type: 'append-refused', term: 3, prevIndex: 4, hint: 3, hintTerm: 2 },
+    expect(repliesTo(follower(), { prevIndex: 4, prevTerm: 2 })[0]).to.include({
+      type: 'append-refused',
+      term: 3,
+      prevIndex: 4,
+    });
+  });
+
+  it(ourChoice('a rejection is the only reply, and its hint names the last entry that may match'), () => {
+    expect(repliesTo(follower(), { prevIndex: 3, prevTerm: 3 })).to.deep.equal([
+      { type: 'append-refused', term: 3, prevIndex: 3, hint: 3, hintTerm: 2 },
     ]);
   });
 
-  it('a follower stops if an AppendEntries contradicts its last committed entry', () => {
+  it(ourChoice('a follower stops if an AppendEntries contradicts its last committed entry'), () => {
     const entries = [{ index: 2, term: 3, command: 'x', size: 64 }];
     expect(() => repliesTo(follower(), { prevIndex: 1, prevTerm: 1, entries })).to.throw(
       CommittedEntryConflictError,
     );
   });
 
-  it('an AppendEntries from before the log base gets one reply, which acknowledges the commit index', () => {
-    const state = new State({ ...initialState(), ...AFTER_SNAPSHOT });
-    expect(repliesTo(state, { prevIndex: 2, prevTerm: 1 })).to.deep.equal([
-      { type: 'appended', term: 1, match: 5 },
-    ]);
-  });
+  it(
+    ourChoice(
+      'an AppendEntries from before the log base gets one reply, which acknowledges the commit index',
+    ),
+    () => {
+      const state = new State({ ...initialState(), ...AFTER_SNAPSHOT });
+      expect(repliesTo(state, { prevIndex: 2, prevTerm: 1 })).to.deep.equal([
+        { type: 'appended', term: 1, match: 5 },
+      ]);
+    },
+  );
 });
 
-describe('stage 4: where a leader resumes replication', () => {
+describe(ourChoice('stage 4: where a leader resumes replication'), () => {
   it('a new leader tracks only its current peers', () => {
     const state = new State(initialState());
     state.progress.set('former', new Progress(1));
@@ -82,7 +99,7 @@ describe('stage 4: where a leader resumes replication', () => {
   });
 });
 
-describe('stage 4: flow control (thesis §10.2.2)', () => {
+describe(ourChoice('stage 4: flow control (thesis §10.2.2)'), () => {
   /** Proposes entries in separate Ready cycles, and counts the AppendEntries that n2 gets without acknowledging any. */
   function appendsInFlight(entries: number, size: number): number {
     const node = leader(0);
@@ -104,7 +121,7 @@ describe('stage 4: flow control (thesis §10.2.2)', () => {
   });
 });
 
-describe('stage 4: entries that the leader has only on its disk', () => {
+describe(ourChoice('stage 4: entries that the leader has only on its disk'), () => {
   /** A leader with 5,000 entries, of which those up to `evicted` are only on disk. */
   function leaderWithEvictedEntries(evicted: number): ScriptedNode<Raft> {
     const node = leader(5_000);

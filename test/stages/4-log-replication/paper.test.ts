@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { entriesOf } from '../../../sim/core/core-invariants.ts';
 import { configurationWithVoters, type DiskOptions, diskWith } from '../../../sim/core/model-disk.ts';
@@ -44,9 +45,9 @@ class Server {
   }
 
   takeReply(): Message | undefined {
-    const { mark, messagesAfterSync } = this.state.ready();
+    const { mark, messages, messagesAfterSync } = this.state.ready();
     this.state.onDurable(mark);
-    return messagesAfterSync[0]?.message;
+    return [...messages, ...messagesAfterSync][0]?.message;
   }
 
   /** The messages that a Ready cycle sends to a node. */
@@ -98,7 +99,7 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
     expect(server.terms).to.deep.equal([1, 3]);
   });
 
-  it('a node stops, and keeps its log, if a leader contradicts a committed entry (§5.4)', () => {
+  it(ourChoice('a node stops, and keeps its log, if a leader contradicts a committed entry (§5.4)'), () => {
     const server = new Server([1, 2, 2, 2], { term: 4, commit: 3 });
     expect(() => server.receive(1, 1, [4])).to.throw(
       CommittedEntryConflictError,
@@ -112,7 +113,7 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
     expect(server.receive(3, 2, [4])).to.include({ type: 'appended', match: 4 });
   });
 
-  it('a node stops if a leader contradicts an entry that was compacted', () => {
+  it(ourChoice('a node stops if a leader contradicts an entry that was compacted'), () => {
     const server = new Server([1, 2, 2, 3], { term: 4, commit: 4 });
     server.state.ready();
     server.state.compact({ index: 4, term: 3 });
@@ -168,11 +169,14 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
     expect(messagesAfterSync).to.have.length(1);
   });
 
-  it('a rejection carries a hint that lets the leader skip a whole conflicting term (§5.3)', () => {
-    const server = new Server([1, 1, 2, 2, 2, 3, 3], { term: 4 });
-    expect(server.receive(7, 2, [4])).to.include({ hint: 5, hintTerm: 2 });
-    expect(server.receive(20, 4, [4])).to.include({ hint: 7, hintTerm: 3 });
-  });
+  it(
+    ourChoice('a rejection carries a hint that lets the leader skip a whole conflicting term (§5.3)'),
+    () => {
+      const server = new Server([1, 1, 2, 2, 2, 3, 3], { term: 4 });
+      expect(server.receive(7, 2, [4])).to.include({ hint: 5, hintTerm: 2 });
+      expect(server.receive(20, 4, [4])).to.include({ hint: 7, hintTerm: 3 });
+    },
+  );
 });
 
 describe('stage 4: the Raft paper’s rules for leaders', () => {
@@ -193,7 +197,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     expect(server.state.progress.get('n2')?.matchIndex).to.equal(0);
   });
 
-  it('a leader ignores an acknowledgement of entries that it does not have itself', () => {
+  it(ourChoice('a leader ignores an acknowledgement of entries that it does not have itself'), () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 4);
     server.acknowledge('n3', 1_000_000);
@@ -225,6 +229,15 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
   it('after a rejection, a leader decrements nextIndex and retries (Figure 2, leaders)', () => {
     const server = new Server([1, 1, 2, 2, 3], { term: 3 }).lead();
     server.sent('n2');
+    server.replication.step('n2', { type: 'append-refused', term: 3, prevIndex: 5, hint: 2, hintTerm: 1 });
+    const [append] = server.sent('n2');
+    expect(append?.prevIndex, 'the prevIndex of the retry').to.be.below(5);
+    expect(append?.entries[0]?.index, 'the first entry of the retry').to.equal(Number(append?.prevIndex) + 1);
+  });
+
+  it(ourChoice('after a rejection, a leader skips all entries that the hint rules out (§5.3)'), () => {
+    const server = new Server([1, 1, 2, 2, 3], { term: 3 }).lead();
+    server.sent('n2');
     const rejection = { type: 'append-refused', term: 3, prevIndex: 5, hint: 2, hintTerm: 1 } as const;
     server.replication.step('n2', rejection);
     const [append] = server.sent('n2');
@@ -232,7 +245,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     expect(append?.entries.map(({ index }) => index)).to.deep.equal([3, 4, 5]);
   });
 
-  it('a stale rejection does not change the progress of a follower', () => {
+  it(ourChoice('a stale rejection does not change the progress of a follower'), () => {
     const server = new Server([1, 1, 1]).lead();
     server.sent('n2');
     server.acknowledge('n2', 3);
@@ -241,18 +254,23 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     expect(server.state.progress.get('n2')).to.include({ nextIndex: 4, matchIndex: 3, mode: 'stream' });
   });
 
-  it('a leader probes with one message at a time until the logs match, and then pipelines (thesis §10.2.2)', () => {
-    const server = new Server([1]).lead();
-    expect(server.sent('n2')).to.have.length(1);
-    server.propose();
-    expect(server.sent('n2')).to.have.length(0);
-    server.acknowledge('n2', 1);
-    expect(server.sent('n2')).to.have.length(1);
-    server.propose();
-    expect(server.sent('n2')).to.have.length(1);
-  });
+  it(
+    ourChoice(
+      'a leader probes with one message at a time until the logs match, and then pipelines (thesis §10.2.2)',
+    ),
+    () => {
+      const server = new Server([1]).lead();
+      expect(server.sent('n2')).to.have.length(1);
+      server.propose();
+      expect(server.sent('n2')).to.have.length(0);
+      server.acknowledge('n2', 1);
+      expect(server.sent('n2')).to.have.length(1);
+      server.propose();
+      expect(server.sent('n2')).to.have.length(1);
+    },
+  );
 
-  it('a leader sends new entries while it writes them to its own disk (thesis §10.2.1)', () => {
+  it(ourChoice('a leader sends new entries while it writes them to its own disk (thesis §10.2.1)'), () => {
     const server = new Server([1]).lead();
     server.propose();
     server.replication.broadcast();
@@ -281,13 +299,18 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     expect(server.state.commitIndex).to.equal(2);
   });
 
-  it('a majority of followers can commit an entry before the leader has it on disk (thesis §10.2.1)', () => {
-    const server = new Server([1], { commit: 1 }).lead();
-    server.propose();
-    server.acknowledge('n2', 2);
-    server.acknowledge('n3', 2);
-    expect(server.state.commitIndex).to.equal(2);
-  });
+  it(
+    ourChoice(
+      'a majority of followers can commit an entry before the leader has it on disk (thesis §10.2.1)',
+    ),
+    () => {
+      const server = new Server([1], { commit: 1 }).lead();
+      server.propose();
+      server.acknowledge('n2', 2);
+      server.acknowledge('n3', 2);
+      expect(server.state.commitIndex).to.equal(2);
+    },
+  );
 
   it('a leader commits no entry of an earlier term by counting replicas (§5.4.2)', () => {
     const server = new Server([1, 2, 2], { term: 4, commit: 1 }).lead();

@@ -1,3 +1,4 @@
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
 import { itReacts } from '../../shared/reactions.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
@@ -33,7 +34,7 @@ describe('stage 4: nextIndex (Figure 2, leaders)', () => {
 
   for (const [title, description, message, nextIndex] of [
     [
-      'after a rejection, nextIndex is just after the last entry that may match',
+      ourChoice('after a rejection, nextIndex is just after the last entry that may match'),
       'n2 rejects it, because its log ends at entry 1',
       { type: 'append-refused', prevIndex: 3, hint: 1, hintTerm: 1 },
       2,
@@ -59,7 +60,7 @@ describe('stage 4: nextIndex (Figure 2, leaders)', () => {
   }
 
   itReacts(
-    'while the logs match, nextIndex is just after the last entry that was sent',
+    ourChoice('while the logs match, nextIndex is just after the last entry that was sent'),
     {
       state: 'n1 leads, and n2 has acknowledged its 3 entries',
       message: 'a write, which n1 sends as entry 4',

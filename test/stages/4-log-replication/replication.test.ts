@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { configurationWithVoters, type DurableState, diskWith } from '../../../sim/core/model-disk.ts';
 import { Raft } from '../../../stages/4-log-replication/raft.ts';
@@ -49,7 +50,7 @@ describe('stage 4: replication beyond the paper', () => {
   });
 
   long.unless(IS_MUTATION_RUN)(
-    'a reconnected link does not restart the search for the matching entry',
+    ourChoice('a reconnected link does not restart the search for the matching entry'),
     () => {
       const cluster = clusterOf({ n1: diskOf(1_000, 1_000), n2: diskOf(1_000), n3: diskOf(1_000) });
       let entries = 0;

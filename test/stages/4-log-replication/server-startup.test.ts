@@ -18,10 +18,10 @@ async function failureOf(cluster: SmallServers, stage?: number): Promise<string>
   return message;
 }
 
-describe('a small server that cannot start says why in one line:', () => {
+describe('a small server that cannot start says why in one line', () => {
   const start = SmallServers.forEachTest(4);
 
-  slow.it('its port is taken, and it leaves the log of the running node alone', async () => {
+  slow.it('a server whose port is taken leaves the log of the running node alone', async () => {
     const cluster = await start(1);
     await cluster.set('/a', '1');
     // The running node is in the middle of a record.
@@ -33,13 +33,13 @@ describe('a small server that cannot start says why in one line:', () => {
     expect(readFileSync(logOf(cluster), 'utf8')).to.equal(before);
   });
 
-  long.it('its port is taken, at every stage', async () => {
+  long.it('a server reports a taken port at every stage', async () => {
     const cluster = await start(1);
     for (const stage of [2, 3, 5, 6, 7, 8])
       expect(await failureOf(cluster, stage)).to.include('the port is taken');
   });
 
-  long.it('its data directory is a file', async () => {
+  long.it('a server reports that its data directory is a file', async () => {
     const cluster = await start(1, { running: [] });
     writeFileSync(cluster.dataOf('n1'), '');
     expect(await failureOf(cluster)).to.include(`cannot use --data ${cluster.dataOf('n1')}`);
@@ -76,7 +76,7 @@ describe('a small server that cannot start says why in one line:', () => {
 long.describe('a small server', () => {
   const start = SmallServers.forEachTest(4);
 
-  it('continues with the data of each earlier stage', async () => {
+  it('a server continues with the data of each earlier stage', async () => {
     const cluster = await start(1);
     await cluster.set('/a', 'from stage 4');
     for (const stage of [5, 6, 7, 8]) {
@@ -110,7 +110,7 @@ for (const stage of [4, 5])
     );
   });
 
-long.describe('a small follower that has lost data stops, and says why in one line:', () => {
+long.describe('a small follower that has lost data stops, and says why in one line', () => {
   const start = SmallServers.forEachTest(5);
 
   async function lastWordsOf({ output }: SmallServers): Promise<string> {
@@ -123,20 +123,20 @@ long.describe('a small follower that has lost data stops, and says why in one li
     ['directory', ''],
     ['log file', 'log.ndjson'],
   ] as const)
-    it(`its ${what} is deleted while it runs`, async () => {
+    it(`a follower stops if its ${what} is deleted while it runs`, async () => {
       const { cluster, n1 } = await startWithScriptedPeers(start);
       rmSync(join(cluster.dataOf('n2'), name), { recursive: true });
       n1.send(appendOf(1, 'x'));
       expect(await lastWordsOf(cluster)).to.include('log.ndjson was deleted');
     });
 
-  it('it has started without entries that it had acknowledged', async () => {
+  it('a follower stops if it has started without entries that it had acknowledged', async () => {
     const { cluster, n1 } = await startWithScriptedPeers(start);
     n1.send({ type: 'heartbeat', term: 1, commit: 3, round: 1 });
     expect(await lastWordsOf(cluster)).to.include('lacks entries that this node has acknowledged');
   });
 
-  it('its leader has forgotten a committed entry', async () => {
+  it('a follower stops if its leader has forgotten a committed entry', async () => {
     const { cluster, n1 } = await startWithScriptedPeers(start);
     n1.send(appendOf(1, 'x'));
     n1.send({ ...appendOf(2, 'y'), prevTerm: 2 });

@@ -6,7 +6,7 @@ import { HostedNode } from '../../shared/small-server/hosted-node.ts';
 describe('a write at the small server of stage 4', () => {
   const write = { op: 'set', key: '/lock', value: 'mine' } as const;
 
-  it('its condition is checked in log order, so only one of two competing writes succeeds', async () => {
+  it('the condition of a write is checked in log order, so only one of two competing writes succeeds', async () => {
     const node = new HostedNode(new Raft(initialState(), 'n1'));
     const first = await node.start(node.writes.submit({ ...write, if: [{ absent: true }] }));
     const second = await node.start(node.writes.submit({ ...write, if: [{ absent: true }] }));
@@ -14,12 +14,12 @@ describe('a write at the small server of stage 4', () => {
     expect({ first: first.reply, second: second.reply }).to.deep.equal({ first: 'ok', second: 'CONFLICT' });
   });
 
-  it("the leader's own fsync is enough to start the cycle that commits it", async () => {
+  it("the leader's own fsync is enough to start the cycle that commits a write", async () => {
     const node = new HostedNode(new Raft(initialState([], { voters: ['n1'] }), 'n1'));
     expect(await node.writes.submit(write)).to.include({ ok: true });
   });
 
-  it('a follower refers it to the leader, and appends nothing', async () => {
+  it('a follower refers a write to the leader, and appends nothing', async () => {
     const node = new HostedNode(new Raft(initialState(), 'n2'));
     expect(await node.start(node.writes.submit(write))).to.deep.equal({
       reply: 'NOT_LEADER',

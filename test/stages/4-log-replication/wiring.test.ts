@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import { type Core, DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { InitialState } from '../../../src/raft/state.ts';
@@ -33,7 +34,7 @@ for (const { number, make } of RAFT_STAGES) {
       expect([state.hasQuorum, raft.membership.isRemoved]).to.deep.equal([true, false]);
     });
 
-    it('the size of a configuration entry grows with the number of members', () => {
+    it(ourChoice('the size of a configuration entry grows with the number of members'), () => {
       const node = number < 6 ? start('n1') : start('n1').lead();
       const configuration = { ...configurationWithVoters(['n1', 'n2', 'n3']), origin: 'abc' };
       node.raft.membership.proposeChange(configuration, false);
@@ -49,7 +50,7 @@ for (const { number, make } of RAFT_STAGES) {
       return;
     }
 
-    it('a new leader sends its no-op and a heartbeat before the no-op is durable', () => {
+    it(ourChoice('a new leader sends its no-op and a heartbeat before the no-op is durable'), () => {
       expect(start('n1').elect().runReady('n2')).to.deep.equal([
         {
           ...append,
@@ -60,7 +61,7 @@ for (const { number, make } of RAFT_STAGES) {
       ]);
     });
 
-    it('a leader steps down only when it stops hearing from a majority', () => {
+    it(ourChoice('a leader steps down only when it stops hearing from a majority'), () => {
       const node = start('n1').lead();
       node.tick(3 * DEFAULT_TIMING.electionTicks, ['n2']);
       expect(node.state).to.include({ role: 'leader', term: 1 });
@@ -68,7 +69,7 @@ for (const { number, make } of RAFT_STAGES) {
       expect(node.state).to.include({ role: 'follower', term: 1, hasQuorum: true });
     });
 
-    it('a leader sends TimeoutNow to the target of a transfer', () => {
+    it(ourChoice('a leader sends TimeoutNow to the target of a transfer'), () => {
       const node = start('n1').lead();
       node.raft.election.transferLeadership('n2');
       expect(node.runReady('n2')).to.deep.equal([{ type: 'timeout-now', term: 1 }]);

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { diskWith } from '../../../sim/core/model-disk.ts';
 import { LostEntriesError } from '../../../src/raft/safety-errors.ts';
@@ -86,7 +87,7 @@ describe('stage 5: heartbeats', () => {
 });
 
 describe('stage 5: lost messages', () => {
-  it('a node stops if its disk has lost entries that it acknowledged', () => {
+  it(ourChoice('a node stops if its disk has lost entries that it acknowledged'), () => {
     const cluster = clusterWithLeader();
     cluster.propose('n1', 'a', 'b');
     cluster.deliverAll();
@@ -226,7 +227,7 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([]);
   });
 
-  it('a leader without a quorum drops its pending reads', () => {
+  it(ourChoice('a leader without a quorum drops its pending reads'), () => {
     const cluster = clusterWithLeader();
     cluster.isolate('n1');
     cluster.read('n1', 1);
@@ -256,23 +257,26 @@ describe('stage 5: linearizable reads (§8, thesis §6.4)', () => {
     expect(cluster.grantedReads('n1')).to.deep.equal([{ number: 1, index: 2 }]);
   });
 
-  it('a leader that cannot serve reads yet keeps only the latest ReadIndex request of each node', () => {
-    const disk = diskWith([1, 1], { vote: 'n1' });
-    const cluster = new CoreCluster({
-      nodes: NODES,
-      disks: { n1: disk, n2: disk, n3: disk },
-      make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
-    });
-    cluster.drop('n1', 'n2');
-    cluster.drop('n1', 'n3');
-    for (let number = 1; number <= 3; number += 1) {
-      cluster.read('n1', number);
-      cluster.read('n2', number);
-    }
-    cluster.deliver('n2', 'n1');
-    cluster.tick('n1', cluster.timing.electionTicks);
-    cluster.deliverAll();
-    for (const node of ['n1', 'n2'])
-      expect(cluster.grantedReads(node)).to.deep.equal([{ number: 3, index: 2 }]);
-  });
+  it(
+    ourChoice('a leader that cannot serve reads yet keeps only the latest ReadIndex request of each node'),
+    () => {
+      const disk = diskWith([1, 1], { vote: 'n1' });
+      const cluster = new CoreCluster({
+        nodes: NODES,
+        disks: { n1: disk, n2: disk, n3: disk },
+        make: (initialState, timing) => new Raft(initialState, timing, 'n1'),
+      });
+      cluster.drop('n1', 'n2');
+      cluster.drop('n1', 'n3');
+      for (let number = 1; number <= 3; number += 1) {
+        cluster.read('n1', number);
+        cluster.read('n2', number);
+      }
+      cluster.deliver('n2', 'n1');
+      cluster.tick('n1', cluster.timing.electionTicks);
+      cluster.deliverAll();
+      for (const node of ['n1', 'n2'])
+        expect(cluster.grantedReads(node)).to.deep.equal([{ number: 3, index: 2 }]);
+    },
+  );
 });

@@ -25,7 +25,7 @@ function startFollower() {
 }
 
 describe('a read at a small follower', () => {
-  it('it does not use the read index of an earlier read, which may miss a write', async () => {
+  it('a read does not use the read index of an earlier read, which may miss a write', async () => {
     const { numbers, read, grant } = startFollower();
     const [earlier, later] = [await read(), await read()];
     await grant(numbers[0]);
@@ -34,7 +34,7 @@ describe('a read at a small follower', () => {
     expect(later).to.deep.equal({ reply: 'ok' });
   });
 
-  it('its request has a number that the node did not use before a restart', async () => {
+  it('a ReadIndex request has a number that the node did not use before a restart', async () => {
     const [before, after] = [startFollower(), startFollower()];
     for (const { numbers, read, grant } of [before, after]) {
       await read();
@@ -43,7 +43,7 @@ describe('a read at a small follower', () => {
     expect(after.numbers[0]).not.to.equal(before.numbers[0]);
   });
 
-  slow.it('it repeats a lost request, and fails if the read index is not applied in time', async () => {
+  slow.it('a read repeats a lost request, and fails if the read index is not applied in time', async () => {
     const { numbers, read, grant } = startFollower();
     const pending = await read();
     await eventually('the request is repeated', () => numbers.length > 1 || pending.reply);

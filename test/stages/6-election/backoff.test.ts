@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
@@ -42,7 +43,7 @@ function failElections(node: Node, count: number): number[] {
   });
 }
 
-describe('stage 6: backoff', () => {
+describe(ourChoice('stage 6: backoff'), () => {
   it('a candidate doubles its timeout after each failed election, up to a limit', () => {
     expect(failElections(start(), 6)).to.deep.equal([1, 2, 4, 8, 16, 16]);
   });

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { InitialState } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
@@ -32,26 +33,29 @@ describe('stage 6: votes and terms', () => {
     expect(node.state).to.include({ role: 'follower', term: 7 });
   });
 
-  it('a node that knows the leader of its term grants no vote in that term', () => {
+  it(ourChoice('a node that knows the leader of its term grants no vote in that term'), () => {
     const node = start();
     node.receive('n2', { ...HEARTBEAT, term: 1 });
     node.receive('n3', VOTE_REQUEST);
     expect(node.sent('vote')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: false }]);
   });
 
-  it('a pre-candidate becomes a follower when a majority rejects its pre-vote', () => {
+  it(ourChoice('a pre-candidate becomes a follower when a majority rejects its pre-vote'), () => {
     const node = start().timeOut();
     for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'vote', pre: true, granted: false });
     expect(node.state.role).to.equal('follower');
   });
 
-  it('a candidate still counts a rival’s rejection after receiving that rival’s RequestVote', () => {
-    const node = start().campaign();
-    node.receive('n2', { type: 'vote', pre: false, granted: false });
-    node.receive('n2', VOTE_REQUEST);
-    node.receive('n3', { type: 'vote', pre: false, granted: false });
-    expect(node.state.role).to.equal('follower');
-  });
+  it(
+    ourChoice('a candidate still counts a rival’s rejection after receiving that rival’s RequestVote'),
+    () => {
+      const node = start().campaign();
+      node.receive('n2', { type: 'vote', pre: false, granted: false });
+      node.receive('n2', VOTE_REQUEST);
+      node.receive('n3', { type: 'vote', pre: false, granted: false });
+      expect(node.state.role).to.equal('follower');
+    },
+  );
 
   it('a follower without a leader sends no ReadIndex request', () => {
     const node = start();
@@ -60,7 +64,7 @@ describe('stage 6: votes and terms', () => {
   });
 });
 
-describe('stage 6: the election timer', () => {
+describe(ourChoice('stage 6: the election timer'), () => {
   it('the maximum election timeout is twice the minimum', () => {
     expect(start(initialState(), () => 0.999).raft.election.timer.timeout).to.equal(2 * electionTicks);
   });
@@ -89,14 +93,14 @@ describe('stage 6: the election timer', () => {
 });
 
 describe('stage 6: leader state is reset between terms', () => {
-  it('a deposed leader tracks no followers and has no pending transfer', () => {
+  it(ourChoice('a deposed leader tracks no followers and has no pending transfer'), () => {
     const node = start().lead();
     node.raft.election.transferLeadership('n3');
     const { progress, transfer } = node.depose().state;
     expect([progress.size, transfer]).to.deep.equal([0, undefined]);
   });
 
-  it('a leader that steps down resets ticksSinceLeader to 0', () => {
+  it(ourChoice('a leader that steps down resets ticksSinceLeader to 0'), () => {
     const { raft } = start().lead();
     raft.election.stepDown();
     expect(raft.heartbeats.ticksSinceLeader).to.equal(0);
@@ -113,11 +117,14 @@ describe('stage 6: leader state is reset between terms', () => {
     expect(node.reads).to.deep.equal([]);
   });
 
-  it("a follower's read needs no heartbeat round if the follower and the leader form a majority", () => {
-    const node = start().lead();
-    node.receive('n3', { type: 'read-index', number: 7 });
-    expect(node.runReady()).to.deep.equal([{ type: 'read-index-answer', term: 1, number: 7, index: 1 }]);
-  });
+  it(
+    ourChoice("a follower's read needs no heartbeat round if the follower and the leader form a majority"),
+    () => {
+      const node = start().lead();
+      node.receive('n3', { type: 'read-index', number: 7 });
+      expect(node.runReady()).to.deep.equal([{ type: 'read-index-answer', term: 1, number: 7, index: 1 }]);
+    },
+  );
 
   it("a follower's read waits for a heartbeat round if two nodes are no majority", () => {
     const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4'] })).lead();
@@ -127,7 +134,7 @@ describe('stage 6: leader state is reset between terms', () => {
     expect(node.sent('read-index-answer', 'n3')).to.have.length(1);
   });
 
-  it('a follower that has entries in flight gets the commit index with its read index', () => {
+  it(ourChoice('a follower that has entries in flight gets the commit index with its read index'), () => {
     const node = start().lead();
     for (let count = 0; count < 2; count += 1) {
       node.propose(1);
@@ -159,7 +166,7 @@ describe('stage 6: leader state is reset between terms', () => {
     expect(node.sent('read-index-answer')).to.deep.equal([]);
   });
 
-  it('a re-elected leader gets a full election timeout to hear from a majority', () => {
+  it(ourChoice('a re-elected leader gets a full election timeout to hear from a majority'), () => {
     const node = start().lead();
     node.tick(electionTicks - 1);
     node
@@ -169,14 +176,19 @@ describe('stage 6: leader state is reset between terms', () => {
     expect(node.state).to.include({ role: 'leader', term: 3 });
   });
 
-  it('a leadership transfer waits until the whole log is committed, even if the target is caught up (thesis §3.10)', () => {
-    const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })).lead();
-    node.propose();
-    node.raft.election.transferLeadership('n2');
-    node.runReady();
-    node.acknowledge('n2');
-    expect(node.sent('timeout-now')).to.have.length(0);
-    node.acknowledge('n3');
-    expect(node.sent('timeout-now')).to.have.length(1);
-  });
+  it(
+    ourChoice(
+      'a leadership transfer waits until the whole log is committed, even if the target is caught up (thesis §3.10)',
+    ),
+    () => {
+      const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4', 'n5'] })).lead();
+      node.propose();
+      node.raft.election.transferLeadership('n2');
+      node.runReady();
+      node.acknowledge('n2');
+      expect(node.sent('timeout-now')).to.have.length(0);
+      node.acknowledge('n3');
+      expect(node.sent('timeout-now')).to.have.length(1);
+    },
+  );
 });

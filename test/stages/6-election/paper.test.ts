@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster, type MakeCore } from '../../../sim/core/core-cluster.ts';
 import { configurationWithVoters, type DurableState, diskWith } from '../../../sim/core/model-disk.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
@@ -34,6 +35,22 @@ function clusterWithLeader(
   return cluster;
 }
 
+/** These nodes time out and become candidates, with or without PreVote. Their requests are still in flight. */
+function campaign(cluster: CoreCluster, ...ids: string[]): void {
+  for (const id of ids) cluster.timeOut(id);
+  cluster.deliverUntil(`${ids} is a candidate`, () =>
+    ids.every(id => cluster.core(id).state.role === 'candidate'),
+  );
+}
+
+/** How many ticks a node of a new cluster waits before it campaigns. */
+function electionTimeoutOf(id: string): number {
+  const cluster = clusterOf();
+  let ticks = 0;
+  for (; cluster.core(id).state.role === 'follower' && ticks < 1_000; ticks += 1) cluster.tick(id);
+  return ticks;
+}
+
 function voteRequest(
   term: number,
   [lastIndex, lastTerm]: readonly [number, number],
@@ -53,7 +70,7 @@ function requestVote(cluster: CoreCluster, from: string, message: Message): Requ
 }
 
 /** The only voter of a cluster, which has just become a candidate. */
-function onlyVoter(): Raft {
+function onlyVoter(maxTicks = 1_000): Raft {
   const disk = diskWith([1, 1]);
   const initialState = {
     id: 'n1',
@@ -62,7 +79,7 @@ function onlyVoter(): Raft {
     ...disk,
   };
   const raft = new Raft(initialState, DEFAULT_TIMING, () => 0);
-  raft.tick();
+  for (let ticks = 0; raft.state.role === 'follower' && ticks < maxTicks; ticks += 1) raft.tick();
   return raft;
 }
 
@@ -79,9 +96,7 @@ describe('stage 6: terms (§5.1)', () => {
 
   it('a candidate that learns of a later term becomes a follower (§5.1)', () => {
     const cluster = clusterOf();
-    cluster.timeOut('n1');
-    cluster.deliverRound();
-    cluster.deliverRound();
+    campaign(cluster, 'n1');
     expect(cluster.core('n1').state.role).to.equal('candidate');
     cluster.step('n2', 'n1', { type: 'vote', term: 5, pre: false, granted: false });
     expect(cluster.core('n1').state).to.include({ term: 5, role: 'follower' });
@@ -104,13 +119,16 @@ describe('stage 6: terms (§5.1)', () => {
     });
   }
 
-  it('a leader stops if another node leads the same term, which implies a lost vote record (§5.2)', () => {
-    const cluster = clusterWithLeader();
-    expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
-      TwoLeadersError,
-      /n1 is stopping with its data intact: it and n3 are both leaders of term 1.*old copy/,
-    );
-  });
+  it(
+    ourChoice('a leader stops if another node leads the same term, which implies a lost vote record (§5.2)'),
+    () => {
+      const cluster = clusterWithLeader();
+      expect(() => cluster.step('n3', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 })).to.throw(
+        TwoLeadersError,
+        /n1 is stopping with its data intact: it and n3 are both leaders of term 1.*old copy/,
+      );
+    },
+  );
 });
 
 describe('stage 6: votes (§5.2, §5.4.1)', () => {
@@ -166,18 +184,18 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
 
   it('granting a vote restarts the election timeout of the voter (Figure 2, followers)', () => {
     const cluster = clusterOf();
-    cluster.tick('n2', 14);
+    cluster.tick('n2', electionTimeoutOf('n2') - 1);
     requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
-    cluster.tick('n2', 14);
+    cluster.tick('n2', electionTimeoutOf('n2') - 1);
     expect(cluster.core('n2').state.role).to.equal('follower');
   });
 
   it('denying a vote does not restart the election timeout (Figure 2, followers)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-    cluster.tick('n2', 14);
+    cluster.tick('n2', electionTimeoutOf('n2') - 1);
     requestVote(cluster, 'n1', voteRequest(5, [1, 1]));
     cluster.tick('n2', 1);
-    expect(cluster.core('n2').state.role).to.equal('pre-candidate');
+    expect(cluster.core('n2').state.role).to.be.oneOf(['pre-candidate', 'candidate']);
   });
 });
 
@@ -191,12 +209,12 @@ describe('stage 6: elections (§5.2)', () => {
     expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1, leader: 'n1' });
   });
 
-  it('a follower that hears from no leader for an election timeout becomes a pre-candidate (Figure 2, followers)', () => {
+  it('a follower that hears from no leader for an election timeout starts to campaign (Figure 2, followers)', () => {
     const cluster = clusterOf();
     cluster.tick('n1', cluster.timing.electionTicks - 1);
     expect(cluster.core('n1').state.role).to.equal('follower');
     cluster.timeOut('n1');
-    expect(cluster.core('n1').state.role).to.equal('pre-candidate');
+    expect(cluster.core('n1').state.role).to.be.oneOf(['pre-candidate', 'candidate']);
   });
 
   it('AppendEntries resets the election timeout like a heartbeat (Figure 2, followers)', () => {
@@ -211,9 +229,7 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a candidate increments its term, votes for itself and sends RequestVote to all peers (Figure 2, candidates)', () => {
     const cluster = clusterOf({ n1: diskWith([1, 2]), n2: diskWith([1]), n3: diskWith([1]) });
-    cluster.timeOut('n1');
-    cluster.deliverRound();
-    cluster.deliverRound();
+    campaign(cluster, 'n1');
     expect(cluster.core('n1').state).to.include({ term: 3, role: 'candidate', votedFor: 'n1' });
     for (const voter of ['n2', 'n3']) {
       expect(cluster.queue('n1', voter)).to.deep.equal([voteRequest(3, [2, 2])]);
@@ -222,10 +238,11 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a candidate sends RequestVote only when its own vote is durable (Figure 2, persistent state)', () => {
     const cluster = clusterOf();
-    cluster.timeOut('n1');
-    cluster.deliverRound();
     cluster.holdDisk('n1');
-    cluster.deliverRound();
+    cluster.timeOut('n1');
+    const { state } = cluster.core('n1');
+    if (state.role === 'pre-candidate') cluster.sync('n1');
+    cluster.deliverUntil('n1 is a candidate', () => state.role === 'candidate');
     expect(cluster.core('n1').state).to.include({ role: 'candidate', term: 1 });
     expect(cluster.queue('n1')).to.deep.equal([]);
     cluster.sync('n1');
@@ -243,16 +260,21 @@ describe('stage 6: elections (§5.2)', () => {
     expect(raft.state.role).to.equal('leader');
   });
 
-  it('a sole voter becomes leader as soon as its vote is durable, without waiting for an election timeout', () => {
-    const raft = onlyVoter();
-    const { role, term } = raft.state;
-    expect(role).to.equal('candidate');
-    const { mark } = raft.ready();
-    for (let tick = 1; tick < DEFAULT_TIMING.electionTicks; tick += 1) raft.tick();
-    expect(raft.state).to.include({ role: 'candidate', term });
-    raft.onDurable(mark);
-    expect(raft.state.role).to.equal('leader');
-  });
+  it(
+    ourChoice(
+      'a sole voter becomes leader as soon as its vote is durable, without waiting for an election timeout',
+    ),
+    () => {
+      const raft = onlyVoter(1);
+      const { role, term } = raft.state;
+      expect(role).to.equal('candidate');
+      const { mark } = raft.ready();
+      for (let tick = 1; tick < DEFAULT_TIMING.electionTicks; tick += 1) raft.tick();
+      expect(raft.state).to.include({ role: 'candidate', term });
+      raft.onDurable(mark);
+      expect(raft.state.role).to.equal('leader');
+    },
+  );
 
   it('a candidate that has become a follower does not count its own vote any more (§5.2)', () => {
     const raft = onlyVoter();
@@ -264,8 +286,8 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a candidate with the votes of a majority becomes the leader (Figure 2, candidates)', () => {
     const cluster = clusterOf({}, FIVE_NODES);
-    cluster.timeOut('n1');
-    for (let round = 0; round < 3; round += 1) cluster.deliverRound();
+    campaign(cluster, 'n1');
+    cluster.deliverRound();
     cluster.deliver('n2', 'n1');
     expect(cluster.core('n1').state.role).to.equal('candidate');
     cluster.deliver('n3', 'n1');
@@ -274,8 +296,8 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a duplicated vote counts once (§5.2)', () => {
     const cluster = clusterOf({}, FIVE_NODES);
-    cluster.timeOut('n1');
-    for (let round = 0; round < 3; round += 1) cluster.deliverRound();
+    campaign(cluster, 'n1');
+    cluster.deliverRound();
     cluster.duplicate('n2', 'n1');
     cluster.deliver('n2', 'n1');
     expect(cluster.core('n1').state.role).to.equal('candidate');
@@ -283,18 +305,14 @@ describe('stage 6: elections (§5.2)', () => {
 
   it('a candidate follows another leader of its term (Figure 2, candidates)', () => {
     const cluster = clusterOf();
-    cluster.timeOut('n1');
-    cluster.deliverRound();
-    cluster.deliverRound();
+    campaign(cluster, 'n1');
     cluster.step('n2', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 });
     expect(cluster.core('n1').state).to.include({ role: 'follower', leader: 'n2', term: 1 });
   });
 
   it('a candidate that gets no replies starts a new election (Figure 2, candidates)', () => {
     const cluster = clusterOf();
-    cluster.timeOut('n1');
-    cluster.deliverRound();
-    cluster.deliverRound();
+    campaign(cluster, 'n1');
     for (const voter of ['n2', 'n3']) cluster.drop('n1', voter);
     cluster.timeOut('n1');
     cluster.deliverAll();
@@ -304,10 +322,7 @@ describe('stage 6: elections (§5.2)', () => {
   it('after a split vote, the random timeouts let one candidate win (§5.2)', () => {
     const nodes = ['n1', 'n2', 'n3', 'n4'];
     const cluster = clusterOf({}, nodes);
-    cluster.timeOut('n1');
-    cluster.timeOut('n2');
-    cluster.deliverRound();
-    cluster.deliverRound();
+    campaign(cluster, 'n1', 'n2');
     cluster.deliver('n1', 'n3');
     cluster.deliver('n2', 'n4');
     cluster.deliverAll();
@@ -344,14 +359,15 @@ describe('stage 6: elections (§5.2)', () => {
       return ticks / cluster.timing.electionTicks;
     });
     expect(Math.min(...timeouts)).to.be.at.least(1);
-    expect(Math.max(...timeouts)).to.be.at.most(2);
+    // The timer may fire at its last tick, or at the one after.
+    expect(Math.max(...timeouts)).to.be.at.most(2 + 1 / DEFAULT_TIMING.electionTicks);
     expect(new Set(timeouts)).to.have.property('size', timeouts.length);
   });
 
   it('a new leader sends heartbeats to all others at once (Figure 2, leaders)', () => {
     const cluster = clusterOf();
     cluster.timeOut('n1');
-    for (let round = 0; round < 4; round += 1) cluster.deliverRound();
+    cluster.deliverUntil('n1 is elected', () => cluster.leaders.length > 0);
     expect(cluster.leaders).to.deep.equal(['n1']);
     for (const id of ['n2', 'n3']) {
       expect(cluster.queue('n1', id).map(({ type }) => type)).to.include('heartbeat');
@@ -389,7 +405,7 @@ describe('stage 6: elections (§5.2)', () => {
   });
 });
 
-describe('stage 6: pre-votes (thesis §9.6)', () => {
+describe(ourChoice('stage 6: pre-votes (thesis §9.6)'), () => {
   it('a pre-vote changes no term and no vote, and writes nothing', () => {
     const cluster = clusterOf();
     cluster.holdDisk('n2');
@@ -444,7 +460,7 @@ describe('stage 6: pre-votes (thesis §9.6)', () => {
   });
 });
 
-describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
+describe(ourChoice('stage 6: disruptive servers (§6, thesis §4.2.3)'), () => {
   for (const pre of [true, false]) {
     it(`a follower that hears from its leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
       const cluster = clusterWithLeader();
@@ -497,7 +513,7 @@ describe('stage 6: disruptive servers (§6, thesis §4.2.3)', () => {
   });
 });
 
-describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () => {
+describe(ourChoice('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)'), () => {
   it('a leader without a majority steps down', () => {
     const cluster = clusterWithLeader();
     cluster.isolate('n1');
@@ -529,7 +545,7 @@ describe('stage 6: a leader without a majority (CheckQuorum, thesis §6.2)', () 
   });
 });
 
-describe('stage 6: the status of members at a new leader', () => {
+describe(ourChoice('stage 6: the status of members at a new leader'), () => {
   it('a new leader reports the lag of a member only after that member has responded', () => {
     const log = diskWith([1, 1, 1, 1], { term: 1 });
     const cluster = clusterOf({ n1: log, n2: log, n3: log });

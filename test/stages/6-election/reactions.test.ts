@@ -1,3 +1,4 @@
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { Envelope, RequestVote } from '../../../src/raft/messages.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
@@ -92,8 +93,8 @@ describe('stage 6: the election timeout (exercise 6/election-timeout)', () => {
   for (const [title, first, later, min, max] of [
     ['the shortest timeout is electionTicks', 0, 0, 10, 11],
     ['the timeouts are spread evenly', 0.5, 0.5, 14, 16],
-    ['the longest timeout is twice electionTicks', 0.999, 0.999, 19, 20],
-    ['each campaign draws a new timeout', 0, 0.999, 19, 20],
+    ['the longest timeout is twice electionTicks', 0.999, 0.999, 19, 21],
+    ['each campaign draws a new timeout', 0, 0.999, 19, 21],
   ] as const) {
     const values =
       first === later ? `always returns ${later}` : `returned ${first} at startup, and ${later} since`;
@@ -137,7 +138,7 @@ describe('stage 6: one vote in a term (exercise 6/one-vote)', () => {
   }
 });
 
-describe('stage 6: an optimisation beyond Figure 2', () => {
+describe(ourChoice('stage 6: an optimisation beyond Figure 2'), () => {
   itReacts(
     'no vote is granted in a term that has a leader, since the candidate cannot win',
     {

@@ -9,14 +9,14 @@ describe('a write at a small server whose leadership ends', () => {
   const UNKNOWN = { reply: 'LEADER_LOST', definite: false };
   const startLeader = () => new HostedNode(new Raft(initialState(), DEFAULT_TIMING, () => 0)).lead();
 
-  it('it fails at once, with an unknown outcome, since the next leader may commit it', async () => {
+  it('a write fails as soon as its leader is deposed, with an unknown outcome, since the next leader may commit it', async () => {
     const node = startLeader();
     const pending = await node.start(node.writes.submit(write));
     await node.depose().settle();
     expect(pending).to.deep.equal(UNKNOWN);
   });
 
-  it("it does not get the reply to another leader's write at the same index", async () => {
+  it("a write does not get the reply to another leader's write at the same index", async () => {
     const node = startLeader();
     const pending = await node.start(node.writes.submit(write));
     const { term: prevTerm } = node.state;
@@ -28,7 +28,7 @@ describe('a write at a small server whose leadership ends', () => {
     expect(pending).to.deep.equal(UNKNOWN);
   });
 
-  it('it is rejected during a leadership transfer, so that the successor can catch up', async () => {
+  it('a write is rejected during a leadership transfer, so that the successor can catch up', async () => {
     const node = startLeader();
     node.raft.election.transferLeadership('n2');
     expect(await node.start(node.writes.submit(write))).to.deep.equal({ reply: 'NO_LEADER', definite: true });

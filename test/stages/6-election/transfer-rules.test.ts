@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 
@@ -15,7 +16,7 @@ function clusterWithLeader(): CoreCluster {
   return cluster;
 }
 
-describe('stage 6: leadership transfer (thesis §3.10)', () => {
+describe(ourChoice('stage 6: leadership transfer (thesis §3.10)'), () => {
   it('a transfer completes in the next term, without waiting for an election timeout', () => {
     const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n3');

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { Progress } from '../../../src/raft/progress.ts';
 import { Raft as Raft7 } from '../../../stages/7-compaction/raft.ts';
@@ -70,18 +71,23 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   }
 
   describe(`stage ${stage}: when a follower gets a snapshot (§7)`, () => {
-    it('a follower that acknowledges an entry before the log base gets the snapshot without a retry', () => {
-      const node = compactedLeader();
-      node.receive('n3', { type: 'appended', match: 3 });
-      expect(chunks(node)).to.deep.equal(['5 from 0']);
-      expect(progressOfN3(node)).to.deep.nested.include({ matchIndex: 3, 'pendingSnapshot.retries': 0 });
-    });
+    it(
+      ourChoice(
+        'a follower that acknowledges an entry before the log base gets the snapshot without a retry',
+      ),
+      () => {
+        const node = compactedLeader();
+        node.receive('n3', { type: 'appended', match: 3 });
+        expect(chunks(node)).to.deep.equal(['5 from 0']);
+        expect(progressOfN3(node)).to.deep.nested.include({ matchIndex: 3, 'pendingSnapshot.retries': 0 });
+      },
+    );
 
     for (const [rule, rejection] of [
       ['ends before the base', { prevIndex: 6, hint: 4, hintTerm: 1 }],
       ['has another term at the base', { prevIndex: 5, hint: 5, hintTerm: 1 }],
     ] as const) {
-      it(`a follower whose log ${rule} gets the snapshot at once`, () => {
+      it(ourChoice(`a follower whose log ${rule} gets the snapshot at once`), () => {
         const node = compactedLeader();
         node.propose(2);
         progressOfN3(node).becomeProbe(rejection.prevIndex + 1);
@@ -90,7 +96,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       });
     }
 
-    it('late replies to AppendEntries do not disturb a snapshot transfer', () => {
+    it(ourChoice('late replies to AppendEntries do not disturb a snapshot transfer'), () => {
       const node = sendingLeader();
       node.receive('n3', { type: 'append-refused', prevIndex: 3, hint: 0, hintTerm: 0 });
       node.receive('n3', { type: 'appended', match: 2 });
@@ -122,36 +128,46 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       expect(chunks(node)).to.deep.equal(['8 from 0']);
     });
 
-    it('a leader switches to its newest snapshot if the one in flight is corrupt, and ignores corruption of others', () => {
-      const node = sendingLeader();
-      compactPastN3(node);
-      node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
-      expect(node.raft.snapshots.inFlight).to.deep.equal([FIRST_SNAPSHOT]);
-      node.raft.snapshots.onSnapshotCorrupt(FIRST_SNAPSHOT);
-      expect(node.raft.snapshots.inFlight).to.deep.equal([]);
-      expect(node.raft.snapshots.compactLog(8, RETAIN_NOTHING).index).to.equal(8);
-      expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
-    });
+    it(
+      ourChoice(
+        'a leader switches to its newest snapshot if the one in flight is corrupt, and ignores corruption of others',
+      ),
+      () => {
+        const node = sendingLeader();
+        compactPastN3(node);
+        node.raft.snapshots.onSnapshotCorrupt({ index: 4, term: 2 });
+        expect(node.raft.snapshots.inFlight).to.deep.equal([FIRST_SNAPSHOT]);
+        node.raft.snapshots.onSnapshotCorrupt(FIRST_SNAPSHOT);
+        expect(node.raft.snapshots.inFlight).to.deep.equal([]);
+        expect(node.raft.snapshots.compactLog(8, RETAIN_NOTHING).index).to.equal(8);
+        expect([...chunks(node), ...chunks(node)]).to.deep.equal(['8 from 0']);
+      },
+    );
 
-    it('a finished snapshot transfer unpins the snapshot file and the log, and ignores late replies', () => {
-      const node = sendingLeader();
-      node.acknowledge('n3');
-      takeSnapshot(node, 3);
-      expect(node.raft.snapshots.inFlight).to.deep.equal([]);
-      expect(node.raft.snapshots.compactLog(8, RETAIN_NOTHING).index).to.equal(8);
-      node.tick(3);
-      acknowledgeOffset(node, 100);
-      expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
-    });
+    it(
+      ourChoice(
+        'a finished snapshot transfer unpins the snapshot file and the log, and ignores late replies',
+      ),
+      () => {
+        const node = sendingLeader();
+        node.acknowledge('n3');
+        takeSnapshot(node, 3);
+        expect(node.raft.snapshots.inFlight).to.deep.equal([]);
+        expect(node.raft.snapshots.compactLog(8, RETAIN_NOTHING).index).to.equal(8);
+        node.tick(3);
+        acknowledgeOffset(node, 100);
+        expect(progressOfN3(node).ticksWithoutProgress).to.equal(3);
+      },
+    );
 
-    it('a follower that is behind the log base does not block compaction', () => {
+    it(ourChoice('a follower that is behind the log base does not block compaction'), () => {
       const node = compactedLeader();
       takeSnapshot(node, 3);
       expect(node.raft.snapshots.compactLog(8, { minIndex: 0, isHeldFor: () => true }).index).to.equal(8);
     });
   });
 
-  describe(`stage ${stage}: the chunks of a snapshot`, () => {
+  describe(ourChoice(`stage ${stage}: the chunks of a snapshot`), () => {
     it('the next chunk waits until the host has sent the previous chunk of the same snapshot', () => {
       const node = sendingLeader();
       expect(chunks(node)).to.deep.equal(['5 from 100']);

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { Raft } from '../../../stages/7-compaction/raft.ts';
 
@@ -19,7 +20,7 @@ function clusterThatWaitsForN3(): CoreCluster {
   return cluster;
 }
 
-describe('stage 7: log compaction (§7)', () => {
+describe(ourChoice('stage 7: log compaction (§7)'), () => {
   it('a leader retains the entries that a follower is about to receive', () => {
     const cluster = clusterThatWaitsForN3();
     cluster.compact('n1');

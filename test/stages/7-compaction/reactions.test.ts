@@ -1,3 +1,4 @@
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { State } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/7-compaction/raft.ts';
@@ -35,7 +36,7 @@ describe('stage 7: the log after a snapshot is installed (exercise 7/log-after-s
   }
 });
 
-describe('stage 7: retaining the log for followers (exercise 7/log-retention)', () => {
+describe(ourChoice('stage 7: retaining the log for followers (exercise 7/log-retention)'), () => {
   for (const [title, match, isHeld, base] of [
     ['the entries that a follower has not acknowledged are retained', 3, true, 3],
     ['nothing is retained for a follower that is down', 3, false, 6],
@@ -92,17 +93,22 @@ describe('stage 7: stale snapshots (exercise 7/stale-snapshot)', () => {
 
 describe('stage 7: a follower acknowledges only what is known to match the leader', () => {
   const state = 'a follower in term 2 has 5 entries of term 1, and a snapshot of the 3 that are committed';
-  const cases: readonly (readonly [string, string, number, (node: ScriptedNode<Raft>) => unknown])[] = [
+  const cases: readonly (readonly [
+    string,
+    string,
+    readonly number[],
+    (node: ScriptedNode<Raft>) => unknown,
+  ])[] = [
     [
       'an installed snapshot is acknowledged up to its last entry',
       describeSnapshot(4, 1),
-      4,
+      [4],
       node => node.raft.snapshots.restore({ index: 4, term: 1 }, node.state.configuration),
     ],
     [
       'a stale snapshot is acknowledged only up to the commit index',
       describeSnapshot(2, 1),
-      3,
+      [2, 3],
       node =>
         node.receive('n2', {
           type: 'install',
@@ -117,12 +123,13 @@ describe('stage 7: a follower acknowledges only what is known to match the leade
     [
       'an AppendEntries about compacted entries is acknowledged only up to the commit index',
       'AppendEntries with prevIndex 1, prevTerm 1 and no entries',
-      3,
+      [1, 2, 3],
       node => node.receive('n2', { type: 'append', prevIndex: 1, prevTerm: 1, entries: [], commit: 1 }),
     ],
   ];
-  for (const [title, message, match, deliver] of cases) {
-    itReacts(title, { state, message, expected: `acknowledges entry ${match}` }, () => {
+  for (const [title, message, matches, deliver] of cases) {
+    const expected = `acknowledges entry ${matches.join(' or ')}`;
+    itReacts(title, { state, message, expected }, () => {
       const node = new ScriptedNode(
         new Raft(initialState([1, 1, 1, 1, 1], { commit: 3 }), DEFAULT_TIMING, () => 0),
       );
@@ -131,7 +138,8 @@ describe('stage 7: a follower acknowledges only what is known to match the leade
       node.state.compactLog(3);
       deliver(node);
       const [response] = node.sent('appended');
-      return response === undefined ? 'does not respond' : `acknowledges entry ${response.match}`;
+      if (response === undefined) return 'does not respond';
+      return matches.includes(response.match) ? expected : `acknowledges entry ${response.match}`;
     });
   }
 });

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster, type MakeCore } from '../../../sim/core/core-cluster.ts';
 import { configurationWithVoters, diskWith } from '../../../sim/core/model-disk.ts';
 import { CommittedEntryConflictError } from '../../../src/raft/safety-errors.ts';
@@ -7,7 +8,7 @@ import { Raft } from '../../../stages/7-compaction/raft.ts';
 import { Snapshots } from '../../../stages/7-compaction/snapshots.ts';
 
 describe('stage 7: the snapshot of a leader', () => {
-  it('a node stops if the snapshot of its leader contradicts a committed entry (§5.4)', () => {
+  it(ourChoice('a node stops if the snapshot of its leader contradicts a committed entry (§5.4)'), () => {
     const configuration = configurationWithVoters(['n1', 'n2', 'n3']);
     const disk = diskWith([1, 1, 1], { term: 2, commit: 3 });
     const state = new State({ id: 'n1', configuration, base: { index: 0, term: 0 }, ...disk });

@@ -6,20 +6,20 @@ import { CompactingNode, writesUpTo } from '../../shared/small-server/compacting
 describe('a snapshot of the small server', () => {
   const start = CompactingNode.forEachTest(7);
 
-  it('it records the term of its last entry, not the current term (§7)', async () => {
+  it('a snapshot records the term of its last entry, not the current term (§7)', async () => {
     const entries = [...writesUpTo(100), ...writesUpTo(101, 2).slice(100)];
     const node = await start().follow(entries, { commit: 100, term: 3 });
     expect(node.restart().state.snapshot).to.deep.equal({ index: 100, term: 1 });
   });
 
-  it('it covers only applied entries, and the later ones survive a restart', async () => {
+  it('a snapshot covers only applied entries, and the later ones survive a restart', async () => {
     const node = await start().follow(writesUpTo(103), { commit: 100 });
     const { state, keys } = node.restart();
     expect(keys.get('/a')).to.include({ value: '100' });
     expect(state.log.range(101, state.log.last.index)).to.deep.equal(writesUpTo(103).slice(100));
   });
 
-  it('it keeps the term and the vote, whose records it replaces', async () => {
+  it('a snapshot keeps the term and the vote, whose records it replaces', async () => {
     const node = start();
     node.receive('n2', {
       type: 'request-vote',
@@ -33,7 +33,7 @@ describe('a snapshot of the small server', () => {
     expect(node.restart().state).to.include({ term: 3, votedFor: 'n2' });
   });
 
-  it('it is written to a new file, since a crash while overwriting the log would lose both', async () => {
+  it('a snapshot is written to a new file, since a crash while overwriting the log would lose both', async () => {
     const node = await start().follow(writesUpTo(100), { commit: 0 });
     const before = readFileSync(node.path, 'utf8');
     linkSync(node.path, `${node.path}.old`);
@@ -42,7 +42,7 @@ describe('a snapshot of the small server', () => {
     expect(readFileSync(`${node.path}.old`, 'utf8')).to.equal(before);
   });
 
-  it('an entry after it that a later leader has replaced stays replaced after a restart', async () => {
+  it('an entry after a snapshot that a later leader has replaced stays replaced after a restart', async () => {
     const node = await start().follow(writesUpTo(103), { commit: 100 });
     const entries = writesUpTo(102, 2).slice(101);
     node.receive('n3', { type: 'append', term: 2, prevIndex: 101, prevTerm: 1, entries, commit: 100 });
@@ -50,7 +50,7 @@ describe('a snapshot of the small server', () => {
     expect(node.restart().state.log.last).to.include({ index: 102, term: 2 });
   });
 
-  it('it is sent with the position of the keys in it, which lack what is committed but not yet applied', async () => {
+  it('a snapshot is sent with the position of the keys in it, which lack what is committed but not yet applied', async () => {
     const node = await start().follow(writesUpTo(100));
     const entries = writesUpTo(103, 2).slice(100);
     node.receive('n2', { type: 'append', term: 3, prevIndex: 100, prevTerm: 1, entries, commit: 101 });
@@ -67,7 +67,7 @@ describe('a snapshot of the small server', () => {
     expect({ snapshot: snapshot.index, base: log.base.index }).to.deep.equal({ snapshot: 100, base: 99 });
   });
 
-  it('an installed one replaces a conflicting log on disk too', async () => {
+  it('an installed snapshot replaces a conflicting log on disk too', async () => {
     const { installSnapshot } = await start().follow(writesUpTo(100, 2), { term: 2 });
     const node = await start().follow(writesUpTo(103), { commit: 0 });
     node.receive('n2', installSnapshot);
@@ -90,7 +90,7 @@ describe('a snapshot of the small server', () => {
     expect(listKeys(), 'the keys after the snapshot').to.deep.equal(['/a']);
   });
 
-  it('one that entries have overtaken is not installed', async () => {
+  it('a snapshot that entries have overtaken is not installed', async () => {
     const { installSnapshot } = await start().follow(writesUpTo(100));
     const node = start();
     node.receive('n2', installSnapshot);

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
@@ -23,7 +24,7 @@ function permutationsOf(ids: readonly string[]): string[][] {
 
 const termsOf = (cluster: CoreCluster, ids: readonly string[]) => ids.map(id => cluster.core(id).state.term);
 
-describe('stage 8: failover without the election timeout', () => {
+describe(ourChoice('stage 8: failover without the election timeout'), () => {
   for (const size of [3, 4, 5]) {
     const followers = nodeIds(size).slice(1);
 

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import type { Configuration } from '../../../src/raft/configuration.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
@@ -100,11 +101,11 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     ).to.throw('has no voters');
   });
 
-  it('a forced change appends the joint configuration at once, although the learner lags', () => {
+  it(ourChoice('a forced change appends the joint configuration at once, although the learner lags'), () => {
     expect(promotingLeader(true).state.configuration.old).to.deep.equal(THREE_VOTERS.voters);
   });
 
-  it('a new learner is probed at the end of the log', () => {
+  it(ourChoice('a new learner is probed at the end of the log'), () => {
     const node = start().lead();
     node.raft.membership.proposeChange(THREE_AND_LEARNER, false);
     expect(node.sent('append', 'n4').map(({ prevIndex }) => prevIndex)).to.deep.equal([2]);
@@ -127,22 +128,30 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(waitsForN4After(electionTicks)).to.equal(true);
   });
 
-  it('a learner does not count as lagging for entries that the voters have not committed either', () => {
-    expect(waitsForN4After(electionTicks, { votersCommit: false })).to.equal(false);
-  });
+  it(
+    ourChoice('a learner does not count as lagging for entries that the voters have not committed either'),
+    () => {
+      expect(waitsForN4After(electionTicks, { votersCommit: false })).to.equal(false);
+    },
+  );
 
-  it('a learner with the whole log is promoted only if it was heard from in the last two election timeouts', () => {
-    const isPromoted = (silentTicks: number, hasReturned = false) => {
-      const node = start({ configuration: THREE_AND_LEARNER }).lead();
-      node.tick(silentTicks, ['n2']);
-      if (hasReturned) node.acknowledge('n4');
-      node.raft.membership.proposeChange(FOUR_VOTERS, false);
-      return node.state.configuration.old !== undefined;
-    };
-    expect(isPromoted(electionTicks)).to.equal(true);
-    expect(isPromoted(2 * electionTicks)).to.equal(false);
-    expect(isPromoted(2 * electionTicks, true)).to.equal(true);
-  });
+  it(
+    ourChoice(
+      'a learner with the whole log is promoted only if it was heard from in the last two election timeouts',
+    ),
+    () => {
+      const isPromoted = (silentTicks: number, hasReturned = false) => {
+        const node = start({ configuration: THREE_AND_LEARNER }).lead();
+        node.tick(silentTicks, ['n2']);
+        if (hasReturned) node.acknowledge('n4');
+        node.raft.membership.proposeChange(FOUR_VOTERS, false);
+        return node.state.configuration.old !== undefined;
+      };
+      expect(isPromoted(electionTicks)).to.equal(true);
+      expect(isPromoted(2 * electionTicks)).to.equal(false);
+      expect(isPromoted(2 * electionTicks, true)).to.equal(true);
+    },
+  );
 
   it('a pending membership change does not start during a leadership transfer', () => {
     const node = promotingLeader();
@@ -176,25 +185,33 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     return node;
   }
 
-  it('a removed node keeps receiving entries for four election timeouts after its removal is committed', () => {
-    const node = removingN4();
-    node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
-    commitAll(node);
-    node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
-    expect(node.state.progress.has('n4')).to.equal(true);
-    node.tick(1);
-    expect(node.state.progress.has('n4')).to.equal(false);
-  });
+  it(
+    ourChoice(
+      'a removed node keeps receiving entries for four election timeouts after its removal is committed',
+    ),
+    () => {
+      const node = removingN4();
+      node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
+      commitAll(node);
+      node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
+      expect(node.state.progress.has('n4')).to.equal(true);
+      node.tick(1);
+      expect(node.state.progress.has('n4')).to.equal(false);
+    },
+  );
 
-  it('a later membership change does not extend the time for which a removed node receives entries', () => {
-    const node = removingN4();
-    commitAll(node);
-    node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
-    node.raft.membership.proposeChange({ ...THREE_VOTERS, origin: 'abc' }, false);
-    commitAll(node);
-    node.tick(1);
-    expect(node.state.progress.has('n4')).to.equal(false);
-  });
+  it(
+    ourChoice('a later membership change does not extend the time for which a removed node receives entries'),
+    () => {
+      const node = removingN4();
+      commitAll(node);
+      node.tick(REMOVAL_NOTICE_TICKS, ['n2']);
+      node.raft.membership.proposeChange({ ...THREE_VOTERS, origin: 'abc' }, false);
+      commitAll(node);
+      node.tick(1);
+      expect(node.state.progress.has('n4')).to.equal(false);
+    },
+  );
 
   it('a re-elected leader keeps replicating to a node that it removed earlier, if another leader re-added the node', () => {
     const node = deposeWith(removingN4(), THREE_AND_LEARNER).lead();
@@ -202,7 +219,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
     expect(node.state.progress.has('n4')).to.equal(true);
   });
 
-  it('a removed leader waits at most one election timeout for its successor to catch up', () => {
+  it(ourChoice('a removed leader waits at most one election timeout for its successor to catch up'), () => {
     const node = retiringLeader();
     node.tick(electionTicks - 1, ['n2', 'n3']);
     expect(node.state.role).to.equal('leader');
@@ -215,7 +232,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   });
 });
 
-describe("stage 8: a follower's read without a heartbeat round", () => {
+describe(ourChoice("stage 8: a follower's read without a heartbeat round"), () => {
   const JOINT = { ...FOUR_VOTERS, voters: ['n1', 'n2', 'n4'], old: THREE_VOTERS.voters };
 
   /** The peers whose ReadIndex request the leader grants at once, while this configuration is uncommitted. */

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import { type Configuration, configurationOf, jointConfiguration } from '../../../src/raft/configuration.ts';
@@ -89,7 +90,7 @@ describe('stage 8: configurations in the log (§6)', () => {
     expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(['n1', 'n4']));
   });
 
-  it('a change that keeps the same voters needs no joint configuration', () => {
+  it(ourChoice('a change that keeps the same voters needs no joint configuration'), () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', THREE_NODES, THREE_NODES);
     expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(THREE_NODES));
@@ -150,7 +151,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     expect(membership?.changeBlocker).to.equal('change');
   });
 
-  it('a new leader appends the final configuration only after its own no-op is committed', () => {
+  it(ourChoice('a new leader appends the final configuration only after its own no-op is committed'), () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3', 'n4'], ['n2', 'n3', 'n4']);
     cluster.deliverRound();
@@ -201,7 +202,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE_NODES, 'n4']);
   });
 
-  it('a forced change does not wait until new voters have caught up', () => {
+  it(ourChoice('a forced change does not wait until new voters have caught up'), () => {
     const cluster = clusterWithLeader();
     cluster.isolate('n4');
     cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4'], true);
@@ -295,16 +296,19 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     expect(cluster.core('n2').state.term).to.equal(1);
   });
 
-  it('a server that learns of its removal starts no election, unless a leader contacts it again', () => {
-    const cluster = clusterWithLeader();
-    cluster.core('n3').membership?.markRemoved();
-    cluster.tick('n3', 100);
-    expect(cluster.core('n3').state.role).to.equal('follower');
-    expect(cluster.core('n3').membership?.isRemoved).to.equal(true);
-    cluster.tick('n1', cluster.timing.heartbeatTicks);
-    cluster.deliverAll();
-    expect(cluster.core('n3').membership?.isRemoved).to.equal(false);
-  });
+  it(
+    ourChoice('a server that learns of its removal starts no election, unless a leader contacts it again'),
+    () => {
+      const cluster = clusterWithLeader();
+      cluster.core('n3').membership?.markRemoved();
+      cluster.tick('n3', 100);
+      expect(cluster.core('n3').state.role).to.equal('follower');
+      expect(cluster.core('n3').membership?.isRemoved).to.equal(true);
+      cluster.tick('n1', cluster.timing.heartbeatTicks);
+      cluster.deliverAll();
+      expect(cluster.core('n3').membership?.isRemoved).to.equal(false);
+    },
+  );
 });
 
 describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
@@ -348,16 +352,19 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
 });
 
 describe('stage 8: removed nodes', () => {
-  it('a removed node receives the configuration that removes it, and learns that it is committed', () => {
-    const cluster = clusterWithLeader();
-    cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
-    cluster.deliverAll();
-    cluster.tick('n1', cluster.timing.heartbeatTicks);
-    cluster.deliverAll();
-    expect(cluster.core('n3').membership?.isRemoved).to.equal(true);
-  });
+  it(
+    ourChoice('a removed node receives the configuration that removes it, and learns that it is committed'),
+    () => {
+      const cluster = clusterWithLeader();
+      cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
+      cluster.deliverAll();
+      cluster.tick('n1', cluster.timing.heartbeatTicks);
+      cluster.deliverAll();
+      expect(cluster.core('n3').membership?.isRemoved).to.equal(true);
+    },
+  );
 
-  it('a leader stops contacting a removed node after a while', () => {
+  it(ourChoice('a leader stops contacting a removed node after a while'), () => {
     const cluster = clusterWithLeader();
     cluster.isolate('n3');
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);

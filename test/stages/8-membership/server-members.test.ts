@@ -26,7 +26,7 @@ describe('a membership request at the small server', () => {
   });
   afterEach(() => node.depose().settle()); // ends the requests that still wait
 
-  it('it succeeds when the new configuration is committed, not already with the joint one (§6)', async () => {
+  it('a membership request succeeds when the new configuration is committed, not already with the joint one (§6)', async () => {
     const pending = await node.start(members.change(REMOVE_N3));
     expect(pending, 'before any commit').to.deep.equal({});
     await node.replicateTo('n2');
@@ -43,12 +43,12 @@ describe('a membership request at the small server', () => {
     expect(pending).to.deep.equal({ reply: 'ok' });
   });
 
-  it('it is rejected while another change is in progress', async () => {
+  it('a membership request is rejected while another change is in progress', async () => {
     await node.start(members.change(REMOVE_N3));
     expect(await node.start(members.change(ADD_N4))).to.include({ reply: 'CHANGE_IN_PROGRESS' });
   });
 
-  it("it does not take another leader's change for its own", async () => {
+  it("a membership request does not take another leader's change for its own", async () => {
     const pending = await node.start(members.change(REMOVE_N3));
     const { term: prevTerm } = node.state;
     const term = prevTerm + 1;
@@ -58,7 +58,7 @@ describe('a membership request at the small server', () => {
     expect(pending).to.deep.equal({ reply: 'LEADER_LOST', definite: false });
   });
 
-  it('a follower refers it to the leader', async () => {
+  it('a follower refers a membership request to the leader', async () => {
     expect(await node.depose().start(members.change(REMOVE_N3))).to.include({ reply: 'NOT_LEADER' });
   });
 
@@ -82,12 +82,12 @@ describe('the configuration in a snapshot of the small server', () => {
   const voters = ['n1', 'n2'];
   const entries = [...writesUpTo(99), configurationEntry(100, 1, voters), configurationEntry(101, 1, ['n2'])];
 
-  it('it is the one at the last entry, not a later one or that of the command line (§7)', async () => {
+  it('a snapshot has the configuration at its last entry, not a later one or that of the command line (§7)', async () => {
     const node = await start().follow(entries, { commit: 100 });
     expect(node.restart().state.configurationAt(100)).to.deep.include({ voters });
   });
 
-  it('a follower that installs the snapshot adopts it', async () => {
+  it('a follower that installs a snapshot adopts its configuration', async () => {
     const { installSnapshot } = await start().follow(entries, { commit: 100 });
     const node = start();
     node.receive('n2', installSnapshot);

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
 import { long, slow } from '../../shared/long.ts';
 import {
   appendOf,
@@ -43,13 +44,16 @@ describe('the small server of stage 8', () => {
     expect(await n4.next('vote')).to.include({ granted: true });
   });
 
-  slow.it('a follower campaigns without a timeout when its leader refuses connections', async () => {
-    const { n1, n3 } = await startWithScriptedPeers(start);
-    n1.send(appendOf(1, 'x'));
-    await n1.next('appended');
-    await n1.close();
-    expect(await n3.next('request-vote')).to.include({ pre: true, term: 2 });
-  });
+  slow.it(
+    ourChoice('a follower campaigns without a timeout when its leader refuses connections'),
+    async () => {
+      const { n1, n3 } = await startWithScriptedPeers(start);
+      n1.send(appendOf(1, 'x'));
+      await n1.next('appended');
+      await n1.close();
+      expect(await n3.next('request-vote')).to.include({ pre: true, term: 2 });
+    },
+  );
 
   slow.it('a follower does not campaign when its leader has only closed a connection', async () => {
     const { cluster, n1 } = await startWithScriptedPeers(start);
