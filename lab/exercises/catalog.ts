@@ -1,8 +1,9 @@
+import { CHAPTER_EXERCISES } from './catalog/chapters.ts';
 import { ELECTION_EXERCISES } from './catalog/election.ts';
 import { MEMBER_EXERCISES } from './catalog/members.ts';
 import { REPLICATION_EXERCISES } from './catalog/replication.ts';
 import { STORE_EXERCISES } from './catalog/store.ts';
-import type { Exercise } from './exercise.ts';
+import { type Exercise, stageOf } from './exercise.ts';
 
 /** All exercises, in the order of the course. */
 export const EXERCISES: readonly Exercise[] = [
@@ -10,4 +11,5 @@ export const EXERCISES: readonly Exercise[] = [
   ...REPLICATION_EXERCISES,
   ...ELECTION_EXERCISES,
   ...MEMBER_EXERCISES,
-];
+  ...CHAPTER_EXERCISES,
+].toSorted((a, b) => stageOf(a) - stageOf(b));

@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { wrap } from '../../cli/program/layout.ts';
 import type { Mutant } from '../../sim/mutants/mutant.ts';
 import { MUTANTS } from '../../sim/mutants/mutants.ts';
 import { applyPatch } from '../../sim/mutants/variants.ts';
+import { type MethodTask, ruleComment, withoutMethods } from './chapter.ts';
 
 export const PROJECT_ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 
@@ -56,14 +56,22 @@ export interface BugExercise extends BaseExercise {
   readonly mutant: string;
 }
 
-export type Exercise = RuleExercise | BugExercise;
+/** An exercise in which the learner writes all of the paper's rules in a chapter. `tests` check single rules. */
+export interface ChapterExercise extends BaseExercise {
+  readonly kind: 'write the chapter';
+  readonly file: string;
+  /** In the order in which to write them. */
+  readonly tasks: readonly MethodTask[];
+  readonly safetyTests: readonly TestSelection[];
+  readonly serverTests: readonly TestSelection[];
+}
 
-/** Marks the place where a rule is missing. */
-export const RULE_MARKER = 'YOUR RULE';
-const MAX_LINE_CHARS = 110;
+export type Exercise = RuleExercise | BugExercise | ChapterExercise;
+
+export const stageOf = ({ name }: Exercise): number => Number.parseInt(name, 10);
 
 export function fileOf(exercise: Exercise): string {
-  return exercise.kind === 'write the rule' ? exercise.file : mutantOf(exercise).file.replace(/\.js$/, '.ts');
+  return exercise.kind === 'find the bug' ? mutantOf(exercise).file.replace(/\.js$/, '.ts') : exercise.file;
 }
 
 function mutantOf(exercise: BugExercise): Mutant {
@@ -79,6 +87,7 @@ export function sourceOf(exercise: Exercise): string {
 /** The source as the learner gets it: without the rule, or with the bug. */
 export function brokenSourceOf(exercise: Exercise): string {
   const source = sourceOf(exercise);
+  if (exercise.kind === 'write the chapter') return withoutMethods(source, exercise.tasks);
   return exercise.kind === 'write the rule' ? withoutRule(source, exercise) : withBug(source, exercise);
 }
 
@@ -88,11 +97,10 @@ function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): 
   const offset = source.indexOf(code) + code.search(/\S/);
   const line = source.lastIndexOf('\n', offset) + 1;
   const indent = /^ */.exec(source.slice(line))?.[0] ?? '';
-  const comment = wrap(`${RULE_MARKER}: ${rule}`, MAX_LINE_CHARS - indent.length - 3);
   const before = source.slice(0, line).replace(/(?<=\n)(?: *\/\/.*\n)+$/, '');
   // A rule without a replacement leaves an empty line.
   const after = broken.slice(line).replace(/^ *\n/, '');
-  return `${before}${comment.map(text => `${indent}// ${text}\n`).join('')}${after}`;
+  return `${before}${ruleComment(rule, indent)}${after}`;
 }
 
 /**
@@ -127,6 +135,7 @@ export function reactionTestsOf({ name }: Exercise): Extract<TestSelection, { fi
 }
 
 export function testsOf(exercise: Exercise): readonly TestSelection[] {
+  if (exercise.kind === 'write the chapter') return exercise.tests;
   const scenario = exercise.kind === 'find the bug' ? mutantOf(exercise).caughtBy : undefined;
   return mergeSelections([
     reactionTestsOf(exercise),

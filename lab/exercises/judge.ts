@@ -30,6 +30,7 @@ const COMPILED_DIRECTORIES = [
   'bin',
   'tools/shared',
   'test/shared',
+  'test/stages',
 ];
 /** Holds this process's temporary copies of the build. `npm run learn` removes the directory on exit. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
@@ -66,7 +67,7 @@ export async function withAttempt<T>(
   copyCount += 1;
   const root = join(BUILD_COPIES_DIR, String(copyCount));
   const tests = testsOf(exercise).flatMap(selection =>
-    'file' in selection ? [`test/${dirname(selection.file)}`] : [],
+    'file' in selection && !selection.file.startsWith('stages/') ? [`test/${dirname(selection.file)}`] : [],
   );
   try {
     const tree = makeVariant(root, [...new Set([...COMPILED_DIRECTORIES, ...tests])], []);
@@ -113,8 +114,12 @@ export async function compileAttempt(
 export async function judge(exercise: Exercise, attempt: Attempt, signal?: AbortSignal): Promise<Verdict> {
   try {
     const typeErrors = checkTypes(attempt);
+    // A chapter's progress is the number of rules that hold, so all of its tests have to run.
+    const isChapter = exercise.kind === 'write the chapter';
+    const job = { tests: testsOf(exercise), path: attempt.path, countsOnlyRules: isChapter };
+    const limits = { graceMs: isChapter ? 'unlimited' : GRACE_AFTER_FAILURE_MS } as const;
     const verdict = await withAttempt(exercise, attempt, tree =>
-      runInWorker({ tree, tests: testsOf(exercise), path: attempt.path }, signal),
+      runInWorker({ ...job, tree }, signal, limits),
     );
     return { ...verdict, error: verdict.error ?? (await typeErrors) };
   } catch (error) {
@@ -137,10 +142,25 @@ function checkTypes({ tsconfigDir, path }: Attempt): Promise<string | undefined>
   });
 }
 
+interface TimeLimits {
+  readonly testTimeoutMs?: number;
+  /** How long the tests go on after the first failure. */
+  readonly graceMs?: number | 'unlimited';
+}
+
 /** Runs the tests in a worker thread, which can be terminated if the learner's code hangs. */
-export function runInWorker(job: WorkerJob, signal?: AbortSignal): Promise<Verdict> {
+export function runInWorker(
+  job: WorkerJob,
+  signal?: AbortSignal,
+  { testTimeoutMs = TEST_TIMEOUT_MS, graceMs = GRACE_AFTER_FAILURE_MS }: TimeLimits = {},
+): Promise<Verdict> {
   return new Promise(resolve => {
-    const worker = new Worker(WORKER_URL, { workerData: job, env: { ...process.env, SCHEDULES } });
+    // test/shared/search.ts reads SAVE_HISTORIES. A saved history would be replayed without the learner's code.
+    const env = { ...process.env, SCHEDULES, SAVE_HISTORIES: '0', RAFTLINE_TEST: '' };
+    const worker = new Worker(WORKER_URL, { workerData: job, env });
+    const servers = new Set<number>();
+    const killServers = () => servers.forEach(killProcess);
+    process.on('exit', killServers);
     const failures: TestResult[] = [];
     let tests = 0;
     let currentTest = 'the first test';
@@ -152,17 +172,27 @@ export function runInWorker(job: WorkerJob, signal?: AbortSignal): Promise<Verdi
       clearTimeout(testTimer);
       clearTimeout(graceTimer);
       signal?.removeEventListener('abort', stop);
-      worker.terminate().then(() => resolve({ tests, failures, error: errorMessage }));
+      worker.terminate().then(() => {
+        killServers();
+        process.off('exit', killServers);
+        resolve({ tests, failures, error: errorMessage });
+      });
     };
     const stop = () => finish('stopped');
     const testTimer = setTimeout(() => {
-      const limit = `${TEST_TIMEOUT_MS / 1_000} s`;
+      const limit = `${testTimeoutMs / 1_000} s`;
       finish(
         `This test did not finish within ${limit}: ${currentTest}. Does your code loop or wait forever?`,
       );
-    }, TEST_TIMEOUT_MS);
+    }, testTimeoutMs);
     signal?.addEventListener('abort', stop);
+    if (signal?.aborted) stop();
     worker.on('message', (report: WorkerReport) => {
+      if (report !== 'done' && 'pid' in report) {
+        if (report.isRunning) servers.add(report.pid);
+        else servers.delete(report.pid);
+        return;
+      }
       if (isFinished) return;
       testTimer.refresh();
       if (report === 'done') finish(undefined);
@@ -170,11 +200,20 @@ export function runInWorker(job: WorkerJob, signal?: AbortSignal): Promise<Verdi
       else {
         tests += 1;
         if (report.message === undefined) return;
-        graceTimer ??= setTimeout(() => finish(undefined), GRACE_AFTER_FAILURE_MS);
+        if (graceMs !== 'unlimited') graceTimer ??= setTimeout(() => finish(undefined), graceMs);
         failures.push(report);
       }
     });
     worker.on('error', (error: Error) => finish(`The tests cannot run with your file: ${error.message}`));
     worker.on('exit', () => finish('Your code exited the process.'));
   });
+}
+
+/** A worker that is terminated does not stop the servers that its tests have started. */
+function killProcess(pid: number): void {
+  try {
+    process.kill(pid, 'SIGKILL');
+  } catch {
+    // It has just exited.
+  }
 }

@@ -4,14 +4,17 @@ import { createInterface } from 'node:readline';
 import { alignColumns, wrap } from '../../cli/program/layout.ts';
 import { colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/checks/violation.ts';
+import { stageNumberOf } from '../../stages/stages.ts';
 import { EXERCISES } from './catalog.ts';
-import { type Exercise, fileOf, scenarioOf } from './exercise.ts';
+import { judgeChapter } from './chapter-judge.ts';
+import { type Exercise, fileOf, scenarioOf, stageOf } from './exercise.ts';
 import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';
 import { type ReplayServer, serveReplay } from './replay.ts';
 import { describeFailures, MAX_LINE_CHARS } from './report.ts';
 import { Workspace } from './workspace.ts';
 
 const USAGE = `usage: npm run learn                   lists the exercises and your progress
+       npm run learn 6                 lists those of a stage; its name works in place of its number
        npm run learn 6/up-to-date      sets one up, and tests your file each time you save it
        npm run learn 6/up-to-date -- FLAG
 
@@ -32,22 +35,22 @@ const printParagraph = (text: string, indent = '') => {
   for (const line of wrap(text, MAX_LINE_CHARS - indent.length)) print(`${indent}${line}`);
 };
 
-function listExercises(): void {
+function listExercises(exercises: readonly Exercise[]): void {
   print(colourise('heading', 'Implement the rules of a production Raft, and find the bugs planted in it.'));
   print('Work through the exercises in order. Each stage is explained in its README in stages/.');
   print(
     'The paper is at https://raft.github.io/raft.pdf, and the thesis at https://github.com/ongardie/dissertation.',
   );
   const isDone = (exercise: Exercise) => workspace.isDone(exercise);
-  const lines = alignColumns(EXERCISES.map(({ name, kind, title }) => [name, kind, title]));
-  for (const [index, exercise] of EXERCISES.entries()) {
-    if (exercise.name[0] !== EXERCISES[index - 1]?.name[0]) print();
+  const lines = alignColumns(exercises.map(({ name, kind, title }) => [name, kind, title]));
+  for (const [index, exercise] of exercises.entries()) {
+    if (exercise.name[0] !== exercises[index - 1]?.name[0]) print();
     print(`${isDone(exercise) ? colourise('good', 'done') : '    '}  ${lines[index]}`);
   }
-  const next = EXERCISES.find(exercise => !isDone(exercise));
-  const count = EXERCISES.filter(isDone).length;
+  const next = exercises.find(exercise => !isDone(exercise));
+  const count = exercises.filter(isDone).length;
   print();
-  print(`${count} of ${EXERCISES.length} are done.${next ? ` Next: npm run learn ${next.name}` : ''}`);
+  print(`${count} of ${exercises.length} are done.${next ? ` Next: npm run learn ${next.name}` : ''}`);
 }
 
 function printIntroduction(exercise: Exercise): void {
@@ -58,8 +61,16 @@ function printIntroduction(exercise: Exercise): void {
   print();
   const line = workspace.lineOf(exercise);
   const path = `${workspace.pathOf(exercise)}${line === undefined ? '' : `:${line}`}`;
-  print(`${kind === 'write the rule' ? 'Write the rule in' : 'Find the bug in'}  ${path}`);
-  print(`In the paper${kind === 'write the rule' ? '     ' : '   '}  ${paper}`);
+  const rows = [
+    [`${kind.replace(/^./, letter => letter.toUpperCase())} in`, path],
+    ['In the paper', paper],
+  ];
+  if (kind === 'write the chapter')
+    rows.push([
+      'It works with',
+      'state.ts, messages.ts, log.ts, progress.ts and configuration.ts in src/raft',
+    ]);
+  for (const row of alignColumns(rows)) print(row);
   if (workspace.isOutdated(exercise)) {
     print();
     printParagraph(
@@ -68,14 +79,11 @@ function printIntroduction(exercise: Exercise): void {
   }
 }
 
-function printVerdict(exercise: Exercise, verdict: Verdict): void {
+function printVerdict(verdict: Verdict): void {
   const { tests, failures, error } = verdict;
   print();
   if (isPassed(verdict)) {
     print(colourise('good', tests === 1 ? 'Done: the test passes.' : `Done: all ${tests} tests pass.`));
-    print();
-    print(`What the production code does (${fileOf(exercise)}):`);
-    printParagraph(exercise.production, '  ');
     return;
   }
   if (error !== undefined) {
@@ -116,16 +124,30 @@ async function startReplay(exercise: Exercise): Promise<ReplayServer | undefined
   return replay;
 }
 
-async function judgeOnce(exercise: Exercise): Promise<boolean> {
+/** Tests the learner's file, prints the result, and resolves with whether the exercise is solved. */
+async function judgeOnce(
+  exercise: Exercise,
+  signal?: AbortSignal,
+): Promise<'solved' | 'wrong' | 'not tested'> {
   print('\nTesting your file …');
-  const verdict = await judge(exercise, workspace.readAttempt(exercise));
-  printVerdict(exercise, verdict);
-  if (isPassed(verdict)) completeExercise(exercise);
-  return isPassed(verdict);
+  const attempt = workspace.readAttempt(exercise);
+  if (exercise.kind === 'write the chapter') {
+    if (!(await judgeChapter(exercise, attempt, print, signal))) return 'wrong';
+    print(colourise('good', '\nDone: no rule of Raft was found broken.'));
+  } else {
+    const verdict = await judge(exercise, attempt, signal);
+    if (signal?.aborted) return 'not tested';
+    printVerdict(verdict);
+    if (!isPassed(verdict)) return verdict.error === undefined ? 'wrong' : 'not tested';
+  }
+  completeExercise(exercise);
+  return 'solved';
 }
 
-/** Prints the next unsolved exercise, wrapping around to any that were skipped. */
+/** Explains our solution, and prints the next unsolved exercise, wrapping around to any that were skipped. */
 function completeExercise(exercise: Exercise): void {
+  print(`\nWhat the production code does (${fileOf(exercise)}):`);
+  printParagraph(exercise.production, '  ');
   workspace.markDone(exercise);
   const index = EXERCISES.indexOf(exercise);
   const next = [...EXERCISES.slice(index), ...EXERCISES].find(other => !workspace.isDone(other));
@@ -143,25 +165,15 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
       current.abort();
       const controller = new AbortController();
       current = controller;
-      let verdict: Verdict;
-      print('\nTesting your file …');
-      try {
-        verdict = await judge(exercise, workspace.readAttempt(exercise), controller.signal);
-      } catch (error) {
+      const outcome = await judgeOnce(exercise, controller.signal).catch(error => {
         // An editor may be replacing the file right now. The next save triggers another run.
         if (workspace.has(exercise)) print(`\nYour file could not be tested: ${messageOf(error)}`);
-        return;
-      }
-      if (controller.signal.aborted) return;
-      printVerdict(exercise, verdict);
-      if (isPassed(verdict)) {
-        completeExercise(exercise);
-        resolve();
-        return;
-      }
-      print('\nSave the file to rerun the tests. Type "hint" or "replay" for help, or "quit" to exit.');
-      if (exercise.kind === 'find the bug' && verdict.error === undefined)
-        replayServer ??= startReplay(exercise);
+      });
+      if (outcome === undefined || controller.signal.aborted) return;
+      if (outcome === 'solved') return resolve();
+      const help = scenarioOf(exercise) === undefined ? '"hint"' : '"hint" or "replay"';
+      print(`\nSave the file to rerun the tests. Type ${help} for help, or "quit" to exit.`);
+      if (exercise.kind === 'find the bug' && outcome === 'wrong') replayServer ??= startReplay(exercise);
     };
     watchFile(file, { interval: POLL_INTERVAL_MS }, (now, before) => {
       if (now.mtimeMs !== before.mtimeMs) judgeNow();
@@ -195,10 +207,17 @@ async function main(args: readonly string[]): Promise<number> {
   }
   const [name] = names;
   if (name === undefined) {
-    listExercises();
+    listExercises(EXERCISES);
     return 0;
   }
-  const exercise = EXERCISES.find(other => other.name === name || other.formerName === name);
+  const stage = stageNumberOf(name);
+  // With a flag such as --once, status 0 would say that the stage is solved.
+  if (stage !== undefined && flags.length === 0) {
+    listExercises(EXERCISES.filter(other => stageOf(other) === stage));
+    return 0;
+  }
+  const fullName = name.replace(/^[^/]+/, word => String(stageNumberOf(word) ?? word));
+  const exercise = EXERCISES.find(other => other.name === fullName || other.formerName === fullName);
   if (exercise === undefined) {
     console.error(`raftline: unknown exercise ${name}; npm run learn lists them`);
     return 2;
@@ -209,7 +228,7 @@ async function main(args: readonly string[]): Promise<number> {
     return 0;
   }
   printIntroduction(exercise);
-  if (flags.includes('--once')) return (await judgeOnce(exercise)) ? 0 : 1;
+  if (flags.includes('--once')) return (await judgeOnce(exercise)) === 'solved' ? 0 : 1;
   if (flags.includes('--replay') || flags.includes('--film')) {
     const replay = await startReplay(exercise);
     if (replay === undefined) return 0;

@@ -31,7 +31,11 @@ export function describeFailures(failures: readonly TestResult[]): readonly stri
 }
 
 function describeReaction(failure: TestResult, reaction: ReactionReport): readonly string[] {
-  const texts = { ...reaction, actual: withLocation(reaction.actual, failure) };
+  const texts = {
+    ...reaction,
+    state: reaction.state.replaceAll('\n', '; '),
+    actual: withLocation(reaction.actual, failure),
+  };
   return [
     ...paragraph(failure.title, '  '),
     ...REACTION_LABELS.flatMap(label => paragraph(texts[label], `    ${`${label}:`.padEnd(LABEL_CHARS)}`)),
@@ -39,13 +43,14 @@ function describeReaction(failure: TestResult, reaction: ReactionReport): readon
 }
 
 function describeAssertion(failure: TestResult): readonly string[] {
-  const { title, file, message = '' } = failure;
+  const { title, file, message = '', history = [] } = failure;
   const rule = ruleOf(failure);
   const source = rule === undefined ? file : title;
   return [
     ...paragraph(rule ?? title, '  '),
     // Later lines are object dumps that an assertion has appended.
     ...paragraph(withLocation(message.split('\n', 2).join(' '), failure), '    '),
+    ...history.map(line => `    ${line}`),
     ...(source === undefined ? [] : paragraph(source, '    test: ')),
   ];
 }
@@ -55,7 +60,7 @@ function withLocation(text: string, { location }: TestResult): string {
 }
 
 /** Wraps a text after a prefix, with a hanging indent. */
-function paragraph(text: string, prefix: string): readonly string[] {
+export function paragraph(text: string, prefix: string): readonly string[] {
   return wrap(text, MAX_LINE_CHARS - prefix.length).map(
     (line, index) => `${index === 0 ? prefix : ' '.repeat(prefix.length)}${line}`,
   );

@@ -1,8 +1,11 @@
+import type { ChildProcess } from 'node:child_process';
+import { subscribe } from 'node:diagnostics_channel';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parentPort, workerData } from 'node:worker_threads';
 import Mocha from 'mocha';
 import type { Violation } from '../../sim/checks/violation.ts';
+import { countsAsRule } from './choices.ts';
 import type { TestSelection } from './exercise.ts';
 
 /** The compiled program with the learner's file in it, and the tests to run there. */
@@ -11,6 +14,8 @@ export interface WorkerJob {
   readonly tests: readonly TestSelection[];
   /** The path of the learner's file, as it appears in stack traces. */
   readonly path: string;
+  /** Omits the results that only compare the learner's code with ours. */
+  readonly countsOnlyRules?: boolean;
 }
 
 /** A case in which the code reacted wrongly, in words. */
@@ -33,10 +38,16 @@ export interface TestResult {
   readonly location: string | undefined;
   /** Set by the failure of a reaction test. */
   readonly reaction?: ReactionReport | undefined;
+  /** The steps that lead to a violation, if the search has found it. */
+  readonly history?: readonly string[] | undefined;
 }
 
-/** The worker's messages: a test has started, a test has finished, or all have. */
-export type WorkerReport = { readonly starting: string } | TestResult | 'done';
+/** The worker's messages: a test has started, a test has finished, or all have; a process has started or exited. */
+export type WorkerReport =
+  | { readonly starting: string }
+  | TestResult
+  | 'done'
+  | { readonly pid: number; readonly isRunning: boolean };
 
 type SimulatorScenarios = typeof import('../../sim/scenarios/scenarios.ts');
 
@@ -64,16 +75,19 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   await mocha.loadFilesAsync();
   if (selectTests(mocha.suite, selection) === 0)
     throw new Error(`no matching test in test/${selection.file}.test.ts`);
-  const reportResult = (test: Mocha.Runnable, error?: Error & Pick<TestResult, 'reaction'>) => {
+  const reportResult = (test: Mocha.Runnable, error?: Error & Pick<TestResult, 'reaction' | 'history'>) => {
     const { title } = test;
+    const property = (causeOf(error) as Partial<Violation> | undefined)?.property;
+    if ((workerData as WorkerJob).countsOnlyRules && !countsAsRule(test.fullTitle(), property)) return;
     const file = `test/${selection.file}.test.ts`;
     report({
       title,
       file,
       message: error && messageOf(error),
-      property: (causeOf(error) as Partial<Violation> | undefined)?.property,
+      property,
       location: locationOf(error),
       reaction: error?.reaction,
+      history: error?.history,
     });
   };
   await new Promise<void>(resolve => {
@@ -117,6 +131,11 @@ function locationOf(error: Error | undefined): string | undefined {
   return line && `${path}:${Number.parseInt(line, 10)}`;
 }
 
+subscribe('child_process', message => {
+  const { process: child } = message as { process: ChildProcess };
+  child.on('spawn', () => report({ pid: child.pid as number, isRunning: true }));
+  child.on('exit', () => report({ pid: child.pid as number, isRunning: false }));
+});
 process.setSourceMapsEnabled(true);
 const { tree, tests } = workerData as WorkerJob;
 for (const selection of tests) {

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { RULE_MARKER } from './chapter.ts';
 import {
   brokenSourceOf,
   directoryOf,
   type Exercise,
   fileOf,
   PROJECT_ROOT,
-  RULE_MARKER,
   rebaseImports,
   sourceOf,
 } from './exercise.ts';

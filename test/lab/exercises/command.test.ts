@@ -110,6 +110,13 @@ long.describe('npm run learn', function () {
     expect(await run.exit, run.output).to.equal(0);
   });
 
+  it('the name of a stage works in place of its number', async () => {
+    const [list, chapter] = [learn('election'), learn('election/chapter', '--once')];
+    expect({ list: await list.exit, chapter: await chapter.exit }).to.deep.equal({ list: 0, chapter: 1 });
+    expect(list.output).to.include('6/one-vote').and.not.include('4/conflict');
+    expect(chapter.output).to.include('Next, write #restartTimer');
+  });
+
   it('hints are revealed one at a time', async () => {
     const [first = '', second = ''] = EXERCISES.find(({ name }) => name === '2/majority')?.hints ?? [];
     const excerpt = (text: string) => text.slice(0, 30);

@@ -5,13 +5,13 @@ import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
+import { RULE_MARKER } from '../../../lab/exercises/chapter.ts';
 import {
   brokenSourceOf,
   directoryOf,
   type Exercise,
   fileOf,
   PROJECT_ROOT,
-  RULE_MARKER,
   rebaseImports,
   scenarioOf,
   sourceOf,
@@ -98,7 +98,7 @@ describe('the exercises', () => {
       const lines = brokenSourceOf(exercise).split('\n');
       expect(lines.filter(line => / ;?$/.test(line))).to.deep.equal([]);
       const rule = lines.findIndex(line => line.includes(RULE_MARKER));
-      expect(rule !== -1, exercise.name).to.equal(exercise.kind === 'write the rule');
+      expect(rule !== -1, exercise.name).to.equal(exercise.kind !== 'find the bug');
       if (rule !== -1)
         expect(lines[rule - 1], 'no other comment gives the rule away').to.not.match(/^ *\/\/ /);
     }
@@ -231,7 +231,7 @@ describe('the exercises', () => {
   long.describe('each exercise', () => {
     // An exercise with an alternative solution is checked with that solution instead.
     const others = new Set(OTHER_SOLUTIONS.map(([name]) => name));
-    const rest = EXERCISES.filter(({ name }) => !others.has(name));
+    const rest = EXERCISES.filter(({ name, kind }) => !others.has(name) && kind !== 'write the chapter');
     for (const file of new Set(rest.map(fileOf))) {
       it(`the production code of ${file} passes its exercises`, async () => {
         const exercises = rest.filter(exercise => fileOf(exercise) === file);

@@ -11,6 +11,8 @@ import { failedReactions } from './in-process-judge.ts';
 import { WRONG_SOLUTIONS, type WrongSolution } from './wrong-solutions.ts';
 
 const MIN_WRONG_SOLUTIONS = 3;
+/** chapters.test.ts tests the others. */
+const SMALL_EXERCISES = EXERCISES.filter(({ kind }) => kind !== 'write the chapter');
 
 function sourceWith(exercise: Exercise, solution: WrongSolution): string {
   const file = fileOf(exercise);
@@ -37,8 +39,8 @@ describe('wrong solutions of the exercises', () => {
   });
 
   it('every exercise has several wrong solutions, which fit its source', () => {
-    expect(Object.keys(WRONG_SOLUTIONS)).to.deep.equal(EXERCISES.map(({ name }) => name));
-    for (const exercise of EXERCISES) {
+    expect(Object.keys(WRONG_SOLUTIONS)).to.deep.equal(SMALL_EXERCISES.map(({ name }) => name));
+    for (const exercise of SMALL_EXERCISES) {
       const solutions = Object.values(WRONG_SOLUTIONS[exercise.name] ?? {});
       const sources = new Set(solutions.map(solution => sourceWith(exercise, solution)));
       expect(sources.size, exercise.name).to.be.at.least(MIN_WRONG_SOLUTIONS);
@@ -46,7 +48,7 @@ describe('wrong solutions of the exercises', () => {
   });
 
   long.describe('a rejection shows the state, the message and the expected reaction', () => {
-    for (const exercise of EXERCISES) {
+    for (const exercise of SMALL_EXERCISES) {
       it(`${exercise.name}: the production code is not rejected`, async () => {
         expect(await failedReactions(exercise, sourceOf(exercise))).to.deep.equal([]);
       });

@@ -1,0 +1,79 @@
+import { rmSync } from 'node:fs';
+import { expect } from 'chai';
+import { stop as stopEsbuild } from 'esbuild';
+import { CHAPTER_EXERCISES } from '../../../lab/exercises/catalog/chapters.ts';
+import { openTasks, withoutMethods } from '../../../lab/exercises/chapter.ts';
+import { judgeChapter } from '../../../lab/exercises/chapter-judge.ts';
+import { brokenSourceOf, type ChapterExercise, directoryOf } from '../../../lab/exercises/exercise.ts';
+import { BUILD_COPIES_DIR, judge } from '../../../lab/exercises/judge.ts';
+import { full, long } from '../../shared/long.ts';
+import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
+
+const REPLICATION = CHAPTER_EXERCISES[0] as ChapterExercise;
+
+function attemptWith(exercise: ChapterExercise, bodies = PLAIN_SOLUTIONS[exercise.name] ?? {}) {
+  return { text: chapterWith(exercise, bodies), directory: directoryOf(exercise), path: exercise.file };
+}
+
+async function grade(exercise: ChapterExercise, attempt = attemptWith(exercise)) {
+  const lines: string[] = [];
+  const isSolved = await judgeChapter(exercise, attempt, line => lines.push(line));
+  return { isSolved, output: lines.join('\n') };
+}
+
+describe('a whole chapter as an exercise', function () {
+  this.timeout(600_000);
+  after(async () => {
+    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
+    await stopEsbuild();
+  });
+
+  it('a method keeps its comment, its signature and its given statements, and nothing else', () => {
+    const given = '    // An extension.\n    if (pre) {\n      skip();\n    } else wait();\n';
+    const source = `  /** Votes. */\n  #vote(): void {\n    // The answer.\n    grant();\n${given}  }\n`;
+    expect(withoutMethods(source, [{ method: '#vote', rule: 'vote.', before: ['skip'] }])).to.include(
+      `  /** Votes. */\n  #vote(): void {\n${given}    // YOUR RULE: vote.\n    notWritten('#vote');\n  }\n`,
+    );
+    expect(() => withoutMethods(source, [{ method: '#renamed', rule: '' }])).to.throw('no method #renamed');
+  });
+
+  for (const exercise of CHAPTER_EXERCISES) {
+    it(`${exercise.name} starts with every task open`, () => {
+      expect(openTasks(brokenSourceOf(exercise), exercise.tasks)).to.have.length(exercise.tasks.length);
+    });
+
+    long.it(`the rules of ${exercise.name} accept a solution without our optimisations`, async () => {
+      const verdict = await judge(exercise, attemptWith(exercise));
+      expect(verdict).to.deep.include({ error: undefined, failures: [] });
+      expect(verdict.tests).to.be.above(20);
+    });
+
+    full.it(`the safety checks and the servers of ${exercise.name} accept that solution too`, async () => {
+      const { isSolved, output } = await grade(exercise);
+      expect(isSolved, output).to.equal(true);
+    });
+  }
+
+  long.it('an unfinished chapter gets its count of rules, its mistakes and the next method', async () => {
+    const body = PLAIN_SOLUTIONS[REPLICATION.name]?.['#onAppendEntries'] ?? '';
+    const bodies = { '#onAppendEntries': body.replace('sendWhenDurable', 'send') };
+    const { isSolved, output } = await grade(REPLICATION, attemptWith(REPLICATION, bodies));
+    expect(isSolved).to.equal(false);
+    expect(output)
+      .to.match(/\d+ of \d+ rules hold, with 1 of 7 methods written/)
+      .and.include('acknowledges entry 2 before the fsync')
+      .and.match(/Next, write advanceCommitIndex at \S+replication\.ts:\d+/)
+      .and.not.match(/not written|Checking safety/);
+  });
+
+  long.it('a violation of safety fails a chapter, even in the test of an exact trace', async () => {
+    const exercise = { ...REPLICATION, tests: [{ file: 'stages/4-log-replication/reactions-of-leaders' }] };
+    const attempt = attemptWith(exercise);
+    const text = attempt.text.replaceAll('sendWhenDurable', 'send');
+    const { isSolved, output } = await grade(exercise, { ...attempt, text });
+    expect(isSolved).to.equal(false);
+    expect(output)
+      .to.match(/\[exact\s+trace\].*Violation: durable answers/s)
+      .and.not.include('real servers');
+  });
+});
