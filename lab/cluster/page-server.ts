@@ -22,6 +22,8 @@ const CONTENT_TYPES: Readonly<Record<string, string>> = {
 /** The limit on the events buffered for one page. */
 const MAX_BUFFERED_BYTES = 8_388_608;
 const MAX_COMMAND_BYTES = 1_048_576;
+/** The best quality takes seconds for a source map, and the page needs one to show its first rule. */
+const SOURCE_MAP_BROTLI_QUALITY = 4;
 
 /** The lab's event stream and command interface, as the server exposes them to a page. */
 export interface LiveFeed {
@@ -34,6 +36,10 @@ export interface LiveFeed {
 interface PageServerOptions {
   readonly root?: string;
   readonly port?: number;
+  /** The path of simulator.js, if it is not in `root`. */
+  readonly simulator?: string;
+  /** Runs before index.html is read, and may rebuild the page. */
+  readonly beforeVisit?: () => Promise<unknown>;
   /** The lab. Without it, the page can only show clusters that it simulates itself. */
   readonly live?: LiveFeed;
   /** The token that the lab's endpoints require. */
@@ -47,7 +53,7 @@ interface PageServerOptions {
 export class PageServer {
   readonly #options: PageServerOptions;
   readonly #server: Server;
-  readonly #compressedCache = new Map<string, Promise<Buffer>>();
+  readonly #compressedCache = new Map<string, { content: Buffer; compressed: Promise<Buffer> }>();
 
   constructor(options: PageServerOptions = {}) {
     this.#options = options;
@@ -99,9 +105,11 @@ export class PageServer {
     const name = path === '/' ? 'index.html' : normalize(decodeURIComponent(path)).slice(1);
     const type = CONTENT_TYPES[extname(name)];
     if (type === undefined) return sendError(response, 404, 'not found');
+    const { root = PAGE_ROOT, simulator, beforeVisit } = this.#options;
+    if (name === 'index.html') await beforeVisit?.();
     let content: Buffer;
     try {
-      content = await readFile(join(this.#options.root ?? PAGE_ROOT, name));
+      content = await readFile(name === 'simulator.js' && simulator ? simulator : join(root, name));
     } catch {
       return sendError(response, 404, 'not found');
     }
@@ -120,15 +128,16 @@ export class PageServer {
   }
 
   #compress(name: string, content: Buffer, encoding: 'br' | 'gzip'): Promise<Buffer> {
-    let compressed = this.#compressedCache.get(name);
-    if (compressed === undefined) {
-      const params = { [constants.BROTLI_PARAM_QUALITY]: constants.BROTLI_MAX_QUALITY };
-      compressed =
-        encoding === 'br'
-          ? promisify(brotliCompress)(content, { params })
-          : promisify(gzip)(content, { level: 9 });
-      this.#compressedCache.set(name, compressed);
-    }
+    const cached = this.#compressedCache.get(name);
+    // A rebuild changes files, and keeps their names.
+    if (cached?.content.equals(content)) return cached.compressed;
+    const quality = name.endsWith('.map') ? SOURCE_MAP_BROTLI_QUALITY : constants.BROTLI_MAX_QUALITY;
+    const params = { [constants.BROTLI_PARAM_QUALITY]: quality };
+    const compressed =
+      encoding === 'br'
+        ? promisify(brotliCompress)(content, { params })
+        : promisify(gzip)(content, { level: 9 });
+    this.#compressedCache.set(name, { content, compressed });
     return compressed;
   }
 

@@ -27,6 +27,7 @@ import { poll } from './poll.ts';
 import { openPrompt } from './prompt.ts';
 import type { ServersConstructor } from './servers.ts';
 import { type ExternalCommands, KV_COMMANDS, Session } from './session.ts';
+import { serveSiteIfFree } from './site-server.ts';
 
 const LEADER_TIMEOUT_MS = 5_000;
 const FIRST_REPORT_TIMEOUT_MS = 5_000;
@@ -102,6 +103,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     // The console starts at the prefixes that `whoami` reports.
     const hasConsole = kind.isProduction && stage.number >= OPS.whoami.stage;
     const labConsole = hasConsole ? new LabConsole(cluster) : undefined;
+    const site = await serveSiteIfFree();
     try {
       const onCommand = (line: string, reply: string) => {
         addressFile.update();
@@ -140,6 +142,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
       addressFile.remove();
       prompt.close();
       await page.close();
+      await site?.close();
       await labConsole?.close();
       await cluster.stop();
     }

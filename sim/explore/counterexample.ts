@@ -129,6 +129,6 @@ export function saveCounterexample(stage: number, { error, lines, script }: Coun
     ...lines,
     `Violated: ${messageOf(error)}`,
     `Saved as ${file}, which npm test ${stage}/scenarios replays.`,
-    `See it: npm run site -- --serve, then http://127.0.0.1:7080/#${name}`,
+    `See it while a lab or npm run site -- --serve runs: http://127.0.0.1:7080/#${name}`,
   ];
 }

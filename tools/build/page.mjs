@@ -1,9 +1,9 @@
 // Bundles the web page (lab/web/page), and adds its HTML, the stage READMEs and the scenarios.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, posix, relative, sep } from 'node:path';
+import { basename, dirname, join, posix, relative, sep } from 'node:path';
 
 const PAGE = 'lab/web/page';
-/** The address of `npm run site -- --serve`, by which the lessons link to the page. */
+/** The address by which the lessons link to the page. */
 const SITE_ADDRESS = 'http://127.0.0.1:7080/';
 /** The modules of Node.js that node-globals.ts replaces. Importing any other one fails the build. */
 const REPLACED_MODULES = ['node:fs', 'node:module', 'node:util'];
@@ -42,6 +42,9 @@ const scenarios = root =>
  */
 export async function buildPage(root, page = join(root, 'dist', 'page'), replaced = {}) {
   const output = relative(root, page).replaceAll(sep, '/');
+  // The old page may be in use, so it stays until the new one has compiled.
+  const { metafile, outputFiles } = await bundlePage(root, output, replaced);
+  const { inputs, outputs } = metafile;
   rmSync(page, { recursive: true, force: true });
   /** @param {string} path @param {string | Buffer} text */
   const write = (path, text) => {
@@ -49,7 +52,7 @@ export async function buildPage(root, page = join(root, 'dist', 'page'), replace
     writeFileSync(join(page, path), text);
   };
   write('lab/web/page/page.css', readFileSync(join(root, 'lab', 'web', 'page', 'page.css')));
-  const { inputs, outputs } = await bundlePage(root, output, replaced);
+  for (const { path, text } of outputFiles) write(`${PAGE}/${basename(path)}`, text);
   // The page shows the line of a chapter that made a decision.
   for (const file of Object.keys(inputs).filter(file => file.startsWith('stages/')))
     write(`${file}.txt`, replaced[file] ?? readFileSync(join(root, file)));
@@ -101,7 +104,7 @@ function headOf(modules) {
 }
 
 /**
- * Links the page, with a chunk for each view that is loaded on demand. Returns esbuild's list of inputs and outputs.
+ * Links the page, with a chunk for each view that is loaded on demand. Writes nothing.
  * @param {string} root
  * @param {string} output
  * @param {Sources} replaced
@@ -127,7 +130,7 @@ async function bundlePage(root, output, replaced) {
         return contents === undefined ? undefined : { contents, loader: 'ts' };
       }),
   };
-  const { metafile } = await build({
+  return build({
     absWorkingDir: root,
     entryPoints: [`${PAGE}/page.ts`],
     outdir: `${output}/${PAGE}`,
@@ -138,12 +141,12 @@ async function bundlePage(root, output, replaced) {
     minify: true,
     sourcemap: true,
     metafile: true,
+    write: false,
     alias: Object.fromEntries(REPLACED_MODULES.map(name => [name, `./${PAGE}/node-globals.ts`])),
     inject: [`./${PAGE}/node-globals.ts`],
     plugins: [inlineVersion, replaceSources],
     logLevel: 'warning',
   });
-  return metafile;
 }
 
 /**

@@ -82,9 +82,6 @@ async function check() {
   );
 }
 
-/** The port of `site --serve`. The simulator prints links to it. */
-const SITE_PORT = 7080;
-
 /** @param {string[]} flags */
 async function site(flags) {
   await build(['modules']);
@@ -92,12 +89,12 @@ async function site(flags) {
   const directory = await buildSite(root);
   log(`the page is in ${relative(process.cwd(), directory) || '.'}; any web server can serve it`);
   if (!flags.includes('--serve')) return;
-  /** @type {typeof import('../../lab/cluster/page-server.ts')} */
-  const { PageServer } = await load('lab/cluster/page-server.js');
+  await build(['page']);
+  /** @type {typeof import('../../lab/cluster/site-server.ts')} */
+  const { serveSite, SITE_PORT } = await load('lab/cluster/site-server.js');
   const port = flags.includes('--port') ? Number(flags[flags.indexOf('--port') + 1]) : SITE_PORT;
-  const server = new PageServer({ root: directory, port });
   try {
-    log(`it is at ${await server.open()} until Ctrl-C`);
+    log(`it is at ${await serveSite(port)} until Ctrl-C`);
   } catch (error) {
     fail(`port ${port} cannot be used (${codeOf(error)}): choose another with --port`);
   }

@@ -137,7 +137,7 @@ async function route(): Promise<void> {
 
 function showLoadError(): void {
   showNotice(
-    'This part of the page cannot be loaded: its server does not respond. If it was a lab, start it again.',
+    'This part of the page cannot be loaded. Start its lab again if that has ended, and reload the page.',
   );
 }
 
@@ -166,6 +166,10 @@ stageSelect.append(
 stageSelect.addEventListener('change', () => {
   location.hash = `stage-${stageSelect.value}`;
 });
-addEventListener('hashchange', () => void route());
+addEventListener('hashchange', () => {
+  // A failing history, and the code that it accuses, may be newer than this page.
+  if (location.hash.startsWith('#counterexample-')) location.reload();
+  else void route();
+});
 void route();
 if (token !== null) void connect(token);
