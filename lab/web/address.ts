@@ -16,8 +16,20 @@ export type Route =
   | { readonly show: 'story'; readonly name: string }
   | { readonly show: 'nothing'; readonly name: string };
 
+/** The name of each stage's lesson, by the number of the stage. */
+export const LESSONS: readonly string[] = [
+  '0-kv',
+  '1-client',
+  '2-naive-replication',
+  '3-protobuf',
+  '4-log-replication',
+  '5-heartbeats',
+  '6-election',
+  '7-compaction',
+  '8-membership',
+];
 /** Each stage has a tour or, if it has only one server, an introduction. */
-export const STAGES = [0, 1, 2, 3, 4, 5, 6, 7, 8];
+export const STAGES = [...LESSONS.keys()];
 const FIRST_STAGE_WITH_CLUSTER = 2;
 
 export function parseRoute(hash: string): Route {

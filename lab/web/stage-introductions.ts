@@ -1,8 +1,6 @@
 /** What the page says about a stage that has one server, and so no messages between nodes to follow in a tour. */
 export interface Introduction {
   readonly stage: number;
-  /** The stage's directory under `stages`. */
-  readonly directory: string;
   readonly title: string;
   readonly text: string;
   readonly whatBreaks: string;
@@ -11,14 +9,12 @@ export interface Introduction {
 export const INTRODUCTIONS: readonly Introduction[] = [
   {
     stage: 0,
-    directory: '0-kv',
     title: 'One server',
     text: 'n1 keeps values under names, called keys, in memory. A request is one line of JSON, and so is its reply. Write a key with the button below the picture.',
     whatBreaks: 'Then click n1, kill it and restart it. The key is gone, since nothing else had a copy.',
   },
   {
     stage: 1,
-    directory: '1-client',
     title: 'A client',
     text: 'The server stays the same. Programs reach it through a client library, which matches replies to requests, gives up after a timeout and reconnects.',
     whatBreaks:

@@ -1,4 +1,4 @@
-import { type Election, STAGES } from '../address.ts';
+import { type Election, LESSONS, STAGES } from '../address.ts';
 import { ELECTION_TOURS, FIRST_TOUR } from '../first-tour.ts';
 import { Sandbox } from '../sandbox/sandbox.ts';
 import type { Scene, SceneSource } from '../sandbox/scene.ts';
@@ -44,20 +44,15 @@ export function startStageTour(picture: Picture, stage: number, isNextStage = fa
 
 /** A single node of stage 2 has nobody to replicate to, so it stands in for the server of the first two stages. */
 function showIntroduction(picture: Picture, introduction: Introduction): void {
-  const { stage, directory, text, whatBreaks } = introduction;
+  const { stage, text, whatBreaks } = introduction;
   const server = new Sandbox({ stage: 2, size: 1, seed: 1 });
   server.goTo(HEAD_START_MS);
   picture.show(server, { tables: ['keys', 'replies'] });
-  const lesson = html(
-    'a',
-    { href: `lab/web/chapters/${directory}.html`, target: '_blank' },
-    'Read the lesson',
-  );
   showGuide(
     renderHeader(introduction),
     paragraph(text),
     paragraph(whatBreaks),
-    actionRow(link(`#tour-${stage + 1}`, `Go on with stage ${stage + 1}`), lesson),
+    actionRow(link(`#tour-${stage + 1}`, `Go on with stage ${stage + 1}`), lessonLink(stage)),
   );
 }
 
@@ -128,7 +123,7 @@ function renderStageStep(
     ];
     const reason = paragraph(tour.why ?? '');
     reason.prepend(html('b', {}, 'Why? '));
-    return [reason, actionRow(...(repeat ?? []), restart)];
+    return [reason, actionRow(...(repeat ?? []), restart, lessonLink(tour.stage))];
   }
   const stepCounter = html('small', {}, `${index + 1} of ${tour.steps.length}`);
   if (phase === 'seen') {
@@ -142,6 +137,7 @@ function renderStageStep(
       ? [
           makeButton('Do it', () => walk.runStep(), { class: 'main', disabled: !walk.canRunStep }),
           ...walk.commands(scene).map(line => html('code', {}, line)),
+          ...(index === 0 ? [lessonLink(tour.stage)] : []),
         ]
       : [
           html('span', { class: 'wait' }, 'Watch …'),
@@ -158,6 +154,9 @@ function renderStageStep(
 const actionRow = (...content: readonly Node[]) => html('p', { class: 'do' }, ...content);
 
 const link = (href: string, text: string, kind = 'button') => html('a', { class: kind, href }, text);
+
+const lessonLink = (stage: number) =>
+  html('a', { href: `lab/web/chapters/${LESSONS[stage]}.html`, target: '_blank' }, 'Read the lesson');
 
 // The tours for people who have never heard of Raft.
 

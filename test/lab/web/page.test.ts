@@ -401,11 +401,29 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('#guide h2:has-text("Stage 0")').waitFor();
       expect((await page.locator('#guide nav a').allTextContents()).join('')).to.equal('012345678');
       for (const next of [1, 2]) {
-        const lesson = await page.getAttribute('#guide a:text-is("Read the lesson")', 'href');
-        expect((await page.request.get(new URL(lesson ?? '', address).href)).ok()).to.equal(true);
         await page.click(`#guide a:text-is("Go on with stage ${next}")`);
         await page.locator(`#guide h2:has-text("Stage ${next}")`).waitFor();
       }
+    });
+
+    it('every tour opens with a link to its lesson', async () => {
+      for (let stage = 0; stage <= 8; stage += 1) {
+        await page.evaluate(`location.hash = 'tour-${stage}'`);
+        await page.locator(`#guide h2:has-text("Stage ${stage}")`).waitFor();
+        const href = await page.getAttribute('#guide a:text-is("Read the lesson")', 'href');
+        const lesson = await page.request.get(new URL(href ?? '', address).href);
+        expect(await lesson.text()).to.include(`<title>Stage ${stage}:`);
+      }
+    });
+
+    it('the card of the rule appears only with its rule', async () => {
+      const other = await openExtraPage();
+      const stalled = await stallRequest(other, '**/rule-*.js');
+      await other.evaluate(`location.hash = 'tour-8'`);
+      const request = await stalled();
+      expect(await other.locator('#rule-card').isVisible()).to.equal(false);
+      await request.continue();
+      await other.locator('#rule-card .it').waitFor();
     });
 
     it('a tab shows no text of the previous one, even while it loads', async () => {
@@ -477,6 +495,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await type(page, `{"op":"txn","then":[${sets}]}`);
       await page.locator('#keys-count:has-text("100 keys")').waitFor();
       await type(page, `set /a ${'x'.repeat(100_000)}end`);
+      await page.locator('#keys tbody td[colspan="5"]').waitFor();
+      const label = `getComputedStyle(document.querySelector('#keys tbody td[colspan]'), '::after').content`;
+      expect(await page.evaluate(label), 'the label of a shared value').to.equal('"on 5 nodes"');
       await page.click('#keys tbody button:text-is("/a")');
       await page.locator('#answer:has-text("xend")').waitFor();
     });
