@@ -8,6 +8,7 @@ import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { Position } from '../raft/log.ts';
 import { Store } from '../state/store.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
+import { DeletionDetector } from './deletion-detector.ts';
 import { DataDirectoryError, errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
 import {
   AppendFile,
@@ -60,6 +61,8 @@ export interface OpenedJournal {
   readonly cluster: string | null;
   /** The data-directory id. */
   readonly instance: string;
+  /** Missing on a simulated disk. */
+  readonly deletionDetector?: DeletionDetector;
 }
 
 /** The node's id and the cluster id derived from its `--nodes`. Existing data must match both. */
@@ -83,7 +86,8 @@ export async function openJournal(
     lock = await lockDirectory(path, options.warn ?? emitWarning);
     const { release } = lock;
     assertWritable(path);
-    return openLocked(path, identity, { ...options, release });
+    const journal = openLocked(path, identity, { ...options, release });
+    return { ...journal, deletionDetector: new DeletionDetector(journal.directory) };
   } catch (error) {
     lock?.release();
     throw withHint(path, error);
@@ -314,7 +318,9 @@ class JournalOpener {
 
   #toFatalError(error: Error): Error {
     const hint =
-      'this node is stopping, because the state of its disk is unknown: check the disk, then start it again';
+      errorCodeOf(error) === 'ENOENT'
+        ? 'this node is stopping, because its files were deleted or moved: see "Lost disks" in docs/guides/disaster-recovery.md'
+        : 'this node is stopping, because the state of its disk is unknown: check the disk, then start it again';
     return new Error(`${this.#directory.path}: ${error.message}; ${hint}`, { cause: error });
   }
 }

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import type { NodeStatus } from '../api/lines/status.ts';
 import { getOwn } from '../collections/get-own.ts';
+import type { OpenedJournal } from '../disk/journal-open.ts';
 import type { Security } from '../net/security.ts';
 import type { NodeMessage } from '../peers/codec.ts';
 import { removedNodeMessage } from '../peers/handshake.ts';
@@ -128,6 +129,18 @@ function* memberNotices(
     yield notice('memory-full', `${problem}, and ${fullMemoryCause}`);
   }
   yield* replica.report.notices;
+}
+
+/** A backup is streamed from memory, so it works without the directory. */
+export function deletionNotices(
+  id: string,
+  { directory, deletionDetector }: OpenedJournal,
+): readonly Notice[] {
+  if (deletionDetector?.isDeleted !== true) return [];
+  const problem = `the data directory of ${id}, ${directory.path}, was deleted or replaced`;
+  const effect = `${id} loses its data when it stops, which its next snapshot can cause`;
+  const hint = 'run raftline backup FILE now, then see "Lost disks" in docs/guides/disaster-recovery.md';
+  return [notice('data-deleted', `${problem}, so ${effect}: ${hint}`)];
 }
 
 /** Warns if the configuration has another address for this node. With address translation, that may be correct. */

@@ -43,6 +43,7 @@ import { NodeMetadata, resourceShortageOf } from './node-metadata.ts';
 import {
   addressNotices,
   bootstrapStatus,
+  deletionNotices,
   type JoinedCluster,
   type LocalNode,
   memberStatus,
@@ -422,6 +423,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
           return;
         }
         if (supportsMembershipChanges(stage)) syncPeers();
+        journal.deletionDetector?.sweep(clock.now());
         this.#metadata.saveFeatureLevel(replica.store.level);
         this.#emitEvents();
       },
@@ -550,6 +552,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     if (phase.is !== 'member') return bootstrapStatus(this.#self, this.#bootstrap);
     const { journal, server } = this.#options;
     const status = memberStatus(this.#self, phase, journal.storage.isFull, server().security);
-    return { ...status, notices: [...status.notices, ...this.#splitBrainGuard.notices] };
+    const causes = status.removed ? [] : deletionNotices(this.id, journal);
+    return { ...status, notices: [...causes, ...status.notices, ...this.#splitBrainGuard.notices] };
   }
 }
