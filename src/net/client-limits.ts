@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { type Failure, failure } from '../wire/errors.ts';
+import { type Notice, notice } from '../wire/notice.ts';
 import type { ClientConnection } from './client-connection.ts';
 
 /** How long a client has to close its side after the last reply. */
@@ -19,19 +20,37 @@ const OVERFLOW_TIMEOUT_MS = 3_000;
 
 export const TOO_MANY_REQUESTS = failure('BUSY', 'too many requests in flight; try again later');
 
-export function connectionLimitFailure(maxClients: number): Failure {
-  return overflowFailure(`(limit ${maxClients})`, 'raise the open file limit (ulimit -n)', maxClients);
-}
+/** How long the limit is reported after a connection has exceeded it, since rejected clients leave and come back. */
+const LIMIT_NOTICE_MS = 10_000;
 
-export function shortHeapFailure(connections: number): Failure {
-  const remedy = 'give the node a larger heap (--max-old-space-size)';
-  return overflowFailure(`for the heap (${connections} are open)`, remedy, connections);
+/** What can bound the number of connections, and how to allow more. */
+const LIMIT_REMEDIES = {
+  descriptors: 'raise the open file limit (ulimit -n)',
+  tls: 'give the node a larger heap (--max-old-space-size)',
+  heap: 'give the node a larger heap (--max-old-space-size)',
+  maximum: 'spread the clients over more nodes',
+} as const;
+
+export interface ConnectionLimit {
+  readonly connections: number;
+  readonly boundBy: keyof typeof LIMIT_REMEDIES;
 }
 
 /** Clients recognise this failure by its field `connections`. */
-function overflowFailure(cause: string, remedy: string, connections: number): Failure {
-  const hint = `use another node, close unused connections, or ${remedy}`;
+function overflowFailure({ connections, boundBy }: ConnectionLimit): Failure {
+  const cause = boundBy === 'heap' ? `for the heap (${connections} are open)` : `(limit ${connections})`;
+  const hint = `use another node, close unused connections, or ${LIMIT_REMEDIES[boundBy]}`;
   return failure('BUSY', `too many connections ${cause}, closing this one: ${hint}`, { connections });
+}
+
+function limitNotice(node: string, { connections, boundBy }: ConnectionLimit): Notice {
+  // The number that fits in the heap varies, and each new message would be logged.
+  const cause =
+    boundBy === 'heap'
+      ? 'has no heap for more connections'
+      : `has reached its connection limit of ${connections}`;
+  const hint = `close unused connections, or ${LIMIT_REMEDIES[boundBy]}`;
+  return notice('connection-limit', `${node} ${cause}, and rejects new clients: ${hint}`);
 }
 
 /**
@@ -41,13 +60,21 @@ function overflowFailure(cause: string, remedy: string, connections: number): Fa
  */
 export class OverflowConnections {
   #connections: ClientConnection[] = [];
+  #lastOverflow: { readonly at: number; readonly limit: ConnectionLimit } | undefined;
 
   get isEmpty(): boolean {
     return this.#connections.length === 0;
   }
 
-  add(connection: ClientConnection, rejection: Failure): void {
-    connection.overflow = { since: connection.clock.now(), rejection };
+  noticesOf(node: string, now: number): readonly Notice[] {
+    const last = this.#lastOverflow;
+    return last !== undefined && now - last.at < LIMIT_NOTICE_MS ? [limitNotice(node, last.limit)] : [];
+  }
+
+  add(connection: ClientConnection, limit: ConnectionLimit): void {
+    const now = connection.clock.now();
+    this.#lastOverflow = { at: now, limit };
+    connection.overflow = { since: now, rejection: overflowFailure(limit) };
     const others = this.#connections.filter(({ overflow, socket }) => overflow && !socket.destroyed);
     const [oldest] = others;
     if (oldest !== undefined && others.length >= MAX_OVERFLOW_CONNECTIONS) reject(oldest, true);

@@ -23,11 +23,10 @@ import { AcceptBatch } from './accept-batch.ts';
 import { ClientConnection, type ConnectionHandler } from './client-connection.ts';
 import {
   availableDescriptors,
-  connectionLimitFailure,
+  type ConnectionLimit,
   LISTEN_BACKLOG,
   MAX_OVERFLOW_CONNECTIONS,
   OverflowConnections,
-  shortHeapFailure,
 } from './client-limits.ts';
 import { RATE_PERIOD_MS } from './client-record.ts';
 import { HandshakeQueue } from './handshake-queue.ts';
@@ -60,6 +59,8 @@ export interface ProtocolListener {
 }
 
 export interface ServerOptions {
+  /** The node's id, for its notices. */
+  readonly id?: string;
   readonly platform: Platform;
   /** By default, a new ledger for the heap of this process. */
   readonly ledger?: Ledger;
@@ -113,6 +114,7 @@ export abstract class Frontend {
   readonly listeners: ProtocolListener[] = [];
   acceptHttp2: Acceptor | undefined;
   meter: MetricsRecorder | undefined;
+  readonly #nodeName: string;
   #peers: PeerAcceptor | undefined;
   readonly #ports: Server[] = [];
   /** Each resolves when the last connection of a closed port has ended. */
@@ -122,7 +124,7 @@ export abstract class Frontend {
   readonly #handshakes: HandshakeQueue;
   readonly #shedder: Shedder;
   readonly #overflowConnections = new OverflowConnections();
-  #maxClients: number;
+  #limit: ConnectionLimit;
   /** Set during a shutdown. */
   #onClientsClosed: (() => void) | undefined;
   #sweepTimer: Timer | undefined;
@@ -143,7 +145,8 @@ export abstract class Frontend {
     this.service = service;
     this.security = options.security ?? NO_SECURITY;
     this.partialLineTimeoutMs = options.partialLineTimeoutMs ?? PARTIAL_REQUEST_TIMEOUT_MS;
-    this.#maxClients = options.maxConnections ?? MAX_CLIENT_CONNECTIONS;
+    this.#limit = { connections: options.maxConnections ?? MAX_CLIENT_CONNECTIONS, boundBy: 'maximum' };
+    this.#nodeName = options.id ?? 'this node';
   }
 
   protected abstract acceptLines(connection: ClientConnection): ConnectionHandler;
@@ -174,9 +177,9 @@ export abstract class Frontend {
     this.#peers = new PeerAuthenticator(acceptor, this.security);
   }
 
-  /** Problems with the certificates or the cluster secret. */
+  /** Problems with the certificates, the cluster secret or the connection limit. */
   get notices(): readonly Notice[] {
-    return this.security.notices;
+    return [...this.security.notices, ...this.#overflowConnections.noticesOf(this.#nodeName, this.now())];
   }
 
   /** The number of pending requests of the line protocol. */
@@ -208,10 +211,10 @@ export abstract class Frontend {
     this.#port = await this.openPort(address, { alpn: 'h2', main, http2: this.acceptHttp2 });
     const reservedSlots =
       MAX_OVERFLOW_CONNECTIONS + (this.peers === undefined ? 0 : RESERVED_PEER_CONNECTIONS);
-    this.#maxClients = this.#connectionLimit(reservedSlots);
+    this.#limit = this.#connectionLimit(reservedSlots);
     const mainPort = this.#ports.at(-1) as Server;
     // Plus one, because a new overflow connection is accepted before the oldest is evicted.
-    mainPort.maxConnections = this.#maxClients + reservedSlots + 1;
+    mainPort.maxConnections = this.#limit.connections + reservedSlots + 1;
     mainPort.on('drop', () => this.log('connection dropped: too many connections'));
     this.#sweepTimer = this.clock.every(SWEEP_INTERVAL_MS, () => this.#sweep());
     return this.#port;
@@ -238,28 +241,30 @@ export abstract class Frontend {
   }
 
   /** Even with every connection in use, the node must still be able to open its log. */
-  #connectionLimit(reservedSlots: number): number {
+  #connectionLimit(reservedSlots: number): ConnectionLimit {
     const freeDescriptors = availableDescriptors() ?? Number.POSITIVE_INFINITY;
     const maxTlsConnections =
       this.security.tls === undefined
         ? Number.POSITIVE_INFINITY
         : Math.floor(this.ledger.accounts.connections.maxBytes / BYTES_PER_TLS_CONNECTION);
     const maxByDescriptors = freeDescriptors - RESERVED_DESCRIPTORS - reservedSlots;
-    const limit = Math.max(1, Math.min(this.#maxClients, maxTlsConnections, maxByDescriptors));
-    this.log('connection limit: %d', limit);
-    return limit;
+    const lowest = Math.min(this.#limit.connections, maxTlsConnections, maxByDescriptors);
+    const connections = Math.max(1, lowest);
+    this.log('connection limit: %d', connections);
+    if (lowest === maxByDescriptors) return { connections, boundBy: 'descriptors' };
+    return { connections, boundBy: lowest === maxTlsConnections ? 'tls' : 'maximum' };
   }
 
   #admitSoon(socket: Socket, admit: (socket: Socket) => void): void {
     const batch = this.#newConnections;
     batch.add(socket, admit);
     // Over the connection limit, admit at once, since each new connection may have to evict an older one.
-    if (this.#connections.size + batch.size > this.#maxClients) batch.admitAll();
+    if (this.#connections.size + batch.size > this.#limit.connections) batch.admitAll();
   }
 
   #admit(socket: Socket, { alpn, main, http2, uncertified }: PortProtocols): void {
     const isOverLimit =
-      this.#connections.size >= this.#maxClients && !this.flowControl.evictOldestAnonymous();
+      this.#connections.size >= this.#limit.connections && !this.flowControl.evictOldestAnonymous();
     const connection = new ClientConnection(socket, this);
     this.#connections.add(connection);
     socket.on('error', error => this.log('%s: %s', socket.remoteAddress, error.message));
@@ -267,7 +272,7 @@ export abstract class Frontend {
       this.#connections.delete(connection);
       if (this.#onClientsClosed !== undefined && this.connections === 0) this.#onClientsClosed();
     });
-    if (isOverLimit) this.#overflowConnections.add(connection, connectionLimitFailure(this.#maxClients));
+    if (isOverLimit) this.#overflowConnections.add(connection, this.#limit);
     const start = (readySocket: Socket, protocol: Protocol): void => {
       const accept = { lines: main, http2, uncertified }[protocol];
       if (accept === undefined || readySocket.destroyed) readySocket.destroy();
@@ -301,7 +306,7 @@ export abstract class Frontend {
   limitByHeap(connection: ClientConnection): void {
     const speaksLines = connection.role === 'client' && connection.protocol === 'lines';
     if (connection.overflow === undefined && !this.#hasRoomForConnection(speaksLines))
-      this.#overflowConnections.add(connection, shortHeapFailure(this.#connections.size - 1));
+      this.#overflowConnections.add(connection, { connections: this.#connections.size - 1, boundBy: 'heap' });
   }
 
   /**
@@ -332,7 +337,7 @@ export abstract class Frontend {
       connection.sweep(now);
     }
     if (!this.#overflowConnections.isEmpty) {
-      const isBelowLimit = this.#connections.size <= this.#maxClients && this.#hasRoomForConnection();
+      const isBelowLimit = this.#connections.size <= this.#limit.connections && this.#hasRoomForConnection();
       this.#overflowConnections.sweep(now, isBelowLimit);
     }
     this.#closingsLeft = CLOSINGS_PER_SWEEP;

@@ -10,6 +10,7 @@ const NOTICE_SEVERITIES = {
   'link-stalled': 'warn',
   'address-mismatch': 'warn',
   'outdated-members': 'warn',
+  'connection-limit': 'error',
   'data-deleted': 'warn',
   'disk-full': 'error',
   'memory-full': 'error',

@@ -7,7 +7,7 @@ import { failed, type Outcome } from '../../wire/reply.ts';
 import { type AllFields, EMPTY_LOG, type Status } from '../../wire/status.ts';
 import { VERSION } from '../../wire/version.ts';
 
-/** The `status` fields that the node's server supplies. Its `notices` concern certificates and the secret. */
+/** The `status` fields that the node's server supplies. */
 type ServerStatus = Pick<Status, 'connections' | 'uptime' | 'notices'>;
 
 /** All other fields of `status`, in the order of the reply. */

@@ -99,6 +99,18 @@ describe(
       expect((await (await connect()).request('ping')).pong).to.equal(true);
     });
 
+    it('status reports the connection limit until no connection has exceeded it for a while', async () => {
+      await start({ maxConnections: 1 });
+      const operator = await connect();
+      expect(await operator.request('status')).not.to.have.property('notices');
+      await (await connect()).readUntilClosed();
+      const { notices } = await operator.request('status');
+      expect(notices[0]).to.include({ code: 'connection-limit' });
+      expect(notices[0].message).to.include('connection limit of 1').and.not.include('ulimit');
+      await advance(10_000);
+      expect(await operator.request('status')).not.to.have.property('notices');
+    });
+
     it('a server at its connection limit answers status, however many idle clients connect', async () => {
       await start({ maxConnections: 3 });
       const idle = await Promise.all(Array.from({ length: 100 }, () => connect()));
