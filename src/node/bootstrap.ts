@@ -7,6 +7,7 @@ import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { MemberStatus, Status } from '../wire/status.ts';
+import { addLearnerCommand } from './address-advice.ts';
 
 const STATUS_TIMEOUT_MS = 1_500;
 /** The interval between polls of the other nodes doubles from the minimum to the maximum. */
@@ -307,10 +308,10 @@ export class Bootstrap {
         `${id} waits, since ${observation.reason}: start both with the same list`,
       );
     });
-    if (members.length > 0 && !members.some(peer => this.#isListedBy(peer))) {
-      const address = nodes.find(node => node.id === id)?.address;
+    const self = nodes.find(node => node.id === id);
+    if (self !== undefined && members.length > 0 && !members.some(peer => this.#isListedBy(peer))) {
       const problem = `${id} is not a member of the cluster of ${members.join(', ')}`;
-      const hint = `add it with raftline add-learner --node ${id}=${address}`;
+      const hint = `add it with ${addLearnerCommand(self)}`;
       return [notice('not-a-member', `${problem}: ${hint}`), ...notices];
     }
     const reason = this.#waitReason;

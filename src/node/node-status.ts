@@ -13,6 +13,7 @@ import { featuresAboveLevel, MAX_FEATURE_LEVEL } from '../state/command-levels.t
 import { isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
+import { addLearnerCommand } from './address-advice.ts';
 import type { Bootstrap } from './bootstrap.ts';
 
 /** The parts of a node that exist once it belongs to a cluster. */
@@ -147,8 +148,10 @@ export function deletionNotices(
 export function addressNotices({ id, address }: NodeAddress, { core }: Replica): readonly Notice[] {
   const advertised = getOwn(core.state.configuration.nodes, id);
   if (advertised === undefined || !isDifferentAddress(advertised, address)) return [];
-  const problem = `${id} listens on ${address}, but its address in the cluster is ${advertised}`;
-  const hint = `if it has moved, run raftline add-learner --node ${id}=${address}`;
+  const { host, port } = parseAddress(address);
+  const listening = isWildcardHost(host) ? `port ${port}` : address;
+  const problem = `${id} listens on ${listening}, but its address in the cluster is ${advertised}`;
+  const hint = `that is correct behind a proxy, but if it has moved, run ${addLearnerCommand({ id, address }, advertised)}`;
   return [notice('address-mismatch', `${problem}: ${hint}`)];
 }
 

@@ -99,6 +99,19 @@ describe('the status of a node', () => {
     );
   });
 
+  for (const [listening, advertised, advised] of [
+    ['0.0.0.0:7101', '10.0.0.1:7001', 'HOST:7101'],
+    ['[::]:7101', '10.0.0.1:7001', 'HOST:7101'],
+    ['127.0.0.1:7101', '10.0.0.1:7001', 'HOST:7101'],
+    ['127.0.0.1:7101', '127.0.0.1:7001', '127.0.0.1:7101'],
+    ['10.0.0.2:7001', '10.0.0.1:7001', '10.0.0.2:7001'],
+  ] as const)
+    it(`a node on ${listening} that is known as ${advertised} advises the address ${advised}`, () => {
+      expect(statusOf({ leader: null, listening, advertised }).notices[0]?.message)
+        .to.include(`add-learner --node n1=${advised}`)
+        .and.not.include('0.0.0.0');
+    });
+
   it('a node without a leader warns if its cluster certainly knows it at another address', () => {
     const warns = (advertised: string, listening: string) =>
       codesOf({ leader: null, advertised, listening }).includes('address-mismatch');
