@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { protoPath } from 'grpc-health-check';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { advance, simulated } from '../../shared/simulated.ts';
+import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import type { Any } from './etcd/etcd-client.ts';
 import { sendHttp } from './http/http-client.ts';
@@ -51,6 +51,23 @@ describe(
       expect({ ready, health, serializable }).to.deep.equal({ ready: 503, health: 503, serializable: 200 });
       await eventually('it is ready', async () => (await readyz(behind)).status === 200);
       expect(await cluster.status(behind)).to.include({ keys: 10 });
+    });
+
+    long.it('a node that was ready is not ready while it falls behind', async () => {
+      const [leader = '', behind = ''] = await cluster.idsFromLeader();
+      const probe = async () => {
+        const [http, etcd] = await Promise.all([readyz(behind), etcdStatus(behind, '/readyz')]);
+        return { http: http.status, etcd };
+      };
+      expect(await probe()).to.deep.equal({ http: 200, etcd: 200 });
+      simulation().network.throttle(leader, behind, 1_000_000);
+      for (let n = 0; n < 10; n += 1) await cluster.set(leader, `/${n}`, 'x'.repeat(50_000));
+      expect(await probe()).to.deep.equal({ http: 503, etcd: 503 });
+      expect(await cluster.status(behind), 'the lag is its only problem')
+        .to.nested.include({ 'leader.id': leader })
+        .and.not.have.any.keys('stalled');
+      await cluster.waitForEqualState(leader, behind);
+      expect(await probe()).to.deep.equal({ http: 200, etcd: 200 });
     });
 
     long.it('a follower stays ready although constant writes keep it behind the leader', async () => {
