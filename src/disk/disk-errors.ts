@@ -26,6 +26,10 @@ export class DataDirectoryError extends Error {
   }
 }
 
+/** Why a running node stops when a path in its data directory does not exist. */
+export const DELETED_FILES_REASON =
+  'its files were deleted or moved: see "Lost disks" in docs/guides/disaster-recovery.md';
+
 const CORRUPTION_HINT =
   `Nothing was changed. Do not restore an older copy: it lacks what this node has acknowledged since. ${REJOIN_HINT}. If there ` +
   'are no other nodes, or if a majority is permanently lost, raftline recover shows what can be recovered here';

@@ -9,7 +9,13 @@ import type { Position } from '../raft/log.ts';
 import { Store } from '../state/store.ts';
 import { DataDirectory, type DirectoryLock, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
 import { DeletionDetector } from './deletion-detector.ts';
-import { DataDirectoryError, errorCodeOf, isNoSpace, throwCorruption } from './disk-errors.ts';
+import {
+  DataDirectoryError,
+  DELETED_FILES_REASON,
+  errorCodeOf,
+  isNoSpace,
+  throwCorruption,
+} from './disk-errors.ts';
 import {
   AppendFile,
   DIRECTORY_OPEN_FLAGS,
@@ -319,7 +325,7 @@ class JournalOpener {
   #toFatalError(error: Error): Error {
     const hint =
       errorCodeOf(error) === 'ENOENT'
-        ? 'this node is stopping, because its files were deleted or moved: see "Lost disks" in docs/guides/disaster-recovery.md'
+        ? `this node is stopping, because ${DELETED_FILES_REASON}`
         : 'this node is stopping, because the state of its disk is unknown: check the disk, then start it again';
     return new Error(`${this.#directory.path}: ${error.message}; ${hint}`, { cause: error });
   }

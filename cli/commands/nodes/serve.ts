@@ -1,8 +1,9 @@
 import { spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
+import { resolve as resolvePath, sep } from 'node:path';
 import { isatty } from 'node:tty';
 import { format } from 'node:util';
-import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
+import { DataDirectoryError, DELETED_FILES_REASON } from '../../../src/disk/disk-errors.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { disablePretenuring } from '../../../src/memory/heap.ts';
 import { HeapTooSmallError } from '../../../src/memory/heap-too-small.ts';
@@ -187,6 +188,8 @@ async function serveUntilStopped(
     if (isKnownFatal) log.write({ event: 'fatal', level: 'error', message: error.message });
     else if (isSystemError(error) && error.code === 'EIO')
       logEvent('fatal', 'error', `is stopping: ${describeSystemError(error, options.data ?? 'a file')}`);
+    else if (isMissingFileIn(options.data, error))
+      logEvent('fatal', 'error', `is stopping, because ${DELETED_FILES_REASON} (${error.message})`);
     else logEvent('fatal', 'error', `is stopping because of an internal error: ${format(error)}`);
     process.exit(1);
   });
@@ -243,6 +246,11 @@ async function serveUntilStopped(
   const timer = setTimeout(giveUp, SHUTDOWN_TIMEOUT_MS);
   await Promise.all([node.close(), bootstrapping.catch(() => {})]).finally(() => timer.unref());
   if (rejection !== undefined) throw rejection;
+}
+
+function isMissingFileIn(directory: string | undefined, { code, path }: NodeJS.ErrnoException): boolean {
+  if (code !== 'ENOENT' || directory === undefined || path === undefined) return false;
+  return resolvePath(path).startsWith(resolvePath(directory) + sep);
 }
 
 interface MembershipOptions {
