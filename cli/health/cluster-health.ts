@@ -101,7 +101,7 @@ export class ClusterHealth {
       ...this.#notices(),
       ...this.#quorumProblems(),
       ...(leader === undefined ? [] : this.#leaderProblems(leader)),
-      ...(this.#leaderId === undefined
+      ...(this.#leaderId === undefined && !this.#mayHaveUnseenMajority
         ? ['There is no leader among the reachable members: writes are blocked until one is elected']
         : []),
       ...this.#divergences(),
@@ -223,6 +223,18 @@ export class ClusterHealth {
     ].join('. ');
   }
 
+  get #unresolvedVoters(): string[] {
+    return this.#probes
+      .filter(probe => isVoter(probe) && probe.is === 'unreachable' && probe.isUnresolved)
+      .map(({ member }) => member.id);
+  }
+
+  /** A voter whose name does not resolve was never asked. Open connections between nodes outlast a DNS outage. */
+  get #mayHaveUnseenMajority(): boolean {
+    const { reachable, needed } = this.#voters;
+    return reachable < needed && reachable + this.#unresolvedVoters.length >= needed;
+  }
+
   #quorumProblems(): string[] {
     const { leader } = this;
     const { total, reachable, needed } = this.#voters;
@@ -237,7 +249,9 @@ export class ClusterHealth {
       ];
     if (leader === undefined || !this.#reachesMajority(leader))
       return [
-        `Only ${count}, and ${needed} are needed: writes and linearizable reads are blocked. If the others are permanently lost, see raftline recover --help`,
+        this.#mayHaveUnseenMajority
+          ? `Only ${count}, but this machine cannot resolve ${this.#unresolvedVoters.join(', ')}, so the cluster may still commit writes. Check DNS and whether those nodes run, or ask one of them with raftline status --address IP:PORT`
+          : `Only ${count}, and ${needed} are needed: writes and linearizable reads are blocked. If the others are permanently lost, see raftline recover --help`,
       ];
     const note = isStalled
       ? ''

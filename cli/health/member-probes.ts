@@ -1,7 +1,10 @@
 /** Asks each member of a cluster for its status, and decides which of the replies belong to that cluster. */
+import { isIP } from 'node:net';
 import { ClientError, connect } from '../../client/client.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
+import { parseAddress } from '../../src/wire/address.ts';
 
 const MEMBER_TIMEOUT_MS = 1_500;
 
@@ -16,7 +19,12 @@ export type MemberProbe = { readonly member: MemberStatus } & (
   /** It belongs to no cluster. Such a node has no users, so it sends remote clients only an error with these facts. */
   | { readonly is: 'uninitialised'; readonly isLost: boolean; readonly notices: readonly ReportedNotice[] }
   /** A refused connection shows that the node is down, and not just cut off from this machine. */
-  | { readonly is: 'unreachable'; readonly reason: string; readonly isRefused: boolean }
+  | {
+      readonly is: 'unreachable';
+      readonly reason: string;
+      readonly isRefused: boolean;
+      readonly isUnresolved?: boolean;
+    }
 );
 
 /** Queries all members concurrently, except the seed node, which has already replied. */
@@ -33,6 +41,7 @@ export function probeMembers(seed: StatusReply, signal?: AbortSignal): Promise<M
 }
 
 async function probeMember(member: MemberStatus, signal: AbortSignal | undefined): Promise<MemberProbe> {
+  const lookup = startLookup(member);
   try {
     return { member, is: 'responding', status: await fetchStatus(member, signal, {}) };
   } catch (error) {
@@ -56,8 +65,19 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
       return { member, is: 'denied', reason: message };
     if (hasCode(anonymous, 'UNAUTHENTICATED'))
       return { member, is: 'denied', reason: `the login takes over ${MEMBER_TIMEOUT_MS / 1_000} s` };
-    return { member, is: 'unreachable', reason, isRefused: false };
+    return { member, is: 'unreachable', reason, isRefused: false, isUnresolved: !lookup.hasSucceeded };
   }
+}
+
+/** Looks up a member's host name beside its probe, whose timeout does not show whether the lookup or the node hangs. */
+function startLookup({ address }: MemberStatus): { readonly hasSucceeded: boolean } {
+  const { host } = parseAddress(address);
+  const lookup = { hasSucceeded: isIP(host) !== 0 };
+  if (!lookup.hasSucceeded)
+    currentPlatform().network.lookup(host, { all: true }, error => {
+      lookup.hasSucceeded = error === null;
+    });
+  return lookup;
 }
 
 async function fetchStatus(
