@@ -8,6 +8,7 @@ import { type Notice, notice } from '../wire/notice.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { MemberStatus, Status } from '../wire/status.ts';
 import { addLearnerCommand } from './address-advice.ts';
+import { unresolvedNotice } from './peer-reachability.ts';
 
 const STATUS_TIMEOUT_MS = 1_500;
 /** The interval between polls of the other nodes doubles from the minimum to the maximum. */
@@ -18,8 +19,8 @@ const STARTUP_GRACE_MS = 3_000;
 
 /** What the last status response of another node in `--nodes` showed. */
 type PeerObservation =
-  /** The peer does not respond. */
-  | { readonly is: 'away' }
+  /** The peer does not respond. It has a notice if its name does not resolve. */
+  | { readonly is: 'away'; readonly notice?: Notice }
   /** The peer responds, but has the wrong id, or one of the two nodes rejects the other. */
   | { readonly is: 'rejected'; readonly reason: string }
   /** The peer is empty too, and would bootstrap the same cluster. */
@@ -191,7 +192,10 @@ export class Bootstrap {
       // Only a node that has users, and therefore data, requires authentication.
       if (code === 'UNAUTHENTICATED')
         return { is: 'member', cluster: undefined, hasData: true, hasLeader: false, members: undefined };
-      return rejected === true ? { is: 'rejected', reason: message } : { is: 'away' };
+      if (rejected === true) return { is: 'rejected', reason: message };
+      const [lookupError] = /getaddrinfo \w+/.exec(message) ?? [];
+      if (lookupError === undefined) return { is: 'away' };
+      return { is: 'away', notice: unresolvedNotice(this.#options.id, { id, address, reason: lookupError }) };
     }
     const { node, role, cluster, instance, lost, leader } = status;
     const members = Array.isArray(status.members) ? (status.members as readonly NodeAddress[]) : [];
@@ -302,6 +306,7 @@ export class Bootstrap {
     const members = this.#peersThatAre('member');
     const notices = [...this.#observations.values()].flatMap(observation => {
       if (observation.is === 'rejected') return notice('peer-rejected', observation.reason);
+      if (observation.is === 'away') return observation.notice ?? [];
       if (observation.is !== 'idle') return [];
       return notice(
         'awaiting-bootstrap',

@@ -14,15 +14,22 @@ interface Problem {
   readonly message: string;
 }
 
-/** The notice of full memory names its largest consumer and a size, which change while the problem lasts. */
+/**
+ * Leaves out what changes while a problem lasts: the advice on a silent member, the error of the last dial, and the
+ * largest consumer of full memory.
+ */
 function identityOf({ code, message }: Problem): string {
+  if (code === 'member-silent') return message.replace(/: .*/, '');
+  if (code === 'peer-unresolved' || code === 'peer-unreachable') return message.replace(/\(.*\)/, '');
   return code === 'memory-full' ? code : message;
 }
 
-interface Connections {
+export interface Connections {
   isUp(id: string): boolean;
   /** Whether the member is reachable, but one of the two nodes rejects the other's handshake. */
   isRejected(id: string): boolean;
+  /** Whether a notice blames the member's name or address. */
+  hasAddressProblem?(id: string): boolean;
 }
 
 const ALL_UP: Connections = { isUp: () => true, isRejected: () => false };
@@ -129,12 +136,21 @@ export class EventDetector {
       const since = this.#silentSince.get(id) ?? now;
       this.#silentSince.set(id, since);
       if (now - since < SILENT_MEMBER_WARNING_MS) return [];
-      const problem = connections.isRejected(id)
-        ? 'is reachable, but the handshake with it fails: see raftline status'
-        : `does not respond to its leader ${node}: start it again, or run raftline remove-node ${id} if it is lost`;
-      return { code: 'member-silent', message: `${id} at ${address} ${problem}` };
+      return {
+        code: 'member-silent',
+        message: `${id} at ${address} ${describeSilence(node, id, connections)}`,
+      };
     });
   }
+}
+
+/** Advises a restart or a removal only if nothing points to the member's name or address. */
+function describeSilence(leader: string, id: string, connections: Connections): string {
+  if (connections.isRejected(id)) return 'is reachable, but the handshake with it fails: see raftline status';
+  const hint = connections.hasAddressProblem?.(id)
+    ? 'see raftline status'
+    : `start it again, or run raftline remove-node ${id} if it is lost`;
+  return `does not respond to its leader ${leader}: ${hint}`;
 }
 
 function* membershipEvents(previous: NodeStatus, { node, members }: NodeStatus): Generator<NodeEvent> {

@@ -15,12 +15,14 @@ import { type Notice, notice } from '../wire/notice.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
 import { addLearnerCommand } from './address-advice.ts';
 import type { Bootstrap } from './bootstrap.ts';
+import type { PeerReachability } from './peer-reachability.ts';
 
 /** The parts of a node that exist once it belongs to a cluster. */
 export interface JoinedCluster {
   readonly cluster: string;
   readonly replica: Replica;
   readonly peers: Peers<NodeMessage>;
+  readonly reachability: PeerReachability;
 }
 
 /** What a node knows about itself without a cluster. */
@@ -105,12 +107,13 @@ export function memberStatus(
 /** The problems of a member, ordered so that causes come before their effects. */
 function* memberNotices(
   self: NodeAddress,
-  { replica, peers }: JoinedCluster,
+  { replica, peers, reachability }: JoinedCluster,
   isDiskFull: boolean,
   { authenticatesPeers, isInsecure }: Security,
 ): Generator<Notice> {
   const { id } = self;
   const { isFallingBehind, fullMemoryCause } = replica.report;
+  yield* reachability.notices;
   yield* peers.notices;
   if (replica.core.state.leader === null) yield* addressNotices(self, replica);
   if (replica.store.access.isOn && !authenticatesPeers) {

@@ -49,6 +49,7 @@ import {
   memberStatus,
 } from './node-status.ts';
 import type { ListenAddresses, MemberState } from './options.ts';
+import { PeerReachability } from './peer-reachability.ts';
 import { fencedNotice, type LocalCluster, SplitBrainGuard } from './split-brain-guard.ts';
 
 export interface RaftNodeOptions
@@ -447,7 +448,9 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const links = { dial, clock, account, electionTimeoutMs: electionTimeoutOf(this.#options.timing) };
     const { verifiedPasswords } = this.requests;
     const passwords = new PasswordSharing(verifiedPasswords, this.#options.security?.secret);
-    const peers = new Peers({ id, cluster, level, passwords, ...links, ...membership }, codec, replica);
+    const reachability: PeerReachability = new PeerReachability(id, clock, () => peers);
+    const listener = reachability.observe<NodeMessage>(replica);
+    const peers = new Peers({ id, cluster, level, passwords, ...links, ...membership }, codec, listener);
     verifiedPasswords.onVerified = entry => peers.sharePassword(entry);
     peers.onSend = this.#onSend;
     const syncPeers = () => {
@@ -457,7 +460,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       this.#reportMemberState();
     };
     this.#bootstrap?.stop();
-    this.#phase = { is: 'member', cluster, replica, peers };
+    this.#phase = { is: 'member', cluster, replica, peers, reachability };
     for (const { code, message } of addressNotices(this.#self, replica))
       emitEvent({ event: 'attention', level: 'warn', message, node: id, code });
     syncPeers();
@@ -470,7 +473,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const { status } = this;
     const notices = [...status.notices, ...this.#options.server().notices];
     const now = this.#options.clock.now();
-    for (const event of this.#eventDetector.detect({ ...status, notices }, now, this.#joined?.peers))
+    for (const event of this.#eventDetector.detect({ ...status, notices }, now, this.#joined?.reachability))
       emitEvent(event);
   }
 

@@ -7,6 +7,8 @@ const NOTICE_SEVERITIES = {
   fenced: 'error',
   'other-cluster': 'warn',
   'peer-rejected': 'warn',
+  'peer-unresolved': 'warn',
+  'peer-unreachable': 'warn',
   'link-stalled': 'warn',
   'address-mismatch': 'warn',
   'outdated-members': 'warn',

@@ -34,7 +34,7 @@ function statusOf(changes: Partial<typeof HEALTHY> = {}) {
     report: { notices: [], members: [{ id: 'n1' }, { id: 'n2' }, { id: 'n3' }], ...changes.replica },
   };
   const peers = { notices: [], etcdUrlOf: (id: string) => (id === 'n2' ? 'http://n2:2379' : undefined) };
-  const joined = { cluster: 'c', replica, peers } as unknown as JoinedCluster;
+  const joined = { cluster: 'c', replica, peers, reachability: { notices: [] } } as unknown as JoinedCluster;
   const security = { authenticatesPeers, isInsecure: changes.isInsecure } as Security;
   return memberStatus({ ...SELF, address: listening }, joined, isDiskFull, security);
 }
