@@ -217,6 +217,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
     expect(await node.openFiles(64)).to.equal(64);
     const open = clients.find(client => !rejected.has(client));
     expect((await open?.request('ping'))?.pong).to.equal(true);
+    expect((await (await connect()).request('status')).notice).to.match(/connection limit .*ulimit -n/);
   });
 });
 
