@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 import module from 'node:module';
+import type { KeyCommandName } from './keys.ts';
 
 // Node 22 and later can cache compiled code, but only for modules that are loaded after this call.
 (module as { enableCompileCache?: () => void }).enableCompileCache?.();
@@ -16,8 +17,16 @@ if (process.pid === 1)
       if (process.listenerCount(signal) === 1) process.exit(status);
     });
 
+const KEY_COMMANDS: readonly KeyCommandName[] = ['get', 'set', 'add', 'remove', 'list', 'txn'];
+
+/** Loads the smallest bundle that can run a command line with this first argument. */
+function loadBundle(first: string | undefined): Promise<{ run(args: readonly string[]): Promise<number> }> {
+  if (first === 'serve') return import('./serve.ts');
+  return KEY_COMMANDS.some(name => name === first) ? import('./keys.ts') : import('./client.ts');
+}
+
 const args = process.argv.slice(2);
-void (args[0] === 'serve' ? import('./serve.ts') : import('./client.ts'))
+void loadBundle(args[0])
   .then(({ run }) => run(args))
   .then(status => {
     process.exitCode = status;

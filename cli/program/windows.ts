@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
@@ -70,6 +70,8 @@ function quoteBatchArgument(text: string): string {
 }
 
 export function killProcessTree(child: ChildProcess): void {
+  // Loaded only here, since every command imports this file.
+  const { spawn } = process.getBuiltinModule('node:child_process');
   const taskkill = join(process.env.SystemRoot ?? 'C:\\Windows', 'System32', 'taskkill.exe');
   const args = ['/pid', String(child.pid), '/t', '/f'];
   const killer = spawn(taskkill, args, { stdio: 'ignore', windowsHide: true });

@@ -46,10 +46,11 @@ const CLI_LAYERS: Layers = [
   ['main.ts'],
 ];
 
-/** Only these import a command from outside its directory. `serve` has a bundle of its own. */
+/** Only these import a command from outside its directory. Some commands have a bundle of their own. */
 const COMMAND_LISTS: readonly string[] = [
   'cli/commands/client-commands.ts',
   'bin/commands.ts',
+  'bin/keys.ts',
   'bin/serve.ts',
 ];
 

@@ -181,7 +181,7 @@ long.describe('the package', function () {
     const expected =
       /^((package|raftline\.schema)\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|client|serve|program)\.cjs|raftline\.1)$/;
+      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|client|serve|program)\.cjs|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|svg|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);

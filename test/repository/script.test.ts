@@ -93,6 +93,7 @@ long.describe('tools/build/raftline.mjs', function () {
     write('cli/program/npm.ts', readFileSync(join(root, 'cli/program/npm.ts'), 'utf8'));
     for (const entry of [
       'bin/raftline',
+      'bin/keys',
       'bin/client',
       'bin/serve',
       'bin/commands',

@@ -23,7 +23,7 @@ const SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', ...files
 const TARGETS = {
   modules: fileByFile(PRODUCT_DIRECTORIES),
   tests: fileByFile(TEST_DIRECTORIES),
-  program: asWhole(['raftline.cjs', 'client.cjs', 'serve.cjs', 'program.cjs'], bundleProgram),
+  program: asWhole(['raftline.cjs', 'keys.cjs', 'client.cjs', 'serve.cjs', 'program.cjs'], bundleProgram),
   page: asWhole(['page/index.html'], () => buildPage(root)),
   console: asWhole(['console/index.html'], () => buildConsole(root)),
   package: asWhole(['client/client.cjs', 'client/client.d.ts', 'raftline.1'], buildPackageFiles),

@@ -10,7 +10,7 @@ export const outputOf = (/** @type {string} */ file) => `dist/${file.replace(/ts
 /**
  * Runs esbuild, and writes its output with the code passed through `finish`.
  * @param {import('esbuild').BuildOptions} options
- * @param {(code: string) => string} finish
+ * @param {(code: string, path: string) => string} finish
  */
 async function emit(options, finish) {
   // Loaded lazily, because this file is imported before packages are installed.
@@ -27,7 +27,7 @@ async function emit(options, finish) {
   });
   for (const file of outputFiles) {
     mkdirSync(dirname(file.path), { recursive: true });
-    writeFileSync(file.path, file.path.endsWith('.map') ? file.contents : finish(file.text));
+    writeFileSync(file.path, file.path.endsWith('.map') ? file.contents : finish(file.text, file.path));
   }
   return Object.keys(metafile.inputs);
 }
@@ -45,11 +45,12 @@ export async function compileModules(files) {
 }
 
 /**
- * The bundles of the program by their entry points: the entry, the commands that only send requests, the server, and the
- * rest. Loading a hundred modules would take longer than most commands.
+ * The bundles of the program by their entry points: the entry, the commands on keys, all commands that only send
+ * requests, the server, and the rest. Loading a hundred modules would take longer than most commands.
  */
 const PROGRAM = {
   raftline: 'bin/raftline.ts',
+  keys: 'bin/keys.ts',
   client: 'bin/client.ts',
   serve: 'bin/serve.ts',
   program: 'bin/commands.ts',
@@ -62,7 +63,7 @@ const separateParts = {
   name: 'separate-parts',
   setup({ onResolve }) {
     const parts = new Map(Object.entries(PROGRAM).map(([name, entry]) => [at(entry), `./${name}.cjs`]));
-    onResolve({ filter: /^\.\/(client|serve|commands)\.ts$/ }, ({ path, resolveDir }) => {
+    onResolve({ filter: /^\.\/(keys|client|serve|commands)\.ts$/ }, ({ path, resolveDir }) => {
       const part = parts.get(join(resolveDir, path));
       return part ? { path: part, external: true } : undefined;
     });
@@ -79,6 +80,30 @@ const toAscii = code =>
     /[\u0080-\uffff]/g,
     character => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
+
+/**
+ * esbuild wraps each module in a method, as in `__esm({"file"(){…}})`. V8 compiles a method at its first call, which is
+ * too late for the compile cache of Node.js. A function in parentheses is compiled at once, and so is cached. That pays
+ * only in a bundle that runs most of its modules.
+ * @param {string} code
+ */
+function withEagerModules(code) {
+  /** @type {typeof import('acorn')} */
+  const { parse } = createRequire(import.meta.url)('acorn');
+  const wrappers = parse(code, { ecmaVersion: 'latest' })
+    .body.flatMap(statement => (statement.type === 'VariableDeclaration' ? statement.declarations : []))
+    .flatMap(({ init }) => (init && code.startsWith('__esm(', init.start) ? [init] : []));
+  let result = '';
+  let copied = 0;
+  for (const { start, end } of wrappers) {
+    const wrapper = code
+      .slice(start, end)
+      .replace(/^(__esm\(\s*\{\s*"[^"]+")(.*)\}\)$/s, '$1:(function$2)})');
+    result += code.slice(copied, start) + wrapper;
+    copied = end;
+  }
+  return result + code.slice(copied);
+}
 
 /** @type {import('esbuild').BuildOptions} */
 const BUNDLE = {
@@ -100,7 +125,7 @@ export async function bundleProgram() {
   // An escape moves the rest of its line away from its place in the source map, so lines stay short.
   const inputs = await emit(
     { ...BUNDLE, entryPoints: PROGRAM, plugins: [separateParts], sourcemap: true, lineLimit: 200 },
-    toAscii,
+    (code, path) => toAscii(path.endsWith('keys.cjs') ? withEagerModules(code) : code),
   );
   chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm sets the mode only when it first links the binary
   return inputs;

@@ -1,0 +1,13 @@
+import { add, get, list, remove, set, txn } from '../cli/commands/keys/keys.ts';
+import { runSingleCommand } from '../cli/main.ts';
+import { printLibraryWarnings } from '../cli/program/warnings.ts';
+
+const COMMANDS = { get, set, add, remove, list, txn };
+
+export type KeyCommandName = keyof typeof COMMANDS;
+
+/** Runs a command such as `get`. Scripts call these in loops, so they have a small bundle that starts quickly. */
+export function run(args: readonly string[]): Promise<number> {
+  printLibraryWarnings();
+  return runSingleCommand(COMMANDS[args[0] as KeyCommandName], args);
+}

@@ -1,0 +1,35 @@
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
+import { PROGRAM } from '../../shared/program.ts';
+
+/** What the program has loaded once it has printed the help of a command. */
+function loadedBy(command: string): { bundles: string[]; hasChildProcess: boolean } {
+  const script = `
+    process.on('exit', () => console.log(JSON.stringify([...Object.keys(require.cache), ...process.moduleLoadList])));
+    require(process.argv[1]);`;
+  const output = execFileSync(process.execPath, ['-e', script, PROGRAM, command, '--help'], {
+    encoding: 'utf8',
+  });
+  const loaded: string[] = JSON.parse(output.trimEnd().split('\n').at(-1) ?? '');
+  return {
+    bundles: loaded.filter(path => dirname(path) === dirname(PROGRAM)).map(path => basename(path)),
+    hasChildProcess: loaded.includes('NativeModule child_process'),
+  };
+}
+
+slow.describe('the start of the program', () => {
+  it('a command on keys loads neither the other commands nor child_process', () => {
+    expect({ get: loadedBy('get'), lock: loadedBy('lock') }).to.deep.equal({
+      get: { bundles: ['raftline.cjs', 'keys.cjs'], hasChildProcess: false },
+      lock: { bundles: ['raftline.cjs', 'client.cjs'], hasChildProcess: true },
+    });
+  });
+
+  it('the modules of that bundle are in parentheses, so that the compile cache has them', () => {
+    const code = readFileSync(join(dirname(PROGRAM), 'keys.cjs'), 'utf8');
+    expect(code.includes('.ts":(function')).to.equal(true);
+  });
+});
