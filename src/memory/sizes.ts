@@ -30,7 +30,9 @@ export function valueBytes(value: unknown): number {
   if (typeof value === 'string') return stringBytes(value);
   if (typeof value !== 'object' || value === null) return 0;
   let bytes = 3 * WORD_BYTES;
-  for (const name in value) bytes += WORD_BYTES + valueBytes(value[name as keyof typeof value]);
+  // `for…in` is slow on an array, since it makes a string of each index.
+  if (Array.isArray(value)) for (const item of value) bytes += WORD_BYTES + valueBytes(item);
+  else for (const name in value) bytes += WORD_BYTES + valueBytes(value[name as keyof typeof value]);
   return bytes;
 }
 

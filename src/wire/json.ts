@@ -99,7 +99,11 @@ export function maxJsonBytesOf(content: unknown): number {
   if (typeof content === 'string') return content.length * 6 + 2;
   if (typeof content !== 'object' || content === null) return 24;
   let sum = 2;
-  for (const name in content) sum += name.length + 4 + maxJsonBytesOf(content[name as keyof typeof content]);
+  // `for…in` is slow on an array, since it makes a string of each index.
+  if (Array.isArray(content)) for (const item of content) sum += 1 + maxJsonBytesOf(item);
+  else
+    for (const name in content)
+      sum += name.length + 4 + maxJsonBytesOf(content[name as keyof typeof content]);
   return sum;
 }
 
