@@ -15,12 +15,16 @@ import { EventLoop } from '../world/event-loop.ts';
 import type { Preemption } from '../world/tuning.ts';
 import { SimHost } from './host.ts';
 import { SimNetwork } from './network.ts';
+import { hasRealWork, observeRealWork } from './real-work.ts';
 
 const START_DATE = Date.UTC(2026, 0, 15, 12);
 /** Node.js drains promises and `nextTick` callbacks between two immediates, and polls for I/O only after a batch. */
 const STEPS_PER_BATCH = 16;
-/** The names that `process.getActiveResourcesInfo` has for a pending file operation, and for a child process. */
-const REAL_WORK = /Req|^ProcessWrap$/;
+/**
+ * Requests that Node.js makes without its public functions, as the module loader of older versions does, show only in
+ * `process.getActiveResourcesInfo`.
+ */
+const INTERNAL_REQUEST = /Req/;
 /** `npm run mutate` counts the steps, idle ones too, to detect a test that hangs without measuring real time. */
 const STEP_CHANNEL = channel('raftline:simulation:step');
 
@@ -69,6 +73,7 @@ export class Simulation {
 
   /** Lets time run until `stop`. Only one simulation can run at a time. */
   start(): void {
+    observeRealWork();
     this.#realPlatform = replacePlatform(this.main);
     if (this.#queuedSteps === 0) this.#queueBatch();
   }
@@ -78,7 +83,7 @@ export class Simulation {
     this.#realPlatform = undefined;
   }
 
-  /** Stops the clock during real work that Node.js does not list as an active resource, such as zlib's. */
+  /** Stops the clock during real work other than file operations and child processes, such as zlib's. */
   async holdClock<T>(work: Promise<T>): Promise<T> {
     this.#holds += 1;
     try {
@@ -107,12 +112,13 @@ export class Simulation {
    * effect on the order of events.
    */
   #isRealWorkPending(): boolean {
+    if (this.#holds > 0 || hasRealWork()) return true;
     let immediates = 0;
     for (const resource of process.getActiveResourcesInfo()) {
       if (resource === 'Immediate') immediates += 1;
-      else if (REAL_WORK.test(resource)) return true;
+      else if (INTERNAL_REQUEST.test(resource)) return true;
     }
-    return this.#holds > 0 || immediates > this.#queuedSteps;
+    return immediates > this.#queuedSteps;
   }
 }
 

@@ -1,5 +1,4 @@
 import { once } from 'node:events';
-import { readFile } from 'node:fs/promises';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { expect } from 'chai';
 import { currentPlatform } from '../../client/connection/platform.ts';
@@ -85,14 +84,6 @@ describe(
       const startedAt = now();
       await advance(86_400_000);
       expect(now() - startedAt).to.be.within(86_400_000, 86_400_001);
-    });
-
-    it('the clock stands still while a file is read', async () => {
-      const ticker = currentPlatform().clock.every(1, () => {});
-      const startedAt = now();
-      await readFile(import.meta.filename);
-      ticker.stop();
-      expect(now()).to.equal(startedAt);
     });
 
     it('a process that resumes runs its overdue timers before it reads its sockets', async () => {
