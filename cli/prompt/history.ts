@@ -8,6 +8,7 @@ import { resolveAlias } from '../program/command-spec.ts';
 import { statePath } from '../program/lab-addresses.ts';
 import { readOptionalFile } from '../program/optional-file.ts';
 import { splitWords } from '../program/split-words.ts';
+import { protectJson } from '../program/unquoted-json.ts';
 
 const MAX_HISTORY_LINES = 1_000;
 const POLICY_TIMEOUT_MS = 5_000;
@@ -89,7 +90,7 @@ async function writesSecret(client: Client, line: string, args: readonly string[
 
 function tryToParse(command: ClientCommand, line: string): ReturnType<typeof parseInvocation> | undefined {
   try {
-    return parseInvocation(command, splitWords(line).slice(1));
+    return parseInvocation(command, splitWords(protectJson(line, { isTyped: true }).line).slice(1));
   } catch {
     return undefined;
   }

@@ -5,8 +5,9 @@ import { loadClientCommands } from '../commands/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient, sendRequest } from '../program/command-context.ts';
 import { CONNECTION_FLAGS, defineCommand, resolveAlias, subcommandsIn } from '../program/command-spec.ts';
 import { reportError } from '../program/error-report.ts';
-import { exitOnOutputError, print } from '../program/output.ts';
+import { exitOnOutputError, print, printError } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
+import { protectJson } from '../program/unquoted-json.ts';
 import { History, hasSecret } from './history.ts';
 import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
 import { type Completion, Terminal } from './terminal.ts';
@@ -17,8 +18,8 @@ export const repl = defineCommand({
   name: 'repl',
   about: 'opens an interactive prompt',
   usage: 'repl',
-  details: `Accepts the client commands and raw protocol requests. At a terminal, Tab completes commands and keys. With piped input, it
-executes each line and exits with the status of the last one.
+  details: `Accepts the client commands and raw protocol requests. At a terminal, Tab completes commands and keys, and a JSON object or array
+needs no quotes. With piped input, it executes each line and exits with the status of the last one.
 
   raftline repl --address 127.0.0.1:7001,127.0.0.1:7002
   printf 'set /a 1\\nget /a\\n' | raftline repl`,
@@ -41,9 +42,15 @@ executes each line and exits with the status of the last one.
   },
 });
 
+function runLine(prompt: Prompt, text: string, source: { readonly isTyped: boolean }): Promise<boolean> {
+  const { line, warning } = protectJson(text, source);
+  if (warning !== undefined) printError(warning);
+  return prompt.run(line);
+}
+
 async function runPiped(prompt: Prompt): Promise<void> {
   for await (const line of textLines(process.stdin, 'standard input')) {
-    if (!(await prompt.run(line))) break;
+    if (!(await runLine(prompt, line, { isTyped: false }))) break;
   }
 }
 
@@ -64,7 +71,7 @@ async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]
       run(line) {
         // Earlier lines have run by now, and may have set a policy.
         history.add(line);
-        return prompt.run(line);
+        return runLine(prompt, line, { isTyped: true });
       },
       interrupt() {
         prompt.interrupt();

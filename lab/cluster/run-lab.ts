@@ -114,6 +114,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
         onDone: onCommand,
         externalCommands: new CliCommands(),
         showsBothSides: isInteractive,
+        warnScript: process.stdin.isTTY ? undefined : console.error,
       });
       const urls = { pageUrl: await page.open(), consoleUrl: await labConsole?.open() };
       await Promise.race([cluster.waitForLeader(LEADER_TIMEOUT_MS), shutdownRequested]);

@@ -1,6 +1,7 @@
 import { resolveAlias } from '../../cli/program/command-spec.ts';
 import { formatColumns } from '../../cli/program/layout.ts';
 import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
+import { protectJson } from '../../cli/program/unquoted-json.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError, partitionSidesOf } from './commands.ts';
@@ -33,6 +34,8 @@ interface SessionOptions {
   readonly externalCommands?: ExternalCommands;
   /** Whether a request that goes to the minority of a partition shows the majority too. A script expects one reply. */
   readonly showsBothSides?: boolean;
+  /** Set if the lines come from a script, which expects only replies on its output. A person gets warnings with the reply. */
+  readonly warnScript?: ((warning: string) => void) | undefined;
 }
 
 /** Executes the lines that are typed at the lab's prompt. */
@@ -41,6 +44,7 @@ export class Session {
   readonly #externalCommands: ExternalCommands;
   readonly #onDone: (line: string, reply: string) => void;
   readonly #showsBothSides: boolean;
+  readonly #warnScript: SessionOptions['warnScript'];
   /** The default node, for lines that do not name one. */
   #defaultNode: LabNode | undefined;
   /** True once `quit` has been typed. */
@@ -52,12 +56,14 @@ export class Session {
       onDone = () => {},
       externalCommands = NO_EXTERNAL_COMMANDS,
       showsBothSides = false,
+      warnScript,
     }: SessionOptions = {},
   ) {
     this.#cluster = cluster;
     this.#onDone = onDone;
     this.#externalCommands = externalCommands;
     this.#showsBothSides = showsBothSides;
+    this.#warnScript = warnScript;
   }
 
   get prompt(): string {
@@ -70,12 +76,15 @@ export class Session {
   }
 
   /** Executes a line, and resolves with the text to print. Never rejects. */
-  async execute(line: string): Promise<string> {
-    const reply = await this.#execute(line.trim()).catch(error =>
+  async execute(text: string): Promise<string> {
+    const isTyped = this.#warnScript === undefined;
+    const { line, warning } = protectJson(text.trim(), { isTyped });
+    if (warning !== undefined) this.#warnScript?.(warning);
+    const reply = await this.#execute(line).catch(error =>
       error instanceof Error ? error.message : String(error),
     );
-    if (line.trim() !== '') this.#onDone(hidePasswords(line.trim()), reply);
-    return reply;
+    if (line !== '') this.#onDone(hidePasswords(text.trim()), reply);
+    return isTyped && warning !== undefined ? `${warning}\n${reply}`.trimEnd() : reply;
   }
 
   async #execute(line: string): Promise<string> {

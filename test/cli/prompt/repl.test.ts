@@ -117,6 +117,12 @@ describe(
       }
     });
 
+    it('JSON in a pipe loses its quotes as it always has, with a warning', async () => {
+      const { status, out, err } = await pipe('set /c {"host":"db"} --quiet', 'get /c');
+      expect({ status, out }).to.deep.equal({ status: 0, out: '{host:db}\n' });
+      expect(err).to.include('loses its quotes').and.not.include('host');
+    });
+
     it('quit exits the prompt, even if more input follows', async () => {
       const program = new InProcessProgram(['repl', '--address', node.address]);
       program.stdin?.write('set /a 1\nquit\nset /a 2\n');

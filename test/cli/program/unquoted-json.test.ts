@@ -1,0 +1,35 @@
+import { expect } from 'chai';
+import { splitWords } from '../../../cli/program/split-words.ts';
+import { protectJson } from '../../../cli/program/unquoted-json.ts';
+
+describe('JSON as an argument at a prompt', () => {
+  for (const json of [
+    '{"host":"db","port":5432}',
+    '["a", "b"]',
+    `{ "it's": ["} # \\"", {}, 1.0] }`,
+    '[1,  2]',
+  ])
+    it(`${json} is one argument, exactly as it was typed`, () => {
+      const { line, warning } = protectJson(`@n1 set /c ${json} --ttl 5 # ["note"]`, { isTyped: true });
+      expect(splitWords(line)).to.deep.equal(['@n1', 'set', '/c', json, '--ttl', '5']);
+      expect(warning).to.equal(undefined);
+    });
+
+  it('raw requests, quoted text and other brackets are left alone', () => {
+    for (const line of [
+      '{"op":"txn", "then": [{"op":"get","key":"/a"}] }',
+      '@n1 { "op":"set", "if": {"mod":1} }',
+      `set /c '{"a": ["b"] }'`,
+      'set /c "a [1, 2] b"',
+      'get /c --address [::1]:7001',
+      'set /c "open',
+    ])
+      for (const isTyped of [true, false])
+        expect(protectJson(line, { isTyped })).to.deep.equal({ line, warning: undefined });
+  });
+
+  it('mistyped JSON gets a warning, since it loses its quotes', () => {
+    for (const value of ['{"a":b}', "{'a':1}", '{"a":1', '["a"]x'])
+      expect(protectJson(`set /c ${value}`, { isTyped: true }).warning, value).to.include('not valid JSON');
+  });
+});
