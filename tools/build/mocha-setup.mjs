@@ -7,6 +7,7 @@ import { createRequire } from 'node:module';
 import { relative, sep } from 'node:path';
 import { outputOf } from './compile.mjs';
 import { at, root } from './shell.mjs';
+import { settleEnvironment } from './test-environment.mjs';
 import { allSpecs, buildForTests } from './tests.mjs';
 
 const compiledFileOf = (/** @type {string} */ path) => outputOf(relative(root, path).replaceAll(sep, '/'));
@@ -24,11 +25,8 @@ if (!isBuilt) {
 // A named file runs all of its tests: test/shared/long.ts reads this variable.
 if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'full';
 
-// Commands that a test runs in this process must not take it for a program of npx, and watch npx or suggest it.
-if (process.env.npm_command === 'exec') {
-  delete process.env.npm_command;
-  delete process.env.npm_lifecycle_script;
-}
+// By now, Mocha has chosen whether its own report has colours.
+settleEnvironment();
 
 // Mocha loads test files with `require`, which can load ES modules on every supported version of Node.js.
 const require = createRequire(import.meta.url);

@@ -20,17 +20,6 @@ function slowestFirst(specs) {
   return specs.toSorted((a, b) => rank(a) - rank(b));
 }
 
-/**
- * Node reads the certificates of NODE_EXTRA_CA_CERTS at each start, which can take longer than the start itself, and
- * tests start hundreds of processes. Only npm needs these certificates, so they are passed through npm's own setting.
- */
-function leaveCertificatesToNpm() {
-  const { NODE_EXTRA_CA_CERTS: file } = process.env;
-  if (!file) return;
-  process.env.npm_config_cafile ??= file;
-  delete process.env.NODE_EXTRA_CA_CERTS;
-}
-
 /** The number of test files that run in parallel. Most keep a core busy, and the few on real time mostly wait. */
 const JOBS = availableParallelism() + 1;
 
@@ -140,7 +129,6 @@ export async function test(args) {
   else if (args.includes('--all')) process.env.RAFTLINE_TEST = 'all';
   else if (selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'full';
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
-  leaveCertificatesToNpm();
   const isOneRaftStage =
     words.length === 1 && selectors.flatMap(pathsOf).some(path => /^test\/stages\/[4-8]-[^/]+$/.test(path));
   return isOneRaftStage ? runRulesThenServers(specs, runMocha) : runMocha(specs, flags);
