@@ -1,7 +1,6 @@
 /**
  * Advice for a version of Node.js that `engines` excludes, because its `require` cannot load an ES module. Most commands
- * work there all the same, so only those that fail mention it. For the same reason, `engines` lists 0.13.21 and 0.13.22,
- * which never existed: Yarn 1 reads them as Node.js 21 and 22, and would otherwise refuse to install there.
+ * work there all the same, so only those that fail mention it.
  */
 export function outdatedNodeAdvice(version: string = process.versions.node): string | undefined {
   const [major = 0, minor = 0] = version.split('.').map(Number);

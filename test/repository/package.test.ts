@@ -88,23 +88,6 @@ describe('the files of the package', function () {
     expect(pack(directory, '--dry-run').files).to.have.members(['package.json', ...expected]);
   });
 
-  // Yarn 1 fails where npm only warns. It also takes `0.13.N` in `engines`, which never existed, for any Node.js N.
-  long.it('Yarn 1 still installs on the versions of Node.js for which npm warns', function () {
-    const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-    writeFileSync(join(directory, 'package.json'), '{}');
-    installPackages(this, directory, ['--ignore-scripts', 'yarn@1.22.22']);
-    const project = mkdtempSync(join(directory, 'project-'));
-    writeFileSync(join(project, 'package.json'), JSON.stringify({ engines }));
-    const installsOn = (version: string) => {
-      const pretend = `Object.defineProperty(process.versions, 'node', { value: '${version}' })`;
-      const yarn = ['../node_modules/yarn/bin/yarn.js', '--offline', '--cache-folder', 'cache'];
-      return (
-        run(process.execPath, [`--import=data:text/javascript,${pretend}`, ...yarn], project).status === 0
-      );
-    };
-    expect(['20.18.0', '21.7.0', '22.11.0'].filter(installsOn)).to.deep.equal(['21.7.0', '22.11.0']);
-  });
-
   it('git ignores the credentials and backups that the documented commands create', function () {
     cpSync(join(root, '.gitignore'), join(directory, '.gitignore'));
     if (run('git', ['init', '-q'], directory).status !== 0) skip(this, 'needs git');
@@ -179,7 +162,7 @@ long.describe('the package', function () {
 
   it('the package contains the program, the page and the licence, but no tests or TypeScript sources', () => {
     const expected =
-      /^((package|raftline\.schema)\.json|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
+      /^((package|raftline\.schema)\.json|bin\/launcher\.cjs|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
     const builtPattern =
       /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|client|serve|program)\.cjs|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|svg|txt|json)$/;

@@ -1,6 +1,7 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import {
+  chmodSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -15,7 +16,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { stripVTControlCharacters } from 'node:util';
+import { promisify, stripVTControlCharacters } from 'node:util';
 import { expect } from 'chai';
 import { eventually } from '../shared/cluster.ts';
 import { long, slow } from '../shared/long.ts';
@@ -283,6 +284,61 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(script.output).to.contain('go online and try again');
   });
 
+  it('an interrupted install says so, although npm ends with status 1', async () => {
+    rmSync(join(project, 'node_modules'));
+    write('npm', "#!/bin/sh\ntrap 'exit 1' INT\necho fetching\nfor _ in $(seq 600); do sleep 0.1; done\n");
+    chmodSync(join(project, 'npm'), 0o755);
+    const script = new Script(project, ['build'], { ...process.env, PATH: `${project}:${process.env.PATH}` });
+    await eventually('npm runs', () => script.output.includes('fetching'), 60_000);
+    script.child.kill('SIGINT');
+    expect(await script.exit).to.equal(130);
+    expect(script.output).to.contain('interrupted').and.not.contain('go online');
+  });
+
+  describe('the launcher', () => {
+    const run = (command: string, ...args: string[]) => promisify(execFile)(command, args, { cwd: project });
+    const npx = () => run('npx', '--offline', '--cache', join(project, '.npm'), 'raftline');
+
+    beforeEach(() => {
+      cpSync(join(root, 'bin/launcher.cjs'), join(project, 'bin/launcher.cjs'));
+      write('bin/raftline.ts', "console.log('first');\n");
+    });
+
+    it('npx raftline installs and builds as the first command, and reports that on stderr @newest', async () => {
+      rmSync(join(project, 'node_modules'));
+      // npx puts this directory on the PATH, so the launcher's `npm ci` finds the packages without a registry.
+      write(
+        'node_modules/.bin/npm',
+        `#!/bin/sh\necho added\nrm -r node_modules\nln -s '${root}node_modules' .\n`,
+      );
+      chmodSync(join(project, 'node_modules/.bin/npm'), 0o755);
+      const { stdout, stderr } = await npx();
+      expect(stdout).to.equal('first\n');
+      expect(stderr).to.contain('installing packages').and.match(BUILD_MESSAGE);
+    });
+
+    it('an edit is built under npx, and not for a linked command', async () => {
+      await run('bin/launcher.cjs');
+      write('bin/raftline.ts', "console.log('second');\n");
+      expect(await run('bin/launcher.cjs')).to.deep.equal({ stdout: 'first\n', stderr: '' });
+      const { stdout, stderr } = await npx();
+      expect(stdout).to.equal('second\n');
+      expect(stderr).to.match(BUILD_MESSAGE);
+    });
+
+    it('waits while another process writes the program', async () => {
+      await run('bin/launcher.cjs');
+      write('.raftline/lock', String(process.pid));
+      write('dist/raftline.cjs', 'console.log(');
+      const launch = run('bin/launcher.cjs');
+      launch.child.stderr?.once('data', () => {
+        write('dist/raftline.cjs', "console.log('whole');");
+        rmSync(join(project, '.raftline/lock'));
+      });
+      expect(await launch).to.include({ stdout: 'whole\n' });
+    });
+  });
+
   for (const [signal, status] of [
     ['SIGTERM', 143],
     ['SIGINT', 130],
@@ -437,6 +493,20 @@ long.describe('tools/build/raftline.mjs', function () {
       const script = new Script(project, ['test', 'needs'], { ...env, REQUIRED_PROGRAMS: 'age node.exe' });
       expect(await script.exit, script.output).not.to.equal(0);
       expect(script.output).to.contain('2 of 2 failed, 1 skipped').and.contain('1 test: needs a package');
+    });
+
+    it("tests do not inherit the user's proxy, colours or cluster, but npm keeps the proxy", async () => {
+      const proxy = 'http://127.0.0.1:9';
+      const settings = { https_proxy: proxy, FORCE_COLOR: '1', RAFTLINE_USER: 'me' };
+      write(
+        'test/quick/env.test.ts',
+        "import { writeFileSync } from 'node:fs';\nit('looks', () => writeFileSync('seen', JSON.stringify(process.env)));\n",
+      );
+      const script = new Script(project, ['test', 'quick'], { PATH: env.PATH, ...settings });
+      expect(await script.exit, script.output).to.equal(0);
+      const seen = JSON.parse(readFileSync(join(project, 'seen'), 'utf8'));
+      expect(seen).not.to.have.any.keys(Object.keys(settings));
+      expect(seen).to.include({ npm_config_https_proxy: proxy });
     });
 
     it('a comment that the shell passes on selects nothing', async () => {

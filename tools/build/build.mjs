@@ -29,6 +29,9 @@ const TARGETS = {
   package: asWhole(['client/client.cjs', 'client/client.d.ts', 'raftline.1'], buildPackageFiles),
 };
 
+/** What `npm start` and `npx raftline` run. An error in a test or a tool does not stop them. @type {Target[]} */
+export const PRODUCT = ['modules', 'program', 'page', 'console'];
+
 const mtime = (/** @type {string} */ file) => statSync(at(file), { throwIfNoEntry: false })?.mtimeMs ?? 0;
 const sourcesIn = (/** @type {string[]} */ directories) =>
   directories.flatMap(filesIn).filter(file => file.endsWith('.ts') && !file.startsWith(`${CONSOLE_PAGE}/`));

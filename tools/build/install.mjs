@@ -25,11 +25,16 @@ export function isInstalled() {
   );
 }
 
+/** The exit statuses for SIGHUP, SIGINT and SIGTERM. npm has others above 128, for the errors of the system. */
+const INTERRUPTED = [129, 130, 143];
+
 export async function install() {
   log('installing packages (npm ci), once');
   const flags = ['--no-fund', '--no-audit', '--include=dev', '--ignore-scripts', '--loglevel=error'];
   const [command = 'npm', ...args] = [...npm, 'ci', ...flags];
-  const code = await run(command, args);
+  // Standard input and output belong to the command that the user runs.
+  const code = await run(command, args, { stdio: ['ignore', process.stderr, process.stderr] });
+  if (INTERRUPTED.includes(code)) fail('the install was interrupted: the next command starts it again', code);
   if (code > 128) process.exit(code);
   if (code !== 0 || !isInstalled())
     fail('the packages are not installed. This needs npm and, once, its registry: go online and try again');

@@ -1,5 +1,5 @@
 // Lets one process at a time install and build.
-import { linkSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, linkSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { at, codeOf, log } from './shell.mjs';
 
@@ -11,7 +11,7 @@ export async function takeLock() {
   // A hard link creates the lock file atomically with its content, so no process reads a lock without a process id.
   const pendingLock = `${lock}.${process.pid}`;
   writeFileSync(pendingLock, String(process.pid));
-  for (let isFirst = true; ; isFirst = false) {
+  for (;;) {
     try {
       linkSync(pendingLock, lock);
       break;
@@ -19,8 +19,7 @@ export async function takeLock() {
       if (codeOf(error) !== 'EEXIST') throw error;
     }
     if (!isLockHeld()) rmSync(lock, { force: true });
-    else if (isFirst) log('waiting for another process to finish installing or building');
-    await new Promise(resolve => setTimeout(resolve, 100));
+    else await waitForOtherBuild();
   }
   rmSync(pendingLock);
   const release = () => rmSync(lock, { force: true });
@@ -29,6 +28,14 @@ export async function takeLock() {
     process.off('exit', release);
     release();
   };
+}
+
+/** Resolves once no process holds the lock. It writes nothing. */
+export async function waitForOtherBuild() {
+  for (let isFirst = true; existsSync(lock) && isLockHeld(); isFirst = false) {
+    if (isFirst) log('waiting for another process to finish installing or building');
+    await new Promise(resolve => setTimeout(resolve, 100));
+  }
 }
 
 /** Whether the lock's owner is still running. After ten minutes, its process id may have been reused. */

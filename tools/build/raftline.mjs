@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { build } from './build.mjs';
+import { build, PRODUCT } from './build.mjs';
 import { compileModules } from './compile.mjs';
 import { CONSOLE_PAGE } from './console.mjs';
 import { isInstalled, rejectInstallWithoutProgram } from './install.mjs';
@@ -20,8 +20,6 @@ if (major === 21 || (major === 22 && minor < 12))
   log(`Node.js ${process.versions.node} cannot run the tests, certs or secrets: upgrade to 22.12 or later`);
 
 /** @typedef {import('./build.mjs').Target} Target */
-/** What `npm start` and `npx raftline` run. An error in a test or a tool does not stop them. @type {Target[]} */
-const PRODUCT = ['modules', 'program', 'page', 'console'];
 /** @type {Target[]} */
 const PACKAGE = [...PRODUCT, 'package'];
 /** @type {Target[]} */
@@ -178,6 +176,8 @@ const FLAGS_CONSUMED_BY_NPM = [
 
 /** npm runs this after an install in the clone, before it packs, and for each `npx raftline`. */
 async function prepare() {
+  // npx would hide the output of a build, so that is left to bin/launcher.cjs.
+  if (process.env.npm_command === 'exec' && process.env.npm_config_local_prefix === root) return;
   // An install without dev dependencies cannot build.
   if (!isInstalled()) return rejectInstallWithoutProgram();
   await build(process.env.npm_command === 'exec' ? PRODUCT : PACKAGE);

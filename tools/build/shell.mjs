@@ -43,12 +43,13 @@ export const npm = isWindows
  * Ctrl-C reaches each process of a console, and children end with their parent.
  * @param {string} command
  * @param {string[]} args
- * @param {{ isGroup?: boolean, until?: Promise<void> }} options the command is stopped when `until` resolves
+ * @param {{ isGroup?: boolean, until?: Promise<void>, stdio?: import('node:child_process').StdioOptions }} options
+ *   the command is stopped when `until` resolves
  * @returns {Promise<number>}
  */
-export function run(command, args, { isGroup = false, until } = {}) {
+export function run(command, args, { isGroup = false, until, stdio = 'inherit' } = {}) {
   return new Promise(resolve => {
-    const child = spawn(command, args, { cwd: root, stdio: 'inherit', detached: isGroup && !isWindows });
+    const child = spawn(command, args, { cwd: root, stdio, detached: isGroup && !isWindows });
     void until?.then(() => child.kill());
     /** @type {NodeJS.Signals | undefined} */
     let forwarded;
@@ -71,8 +72,8 @@ export function run(command, args, { isGroup = false, until } = {}) {
       done(127);
     });
     child.on('exit', (code, signal) => {
-      // An interrupted test runner may end with status 0.
-      const cause = isGroup && forwarded !== undefined ? forwarded : signal;
+      // An interrupted test runner may end with status 0, and an interrupted npm with 1.
+      const cause = forwarded ?? signal;
       done(cause === null ? (code ?? 1) : 128 + constants.signals[cause]);
     });
   });

@@ -1,0 +1,11 @@
+#!/usr/bin/env node
+// The `bin` of the package. It is committed, because npx remembers for good that a clone had no binary to link.
+const { existsSync } = require('node:fs');
+const { join } = require('node:path');
+
+const runProgram = () => require(join(__dirname, '../dist/raftline.cjs'));
+const isClone = existsSync(join(__dirname, '../tools/build/launch.mjs'));
+
+if (isClone)
+  void import('../tools/build/launch.mjs').then(({ buildForLaunch }) => buildForLaunch()).then(runProgram);
+else runProgram();
