@@ -8,6 +8,8 @@ import type { ObservedView } from './view-changes.ts';
 
 /** The debug lines that an idle cluster repeats many times a second: heartbeats, and attempts to reach a dead node. */
 const PERIODIC_DEBUG_LINE = /\braftline:\w+\b.*(?:"type":"heartbeat(?:-answer)?"|\bECONNREFUSED\b)/;
+/** A small server's debug lines for the requests with which the lab observes it (see `fetchReply`). */
+const OWN_REQUEST_LINE = /raftline:requests .*\{"id":"lab"/;
 /** The lines of a small server that only repeat the banner or the narration. */
 const NARRATED_LINE = /^(?:listening on \S+|(?:is the leader|knows no leader|follows \S+) in term \d+)$/;
 
@@ -53,7 +55,7 @@ export class LabOutput {
   onStandardError({ id }: NodeProcess, line: string): void {
     const { isInteractive } = this.#prompt;
     if (this.#isProduction && !process.env.DEBUG) return;
-    if (isInteractive && PERIODIC_DEBUG_LINE.test(line)) return;
+    if (OWN_REQUEST_LINE.test(line) || (isInteractive && PERIODIC_DEBUG_LINE.test(line))) return;
     if (this.#isProduction && !(isInteractive && process.stderr.isTTY)) console.error(`${id} ${line}`);
     else this.print(`${id} ${line}`);
   }

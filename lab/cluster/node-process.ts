@@ -346,7 +346,8 @@ export async function requestOnce(address: string, line: string, timeout: number
 
 /** A node's reply to a request that it answers by itself; undefined if it does not respond soon. */
 export function fetchReply<Reply>({ address }: NodeAddress, request: object): Promise<Reply | undefined> {
-  return requestOnce(address, JSON.stringify(request), POLL_TIMEOUT_MS)
+  // The id tells the lab's own requests from the user's in a small server's debug output.
+  return requestOnce(address, JSON.stringify({ id: 'lab', ...request }), POLL_TIMEOUT_MS)
     .then(JSON.parse)
     .catch(() => undefined);
 }

@@ -86,6 +86,7 @@ export class PendingRequest implements Responder, ClientOrigin {
     if (onOutcome === undefined) return;
     this.#onOutcome = undefined;
     this.server.timedRequests.delete(this.#id);
+    this.server.logRequest?.(this.request, outcome);
     this.server.meter?.recordReply(this.meteredOp, outcome, this.server.now() - this.#startedAt);
     if (!outcome.ok && outcome.error.code === 'TIMEOUT')
       this.server.flowControl.addAbandoned(ABANDONED_CALL_BYTES + valueBytes(this.request));

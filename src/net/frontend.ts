@@ -33,6 +33,7 @@ import { HandshakeQueue } from './handshake-queue.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
+import { openRequestLog } from './request-log.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
 import { Shedder } from './shedding.ts';
 import type { Alpn } from './tls.ts';
@@ -108,6 +109,7 @@ export abstract class Frontend {
   readonly security: Security;
   readonly partialLineTimeoutMs: number;
   readonly log = logger('server');
+  readonly logRequest = openRequestLog();
   /** The pending gRPC, HTTP and etcd requests. A line connection times out its own. */
   readonly timedRequests = new TransientMap<{ timeOut(now: number): void }>();
   /** `listeners` and `acceptHttp2` must be set before `listen`. `acceptHttp2` serves gRPC peers on the main port. */

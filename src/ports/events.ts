@@ -55,10 +55,16 @@ let droppedLines = 0;
 
 /** A `debug` logger for the namespace `raftline:NAME`, enabled with `DEBUG=raftline:*`. */
 export function logger(name: string): Log {
+  return enabledLogger(name) ?? (() => {});
+}
+
+/** Like `logger`, but undefined while the namespace is off, so that a hot path need not prepare its line. */
+export function enabledLogger(name: string): Log | undefined {
   // Loading the package would add about 10% to the startup time.
-  if (!process.env.DEBUG) return () => {};
+  if (!process.env.DEBUG) return undefined;
   const createDebug = createRequire(import.meta.url)('debug') as typeof debug;
   const log = createDebug(`raftline:${name}`);
+  if (!log.enabled) return undefined;
   log.log = (...parts) => {
     if (process.stderr.writableLength > MAX_BUFFERED_STDERR_BYTES) {
       droppedLines += 1;

@@ -65,6 +65,14 @@ function describeValue(input: unknown): string {
   return typeof input === 'string' ? excerpt(input) : String(input);
 }
 
+/** How to send another JSON value as a string. An object or a list may hold secrets, so an example stands for it. */
+export function quotingAdvice(input: unknown): string {
+  if (typeof input !== 'object' || input === null)
+    return `put it in quotes, as in "value":"${String(input)}"`;
+  const example = Array.isArray(input) ? '["a","b"]' : '{"host":"db"}';
+  return `send its JSON text, as in "value":${JSON.stringify(example)}`;
+}
+
 /** Checks a string. A lone surrogate is rejected, since UTF-8 cannot encode it. */
 function checkString(input: unknown, name: string, type: string, limit: number): string {
   if (typeof input !== 'string') rejectFieldType(name, type, input);
@@ -155,6 +163,8 @@ export const textPrefix: Field<string> = {
 export const value: Field<string> = {
   type: 'a string',
   check: (input, name, _stage, isLarge) => {
+    if (typeof input === 'number' || typeof input === 'boolean' || typeof input === 'object')
+      rejectField(name, `"${name}" must be a string, not ${describeValue(input)}: ${quotingAdvice(input)}`);
     const checked = checkString(input, name, value.type, isLarge ? LARGE_LIMITS.value : LIMITS.value);
     const limit = isLarge ? LARGE_LIMITS.value : MAX_VALUE_JSON_BYTES;
     if (isTooLongAsJson(checked, limit)) {

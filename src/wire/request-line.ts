@@ -64,9 +64,10 @@ export function isHttp(line: string): boolean {
   );
 }
 
-/** Whether the line is the bare word `help`, which gets a plain-text reply for people instead of JSON. */
-export function isHelpWord(line: string): boolean {
-  return line.length < 64 && trimJsonSpace(line) === 'help';
+/** Recognises `help` and `help OP`, which get a plain-text reply for people instead of JSON. */
+export function parseHelpLine(line: string): { readonly topic: string | undefined } | undefined {
+  const match = line.length < 64 ? /^help(?:[ \t]+([a-z-]+))?$/.exec(trimJsonSpace(line)) : null;
+  return match === null ? undefined : { topic: match[1] };
 }
 
 /** Whether a line starts like a JSON object, which rules out blank lines, bare words and HTTP. */

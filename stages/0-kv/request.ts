@@ -1,5 +1,6 @@
 /** Validates requests for server.ts. A parsed line can be any JSON value, so nothing reaches the core unchecked. */
 import { rejectRequest } from '../../src/wire/errors.ts';
+import { quotingAdvice } from '../../src/wire/fields.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Request as AnyRequest, RequestId } from '../../src/wire/ops.ts';
 
@@ -102,6 +103,8 @@ function check(fields: Fields, types: Readonly<Record<string, Type>>, path = '')
   for (const [name, input] of Object.entries(fields)) {
     // `hasOwn`, because every object inherits names such as "constructor".
     if (!Object.hasOwn(types, name)) reject(`unknown field "${path}${name.slice(0, 60).toWellFormed()}"`);
+    if (name === 'value' && typeof input !== 'string')
+      reject(`"${path}value" must be a string: ${quotingAdvice(input)}`);
     const [description, test] = types[name] as Type;
     if (!test(input)) reject(`"${path}${name}" must be ${description}`);
   }

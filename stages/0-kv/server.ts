@@ -9,6 +9,7 @@
 import { isUtf8 } from 'node:buffer';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { pipeline } from 'node:stream';
+import createDebug from 'debug';
 import ndjson from 'ndjson';
 import split2 from 'split2';
 import { checkConditions } from '../../src/kv/conditions.ts';
@@ -18,7 +19,7 @@ import { list } from '../../src/kv/list.ts';
 import { ABSENT_ENTRY, removeReply, setReply } from '../../src/kv/replies.ts';
 import { failure, rejectRequest } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
-import type { RequestId } from '../../src/wire/ops.ts';
+import { OPS, type RequestId } from '../../src/wire/ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { isMain } from './is-main.ts';
@@ -31,7 +32,10 @@ type Reply = Outcome & { readonly id: RequestId | null | undefined };
 /** Answers a parsed line, or throws. The servers of later stages pass their own to `serve`, and answer asynchronously. */
 export type Handler = (message: unknown) => Outcome | Promise<Outcome>;
 
+const debug = createDebug('raftline:requests');
+
 const LINE_TOO_LONG = failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} bytes`);
+const EXAMPLES: unknown[] = [OPS.set, OPS.get, OPS.list, OPS.remove].map(op => JSON.parse(op.example));
 
 /** Creates a server with an empty keyspace, which all of its connections share. */
 export function createKvServer(): Server {
@@ -58,7 +62,10 @@ async function* repliesTo(lines: AsyncIterable<string>, handle: Handler): AsyncG
   try {
     for await (const line of lines) {
       if (line.trim() === 'quit') return; // for telnet, which has no convenient way to hang up
-      if (!/^[ \t]*$/.test(line)) yield await replyTo(Buffer.from(line, 'latin1'), handle);
+      if (/^[ \t]*$/.test(line)) continue;
+      const reply = await replyTo(Buffer.from(line, 'latin1'), handle);
+      debug('reply %j', reply);
+      yield reply;
     }
   } catch {
     // split2 has given up on a line that does not end, or the connection is broken and nobody reads this.
@@ -71,6 +78,7 @@ async function replyTo(line: Buffer, handle: Handler): Promise<Reply> {
   let id: Reply['id'] = null;
   try {
     const message = parse(line);
+    debug('request %j', message);
     id = idOf(message);
     return { id, ...(await handle(message)) };
   } catch (error) {
@@ -81,8 +89,10 @@ async function replyTo(line: Buffer, handle: Handler): Promise<Reply> {
 function parse(line: Buffer): unknown {
   if (line.length > LIMITS.line) rejectRequest(LINE_TOO_LONG.code, LINE_TOO_LONG.message);
   if (!isUtf8(line)) rejectRequest('BAD_ENCODING', 'the line is not valid UTF-8');
+  const text = line.toString();
+  if (/^help( [a-z-]+)?$/.test(text.trim())) return { op: 'help' };
   try {
-    return JSON.parse(line.toString());
+    return JSON.parse(text);
   } catch {
     return rejectRequest('BAD_JSON', 'the line is not valid JSON; try {"op":"help"}');
   }
@@ -137,7 +147,7 @@ export function execute(keys: Keyspace, request: Request): Outcome {
 
     case 'hello':
     case 'help':
-      return { ok: true, rev: keys.rev, stage: 0, ops: Object.keys(OPERATIONS) };
+      return { ok: true, rev: keys.rev, stage: 0, ops: Object.keys(OPERATIONS), examples: EXAMPLES };
   }
 }
 

@@ -46,7 +46,10 @@ export function endpointOf(server: Frontend, method: Method): NativeEndpoint {
     isStreaming: false,
     lists: op === 'renew' ? 'leases' : request.byJsonName.has('if') ? 'operations' : undefined,
     guaranteedBytes: responseStream ? GUARANTEED_REQUEST_BYTES : 0,
-    onBusy: () => server.meter?.recordReply(op, failed(TOO_MANY_REQUESTS), 0),
+    onBusy(): void {
+      server.logRequest?.({ op }, failed(TOO_MANY_REQUESTS));
+      server.meter?.recordReply(op, failed(TOO_MANY_REQUESTS), 0);
+    },
     decode: bytes => decodeRequest(method, bytes),
     encode: (bytes: Buffer) => bytes,
     run(incoming: DecodedRequest, call: NativeCall): void {
@@ -97,6 +100,7 @@ function serve(
     if (call.loginFailure !== undefined) throw new RaftlineError(call.loginFailure);
   } catch (error) {
     const outcome = outcomeOfError(error);
+    server.logRequest?.({ op: method.op }, outcome);
     server.meter?.recordReply(method.op, outcome, 0);
     onOutcome(outcome);
     return;

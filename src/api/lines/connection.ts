@@ -28,9 +28,9 @@ import type { Request, RequestId } from '../../wire/ops.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import {
   isBlank,
-  isHelpWord,
   isHttp,
   maxBytesOfLine,
+  parseHelpLine,
   parseRequestLine,
   startsLikeObject,
 } from '../../wire/request-line.ts';
@@ -38,7 +38,7 @@ import type { ReplyLine } from '../reply-line.ts';
 import { parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';
 import { LineRequest, Pipeline } from './pipeline.ts';
-import { helpText } from './status.ts';
+import { helpText, helpTextOf } from './status.ts';
 
 /** The memory of a shorter line is estimated at one byte per character. The error is below `PENDING_LINE_BYTES`. */
 const MIN_MEASURED_LINE_LENGTH = 512;
@@ -207,9 +207,11 @@ export class Connection extends Receiver implements ConnectionHandler {
       this.#stopReading();
       return true;
     }
-    if (!isHelpWord(line)) return false;
+    const help = parseHelpLine(line);
+    if (help === undefined) return false;
     if (this.#phase.is === 'greeting') this.#phase = { is: 'serving' };
-    this.pipeline.enqueueReply(helpText(this.#server.service.stage));
+    const { stage } = this.#server.service;
+    this.pipeline.enqueueReply(help.topic === undefined ? helpText(stage) : helpTextOf(help.topic, stage));
     this.#chargePending();
     this.#updateFlowControl();
     return true;
@@ -252,7 +254,7 @@ export class Connection extends Receiver implements ConnectionHandler {
       this.#startRejecting(connection.overflow.rejection);
     const reason = this.#phase.is === 'rejecting' ? this.#phase.reason : refusal;
     if (reason !== undefined) {
-      this.#reject(request.id, reason, admission);
+      this.#reject(request.id, reason, admission, request);
       return;
     }
     const wait = admission.beforeServing(request);
@@ -260,7 +262,8 @@ export class Connection extends Receiver implements ConnectionHandler {
     else this.#startLater(request, admission, wait);
   }
 
-  #reject(id: RequestId | null | undefined, reason: Failure, admission: Admission): void {
+  #reject(id: RequestId | null | undefined, reason: Failure, admission: Admission, request?: Request): void {
+    this.#server.logRequest?.(request, failed(reason));
     admission.close();
     this.#replyImmediately(id, failed(reason));
   }
@@ -296,7 +299,8 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   /** Called by `LineRequest` with its outcome. A pipelined reply is held back until those before it are sent. */
   onReplied(pending: LineRequest, outcome: Outcome): void {
-    const { meter } = this.#server;
+    const { meter, logRequest } = this.#server;
+    logRequest?.(pending.request, outcome);
     if (meter !== undefined) {
       const startedAt = pending.deadline - timeoutOf(pending.request);
       meter.recordReply(pending.request.op, outcome, this.#server.now() - startedAt);

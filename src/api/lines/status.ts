@@ -1,4 +1,5 @@
 import { failure } from '../../wire/errors.ts';
+import type { Fields } from '../../wire/fields.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import { formatNotices, type Notice } from '../../wire/notice.ts';
 import { isOfKind, OPS, opsOfStage, type Request } from '../../wire/ops.ts';
@@ -44,6 +45,19 @@ const BASIC_OPS: readonly Request['op'][] = ['set', 'get', 'list', 'remove', 'qu
 export function helpText(stage: number): string {
   const others = opsOfStage(stage).filter(op => !BASIC_OPS.includes(op));
   return [...others, ...BASIC_OPS].map(op => `${OPS[op].example}\n    ${OPS[op].about}`).join('\n');
+}
+
+/** The reply to `help OP`: its example, its description, and the fields that it has at this stage. */
+export function helpTextOf(topic: string, stage: number): string {
+  const op = opsOfStage(stage).find(candidate => candidate === topic);
+  if (op === undefined)
+    return `stage ${stage} has no operation "${topic}"; send help for a list of operations`;
+  const { example, about, required, optional } = OPS[op];
+  const describe = (fields: Fields, note: string): string[] =>
+    Object.entries(fields)
+      .filter(([, field]) => (field.stage ?? 0) <= stage)
+      .map(([name, { type }]) => `"${name}"${note}: ${type}`);
+  return [example, about, ...describe(required, ' (required)'), ...describe(optional, '')].join('\n    ');
 }
 
 export function pong(rev: number): ReplyOf<'ping'> {

@@ -59,6 +59,27 @@ long.describe('npm run cluster', () => {
     expect(lab.output).not.to.include('"heartbeat');
   });
 
+  it('at stage 0, DEBUG shows requests and replies, but not those of the lab itself', async function () {
+    if (!hasTerminal()) skip(this, NO_TERMINAL);
+    const lab = await startLab(['0'], { isTerminal: true, env: { DEBUG: 'raftline:*' } });
+    await lab.sendAndWait('set /a 1', /request \{"op":"set","key":"\/a".*reply \{"ok":true,"rev":1/s);
+    expect(lab.output).not.to.include('"role"');
+  });
+
+  it('JSON stays as typed at the terminals of the lab and the CLI, and a pipe gets a warning', async function () {
+    if (!hasTerminal()) skip(this, NO_TERMINAL);
+    const lab = await startLab(['0'], { isTerminal: true });
+    await lab.type('set /lab {"host": "db"}');
+    const repl = `'${process.execPath}' '${PROGRAM}' repl --address 127.0.0.1:${lab.firstPort}`;
+    const input = 'set /cli {"host": "db"}\nquit\n';
+    await lab.runInShell(`XDG_STATE_HOME=/dev/null script -qec "${repl}" /dev/null`, input);
+    for (const key of ['/lab', '/cli'])
+      expect(await lab.type(`get ${key}`)).to.include(JSON.stringify('{"host": "db"}'));
+    const piped = run([MAIN, '0', '--port', String(randomFirstPort())], 'set /c {"a":1}\nget /c\nquit\n');
+    expect(piped.stdout).to.include('"value":"{a:1}"').and.not.include('warning');
+    expect(piped.stderr).to.include('loses its quotes');
+  });
+
   it('npm start narrates at a terminal too, and takes start and leader', async function () {
     if (!hasTerminal()) skip(this, NO_TERMINAL);
     const lab = await startLab(['4', '--nodes', '2'], {

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { helpText } from '../../../../src/api/lines/status.ts';
+import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
@@ -17,6 +18,19 @@ describe(
   'the bare word help',
   simulated(() => {
     const cluster = TestCluster.forSuite({ nodes: 1 });
+
+    it('with the name of an operation, shows its example and its fields', async () => {
+      const client = await LineClient.connect(cluster.address('n1'));
+      client.send('help set\r');
+      client.send('help constructor');
+      const lines = [await client.readLine()];
+      do lines.push(await client.readLine());
+      while (lines.at(-1)?.startsWith(' '));
+      await client.close();
+      expect(JSON.parse(lines[0] ?? '')).to.include({ op: 'set' });
+      expect(lines).to.include('    "value" (required): a string');
+      expect(lines.at(-1)).to.include('no operation "constructor"');
+    });
 
     it('leaves the basic operations on the screen, with examples that work after the quick start', async () => {
       const client = cluster.client();
