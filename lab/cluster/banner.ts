@@ -1,4 +1,5 @@
 import { DEFAULT_ADDRESS } from '../../cli/program/command-spec.ts';
+import { isClone } from './clone.ts';
 import type { Cluster } from './cluster.ts';
 import { formatTable } from './commands.ts';
 import { DEFAULT_FIRST_PORT } from './lab-settings.ts';
@@ -43,7 +44,8 @@ export function formatBanner(
     `a guided tour of this stage: ${pageUrl}#tour-${stage.number}`,
     ...(consoleUrl === undefined ? [] : [`browse and edit its keys in the console: ${consoleUrl}`]),
     ...(etcd === '' ? [] : [`for etcdctl and all other clients of etcd: ${etcd}`]),
-    'from another terminal:',
+    // Elsewhere, npx would ask the registry for raftline.
+    `from another terminal${isInteractive && isClone() ? ', in the clone' : ''}:`,
     ...connectionExamples({ addresses, contact, certificate }).map(line => `  ${line}`),
     ...(certificate === undefined
       ? [`or type such JSON lines yourself, and leave with Ctrl-] and quit: telnet ${hostAndPortOf(contact)}`]

@@ -28,7 +28,7 @@ function readFirstScreen() {
 }
 
 async function pasteBanner(lab: RunningLab): Promise<void> {
-  const [, block = ''] = /^from another terminal:\n((?: {2}.*\n)+)/m.exec(lab.output) ?? [];
+  const [, block = ''] = /^from another terminal, in the clone:\n((?: {2}.*\n)+)/m.exec(lab.output) ?? [];
   const output = await lab.runInShell(block);
   expect(output, block + output).to.match(
     /^\{"ok":true,.*\n\{"ok":true,.*"value":"pg".*\n(?:\{"ok":true.*\n)?pg\n$/,
