@@ -10,7 +10,9 @@ const SECRET = 'battery staple';
 /** Sends requests with secrets to a new node, and resolves with all that it has printed. */
 async function outputWith(DEBUG: string): Promise<string> {
   const address = await freeAddress();
-  const node = new Program(['serve', '--temporary', '--listen', address], 'pipe', { DEBUG });
+  const node = new Program(['serve', '--temporary', '--transport', 'grpc', '--listen', address], 'pipe', {
+    DEBUG,
+  });
   const [lines, grpc] = [
     connect(address, { timeout: 50_000 }),
     connect(`grpc://${address}`, { timeout: 50_000 }),
