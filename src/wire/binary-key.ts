@@ -79,12 +79,15 @@ function characterAt(bytes: Uint8Array, offset: number): number | undefined {
   return utf8LengthOf(codePoint) === length && !isSurrogate && codePoint <= 0x10ffff ? codePoint : undefined;
 }
 
+/** A lone surrogate that is no escape, or the escapes of two bytes that may begin a character. */
+const MAY_BE_MISSPELLED = /[\ud800-\udc7f\udd00-\udfff]|[\udcc2-\udcf4][\udc80-\udcbf]/u;
+
 /**
  * Whether a string is the one valid spelling of a key: each lone surrogate escapes a byte, and those bytes are not
  * UTF-8.
  */
 export function isCanonicalKey(key: string): boolean {
-  return !isBinaryKey(key) || keyFromBytes(keyToBytes(key)) === key;
+  return !MAY_BE_MISSPELLED.test(key) || keyFromBytes(keyToBytes(key)) === key;
 }
 
 /**

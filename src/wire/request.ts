@@ -106,5 +106,7 @@ function checkSessionFields({ op, session, seq, answered }: WriteRequest): void 
 function isWithinDepth(input: unknown, levels: number): boolean {
   if (typeof input !== 'object' || input === null) return true;
   if (levels === 0) return false;
-  return Object.values(input).every(item => isWithinDepth(item, levels - 1));
+  if (Array.isArray(input)) return input.every(item => isWithinDepth(item, levels - 1));
+  for (const name in input) if (!isWithinDepth(input[name as keyof typeof input], levels - 1)) return false;
+  return true;
 }

@@ -99,6 +99,15 @@ describe('keys of any bytes', () => {
     }),
   );
 
+  it('a spelling is canonical exactly if its bytes are spelled that way', () => {
+    const escapes = [0x80, 0xbf, 0xc1, 0xc2, 0xe1, 0xf4, 0xff].map(byte => 0xdc00 + byte);
+    const units = [0x61, 0xd800, 0xdc7f, 0xdd00, ...escapes].map(unit => String.fromCharCode(unit));
+    const pairs = units.flatMap(first => units.map(second => first + second));
+    const keys = pairs.flatMap(first => pairs.map(second => first + second));
+    const misjudged = keys.filter(key => isCanonicalKey(key) !== (keyFromBytes(keyToBytes(key)) === key));
+    expect(misjudged).to.deep.equal([]);
+  });
+
   it('list finds the directories below a prefix that ends inside a character', () => {
     const keys = new Keyspace();
     for (const key of ['€/a/b', '€/c']) keys.put(key, '');
