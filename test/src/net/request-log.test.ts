@@ -5,7 +5,7 @@ import { LineClient } from '../../../tools/shared/line-client.ts';
 import { long } from '../../shared/long.ts';
 import { Program } from '../../shared/program.ts';
 
-const SECRET = 'battery staple';
+const SECRET = 'battery-staple';
 
 /** Sends requests with secrets to a new node, and resolves with all that it has printed. */
 async function outputWith(DEBUG: string): Promise<string> {
