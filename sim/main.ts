@@ -51,6 +51,8 @@ The bounds of --explore, with their defaults. Without any, it takes terms=4 cont
 /** The number of seeds to try against a mutant that no scenario catches. */
 const SEEDS_PER_MUTANT = 150;
 
+class UsageError extends Error {}
+
 const print = (text: string) => process.stdout.write(`${text}\n`);
 
 /** Keys can contain NUL, which would make `grep` treat the trace as binary. */
@@ -99,7 +101,8 @@ function runScenarios(): number {
 
 async function runMutants(nameFilter: string): Promise<number> {
   const mutants = MUTANTS.filter(mutant => mutant.name.includes(nameFilter));
-  if (mutants.length === 0) print('no mutant has these words in its name; sim/mutants lists them');
+  if (mutants.length === 0)
+    throw new UsageError(`no mutant has "${nameFilter}" in its name; sim/mutants lists them`);
   let survivors = 0;
   await testMutants(
     mutants,
@@ -137,9 +140,9 @@ async function explore(bounds: Bounds): Promise<number> {
   return 0;
 }
 
-function parseSeed(text: string | undefined): number | undefined {
+function parseInteger(flag: string, text: string | undefined): number | undefined {
   if (text === undefined || /^\d{1,15}$/.test(text)) return text === undefined ? undefined : Number(text);
-  throw new Error(`invalid seed "${text}": expected an integer`);
+  throw new UsageError(`--${flag} ${text}: expected a non-negative integer`);
 }
 
 async function main(): Promise<number> {
@@ -168,12 +171,14 @@ async function main(): Promise<number> {
   if (flags.planted || flags.plant !== undefined) return runMutants(flags.plant ?? '');
   if (flags.scenarios) return runScenarios();
   if (flags.scenario !== undefined) {
+    if (!SCENARIOS.some(({ name }) => name === flags.scenario))
+      throw new UsageError(`no scenario is named "${flags.scenario}"; --scenarios lists them`);
     const status = report(flags.scenario, playScenario(flags.scenario, trace));
     print(`see it: npm run site -- --serve, then ${replayUrl(flags.scenario)}`);
     return status;
   }
-  const seed = parseSeed(flags.seed);
-  const [count, from = 1] = [parseSeed(flags.seeds), parseSeed(flags.from)];
+  const seed = parseInteger('seed', flags.seed);
+  const [count, from = 1] = [parseInteger('seeds', flags.seeds), parseInteger('from', flags.from)];
   if (flags.coverage) return runWithCoverage(seed === undefined ? (count ?? 60) : 1, seed ?? from);
   if (seed === undefined) return runMany(count ?? 300, from);
   const run = simulate(seed, { onWorld: checkDocuments, ...(trace && { trace }) });
@@ -188,6 +193,7 @@ try {
   process.exitCode = await main();
 } catch (error) {
   const isUsage =
+    error instanceof UsageError ||
     error instanceof InvalidBoundError ||
     (error instanceof TypeError && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS'));
   process.stderr.write(
