@@ -125,10 +125,12 @@ long.describe('a busy leader on real time', () => {
     for (let id = 0; id < 500; id += 1) client.send({ id, op: 'list', values: true, limit: 10_000 });
     for (let ping = 0; ping < 20; ping += 1)
       expect((await fixture.request(leader, { op: 'ping' })).ok).to.equal(true);
-    await eventually(
-      'time passes',
-      async () => (await fixture.request(leader, { op: 'get', key: '/k/1' })).ok,
-    );
+    // Two election timeouts, after which a follower without heartbeats would have campaigned.
+    const until = performance.now() + 4_000;
+    await eventually('the leader still serves reads after the longest election timeout', async () => {
+      const { ok } = await fixture.request(leader, { op: 'get', key: '/k/1' });
+      return ok && performance.now() > until;
+    });
     expect(await fixture.request(leader, { op: 'status' })).to.include({ role: 'leader', term });
     client.reset();
   });
