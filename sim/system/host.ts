@@ -5,8 +5,9 @@ import { type Clock, sleep } from '../../src/ports/clock.ts';
 import type { Network, Platform } from '../../src/ports/platform.ts';
 import type { Rng } from '../core/rng.ts';
 import type { EventLoop } from '../world/event-loop.ts';
+import { NameLookups } from './name-lookups.ts';
 import { type Endpoint, SimListener, type SimNetwork } from './network.ts';
-import { SimSocket, socketError } from './socket.ts';
+import { SimSocket } from './socket.ts';
 
 /** What scrypt takes on a real machine, for each unit of N × r × p. The production cost comes to 0.2 s. */
 const SCRYPT_MS_PER_UNIT = 0.0003;
@@ -24,6 +25,7 @@ export class SimHost implements Platform, Endpoint {
   /** How many passwords this process has hashed. */
   hashCount = 0;
   readonly #network: SimNetwork;
+  readonly #lookup: LookupFunction;
 
   constructor({ name, ip, loop }: Endpoint, network: SimNetwork, rng: Rng) {
     this.name = name;
@@ -32,6 +34,7 @@ export class SimHost implements Platform, Endpoint {
     this.clock = loop.clock;
     this.random = () => rng.next();
     this.#network = network;
+    this.#lookup = new NameLookups(network, loop).lookup;
     // The casts are for the members that nobody uses, such as those for Unix sockets.
     this.network = {
       connect: (options, onConnect) => this.#connect(options, onConnect) as unknown as Socket,
@@ -80,17 +83,6 @@ export class SimHost implements Platform, Endpoint {
     this.#network.release(this);
   }
 
-  readonly #lookup: LookupFunction = (name, options, done) => {
-    const addresses = isIP(name) === 0 ? (this.#network.names.get(name) ?? []) : [name];
-    const found = addresses.map(address => ({ address, family: isIP(address) }));
-    const [first] = found;
-    this.loop.poll(() => {
-      if (first === undefined) done(socketError('getaddrinfo', 'ENOTFOUND', name), []);
-      else if (options.all) done(null, found);
-      else done(null, first.address, first.family);
-    });
-  };
-
   #connect(options: TcpNetConnectOpts, onConnect: (() => void) | undefined): SimSocket {
     const { host = 'localhost', port, lookup = this.#lookup, allowHalfOpen } = options;
     const socket = new SimSocket(this.loop, allowHalfOpen);
@@ -98,6 +90,7 @@ export class SimHost implements Platform, Endpoint {
     if (isIP(host) !== 0) this.#network.connect(this, socket, host, port);
     else
       lookup(host, {}, (error, ip) => {
+        socket.emit('lookup', error, ip);
         if (error === null) this.#network.connect(this, socket, String(ip), port);
         else socket.destroy(error);
       });

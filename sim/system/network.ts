@@ -27,6 +27,12 @@ interface Connection {
   readonly isOutbound: boolean;
 }
 
+/** A lookup takes this long, and may then fail for a temporary reason. */
+export interface LookupFault {
+  readonly delayMs: number;
+  readonly fails: boolean;
+}
+
 function addressInfo(address: string, port: number): AddressInfo {
   return { address, port, family: `IPv${isIP(address)}` };
 }
@@ -35,6 +41,7 @@ function addressInfo(address: string, port: number): AddressInfo {
 export class SimNetwork {
   /** The DNS: the addresses of each host name. */
   readonly names = new Map<string, readonly string[]>([['localhost', ['127.0.0.1']]]);
+  readonly lookupFaults = new Map<string, LookupFault>();
   readonly listeners = new Set<SimListener>();
   readonly #timeline: Timeline;
   readonly #rng: Rng;
