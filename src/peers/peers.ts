@@ -116,6 +116,8 @@ interface OutboundLink {
   readonly link: PeerLink;
   /** From when replies take the peer's connection instead, if they can. Undefined while the link is up. */
   bypassedFrom: number | undefined;
+  /** The address of this node when the link last came up. */
+  announcedAddress?: string | undefined;
 }
 
 interface InboundConnection {
@@ -126,6 +128,8 @@ interface InboundConnection {
   frameCount: number;
   /** The log index of the configuration that made the peer a member, from its handshake; 0 if absent. */
   readonly member: number;
+  /** From stage 8: the peer's address in that configuration. */
+  readonly address: string | undefined;
   /** The data-directory id from the peer's handshake. Undefined once the peer is re-added with a different id. */
   readonly instance: () => string | undefined;
 }
@@ -194,8 +198,34 @@ export class Peers<Message> implements Transport<Message> {
       else if (!this.#removedAt.has(id)) this.#removedAt.set(id, now);
       if (isContact || now - (this.#removedAt.get(id) ?? now) > LINGER_MS) this.#closeStaleConnections(id);
     }
-    for (const [id, address] of Object.entries(contacts))
-      if (!this.#links.has(id)) this.#dial({ id, address });
+    for (const id of Object.keys(contacts)) this.#dialIfMissing(id);
+    this.#announceMove();
+  }
+
+  /**
+   * Where to dial a node; undefined if it is not to be dialled. This node's log may be older than a move, and it cannot
+   * catch up without replying to the leader. So a peer with a newer configuration knows its own address better.
+   */
+  #addressOf(id: string): string | undefined {
+    const listed = getOwn(this.#contacts, id);
+    const inbound = this.#inbound.get(id);
+    if (inbound?.address === undefined || inbound.address === listed) return listed;
+    if (listed === undefined) return this.#mayBeMember(id, inbound.member) ? inbound.address : undefined;
+    const view = this.#options.membershipView?.();
+    return view !== undefined && inbound.member > view.latestConfigIndex ? inbound.address : listed;
+  }
+
+  #dialIfMissing(id: string): void {
+    const address = this.#links.has(id) ? undefined : this.#addressOf(id);
+    if (address !== undefined) this.#dial({ id, address });
+  }
+
+  /** If the address of this node has changed, repeats the handshake with each peer that cannot connect to it. */
+  #announceMove(): void {
+    for (const [id, { link, announcedAddress }] of this.#links) {
+      if (!link.isUp || this.#inbound.has(id)) continue;
+      if (announcedAddress !== this.#options.membershipView?.().address) link.reset();
+    }
   }
 
   /** The highest feature level that a peer supports; undefined while it is not connected to this node. */
@@ -216,19 +246,16 @@ export class Peers<Message> implements Transport<Message> {
 
   /** Closes the connections with a node that is no longer a contact, has moved, or runs an outdated version. */
   #closeStaleConnections(id: string): void {
-    const address = getOwn(this.#contacts, id);
-    const inbound = this.#inbound.get(id);
-    const mayStayConnected =
-      address === undefined && inbound !== undefined && this.#mayBeMember(id, inbound.member);
+    const address = this.#addressOf(id);
     const outbound = this.#links.get(id);
-    if (outbound !== undefined && !mayStayConnected && outbound.address !== address) {
+    if (outbound !== undefined && outbound.address !== address) {
       this.#links.delete(id);
       this.#rejections.delete(id);
       this.#stallDetectors.delete(id);
       outbound.link.close();
       this.#listener.onLinkDown(id, true);
     }
-    if ((address === undefined && !mayStayConnected) || this.#isOutdated(id)) disconnect(inbound);
+    if (address === undefined || this.#isOutdated(id)) disconnect(this.#inbound.get(id));
   }
 
   #mayBeMember(from: string, member: number): boolean {
@@ -254,6 +281,7 @@ export class Peers<Message> implements Transport<Message> {
     const events: LinkEvents = {
       onUp: () => {
         outbound.bypassedFrom = undefined;
+        outbound.announcedAddress = handshake.address;
         this.#rejections.delete(peer.id);
         directoryId = this.#directoryIdOf(peer.id);
         this.#options.passwords?.send(link, peer.address);
@@ -380,12 +408,14 @@ export class Peers<Message> implements Transport<Message> {
       connection,
       frameCount: 0,
       member: typeof member === 'number' ? member : 0,
+      address: dialableCaller(handshake)?.address,
       // A failed machine's connection stays open for a while. Do not send its data-directory id to its replacement.
       instance: () => (typeof instance === 'string' && !isReplaced() ? instance : undefined),
     };
     this.#inbound.set(from, main);
     this.#stallDetectors.get(from)?.onReconnected();
-    if (!this.#links.has(from)) this.#dial({ id: from, address: String(handshake.address) });
+    this.#closeStaleConnections(from);
+    this.#dialIfMissing(from);
     this.#links.get(from)?.link.redial();
     const onClosed = () => {
       const inbound = this.#inbound.get(from);
