@@ -35,6 +35,7 @@ export const MESSAGE_FIELDS: {
       most: 'boolean',
       stalled: 'boolean',
       stuck: 'boolean',
+      unheard: 'boolean',
       renewed: 'string',
       time: 'number',
       sent: 'number',
@@ -56,12 +57,12 @@ export const MESSAGE_FIELDS: {
   'request-vote': {
     numbers: ['term', 'lastIndex', 'lastTerm'],
     flags: ['pre', 'transfer'],
-    optional: { sent: 'number' },
+    optional: { sent: 'number', awaits: 'string' },
   },
   vote: {
     numbers: ['term'],
     flags: ['pre', 'granted'],
-    optional: { sent: 'number', time: 'number', timeTerm: 'number' },
+    optional: { sent: 'number', time: 'number', timeTerm: 'number', waiting: 'boolean' },
   },
   'timeout-now': { numbers: ['term'] },
   install: { numbers: ['term', 'lastIndex', 'lastTerm', 'offset', 'bytes'], strings: ['hash'] },

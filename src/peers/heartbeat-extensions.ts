@@ -2,6 +2,7 @@ import type {
   Heartbeat,
   HeartbeatResponse,
   ReadIndexResponse,
+  RequestVote,
   RequestVoteResponse,
 } from '../raft/messages.ts';
 import type { FailedLogins } from '../state/access-log.ts';
@@ -27,6 +28,8 @@ export interface ExtendedHeartbeat extends Heartbeat, Partial<StateHashCheck> {
   readonly stalled?: boolean;
   /** The leader has seen no replication progress or no response from the receiver for several seconds. */
   readonly stuck?: boolean;
+  /** The leader has had no response from the receiver for an election timeout. */
+  readonly unheard?: boolean;
   /** The leases that the leader has just renewed in memory, as JSON (see `Renewals`). */
   readonly renewed?: string;
   /** The leader's cluster time, while there are leases or sessions (see `ClusterTime`). */
@@ -44,7 +47,17 @@ export interface ExtendedHeartbeatResponse
 
 export interface ExtendedReadIndexResponse extends ReadIndexResponse, Pick<ExtendedHeartbeat, 'time'> {}
 
+/** What a node waits for: the election of a leader, or a commit by the one that it has. */
+export type Standstill = 'election' | 'commit';
+
+export interface ExtendedRequestVote extends RequestVote {
+  /** Makes a PreVote the question of a `StallPoll`. */
+  readonly awaits?: Standstill;
+}
+
 export interface ExtendedVote extends RequestVoteResponse {
+  /** Makes a granted PreVote the answer to a `StallPoll`. */
+  readonly waiting?: boolean;
   /** The latest cluster time that the voter has from a leader, and that leader's term (see `ClusterTime`). */
   readonly time?: number;
   readonly timeTerm?: number;

@@ -68,6 +68,8 @@ export interface ElectionCore {
   readonly timer: { readonly elapsed: number; readonly timeout: number } | undefined;
   /** Ignored unless this node is the leader. */
   transferLeadership(to: string): void;
+  /** Starts an election without PreVote, which leader stickiness does not prevent. */
+  campaignNow(): void;
 }
 
 /** Membership changes (§6). */
@@ -132,7 +134,7 @@ export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
       round: 0,
       requestReadIndex: readId => state.grantRead({ number: readId, index: state.commitIndex }),
     },
-    election: { timer: undefined, transferLeadership: () => {} },
+    election: { timer: undefined, transferLeadership: () => {}, campaignNow: () => {} },
     snapshots: {
       inFlight: [],
       compact: unsupported,

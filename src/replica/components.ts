@@ -1,7 +1,7 @@
 /** Creates the parts of a replica, and connects them. The Ready loop in replica.ts drives them. */
 
 import { type ForwardedService, RequestForwarder } from '../peers/forwarding.ts';
-import type { Timing } from '../raft/core.ts';
+import { DEFAULT_TIMING, type Timing } from '../raft/core.ts';
 import type { Entry } from '../raft/log.ts';
 import { isCommand } from '../state/command-levels.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
@@ -12,6 +12,7 @@ import { Health } from './cluster/health.ts';
 import { LeadershipTransfers } from './cluster/leadership-transfers.ts';
 import { type AdmissionOptions, MembershipChanges } from './cluster/membership.ts';
 import { ClusterOrigin } from './cluster/origin.ts';
+import { StallPoll } from './cluster/stall-poll.ts';
 import type { ReplicaContext } from './context.ts';
 import { ClusterTime } from './leases/cluster-time.ts';
 import { Renewals } from './leases/renewals.ts';
@@ -52,6 +53,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   const clusterStatus = new ClusterStatus(context);
   const storeMemory = new StoreMemory(context);
   const health = new Health(context, options.timing);
+  const stallPoll = new StallPoll(context, health, options.timing ?? DEFAULT_TIMING, random);
   const featureLevel = new ClusterFeatureLevel(context);
   const transfers = new LeadershipTransfers(context);
   const origin = new ClusterOrigin(context, random);
@@ -135,6 +137,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     clusterStatus,
     storeMemory,
     health,
+    stallPoll,
     featureLevel,
     consistency,
     advanceMembership,

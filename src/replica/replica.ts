@@ -144,6 +144,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (message.type === 'forward' || message.type === 'forwarded')
       this.#components.forwarding.step(from, message);
     else if (!this.#isStopped && this.#hasMemoryFor(message)) {
+      if (this.#components.stallPoll.step(from, message)) return;
       if (message.type === 'vote') this.#components.time.onVote(message);
       this.core.step(from, message);
       if (message.type === 'read-index-answer') this.#components.time.onReadIndex(message);
@@ -194,6 +195,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   #onTick(): void {
     this.core.tick();
+    this.#components.stallPoll.tick();
     this.#afterRoutineInput();
   }
 
@@ -380,6 +382,11 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** Starts a leadership transfer before shutdown. Returns false if this node does not lead, or has no successor. */
   resign(): boolean {
     return this.#components.transfers.resign();
+  }
+
+  /** Whether the voters that this node is connected to are a majority without it. */
+  get isDispensable(): boolean {
+    return this.#state.quorum.hasMajority(voter => this.#context.transport.isUp(voter));
   }
 
   /** Whether forwarded requests are still waiting for a reply from this node. */

@@ -315,6 +315,21 @@ export class Election {
     return this.#isSoleVoter ? 0 : this.#electionTimeout * this.#backoffFactor;
   }
 
+  /** Repeats an unanswered RequestVote to a voter that has just connected, since the next election may be far off. */
+  onLinkUp(peer: string): void {
+    const { role, quorum, term, log } = this.#state;
+    if (role !== 'candidate' || !quorum.has(peer) || this.#votes.has(peer)) return;
+    const { index: lastIndex, term: lastTerm } = log.last;
+    this.#state.sendWhenDurable(peer, {
+      type: 'request-vote',
+      term,
+      pre: false,
+      transfer: false,
+      lastIndex,
+      lastTerm,
+    });
+  }
+
   /** The election timer, in ticks, as the lab's page shows it. */
   get timer(): { readonly elapsed: number; readonly timeout: number } {
     return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout * this.#backoffFactor };
@@ -353,7 +368,12 @@ export class Election {
 
   #onTimeoutNow(from: string): void {
     const { leader, role, quorum, id } = this.#state;
-    if (role === 'follower' && leader === from && quorum.has(id)) this.#campaign(true);
+    if (role === 'follower' && leader === from && quorum.has(id)) this.campaignNow();
+  }
+
+  /** Starts an election without PreVote, which leader stickiness does not prevent. */
+  campaignNow(): void {
+    this.#campaign(true);
   }
 }
 

@@ -46,6 +46,7 @@ export class Raft {
 
   onLinkUp(peer: string): void {
     this.#replication.restartProbe(peer);
+    this.election.onLinkUp(peer);
   }
 
   onDurable(mark: number): void {

@@ -69,6 +69,7 @@ export class Raft {
 
   onLinkUp(peer: string): void {
     if (!this.snapshots.onLinkUp(peer)) this.#replication.restartProbe(peer);
+    this.election.onLinkUp(peer);
   }
 
   onDurable(mark: number): void {

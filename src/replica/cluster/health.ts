@@ -25,7 +25,7 @@ type Context = Pick<
  * Each node times its own disk and its own state machine. The leader also times its commits and each member, and passes
  * the results on in its heartbeats, so that a follower knows when its clients' requests would fail. Only pending work
  * is timed, so an idle cluster is healthy. Indexes are sampled a few times a second, so requests pay no overhead. The
- * results are only reported: Raft never acts on them.
+ * Raft core never sees the results.
  */
 export class Health {
   readonly #context: Context;
@@ -121,6 +121,16 @@ export class Health {
     return this.#leaderReport?.stuck === true;
   }
 
+  /** At a follower: whether the leader's last heartbeat said that the responses of this node do not arrive. */
+  get isUnheard(): boolean {
+    return this.#leaderReport?.unheard === true;
+  }
+
+  /** Whether this node could store a vote within an election timeout that has not backed off. */
+  get isDiskFast(): boolean {
+    return this.#diskTimer.latencyMs <= this.#slowFsyncMs;
+  }
+
   onHeartbeat(heartbeat: ExtendedHeartbeat): void {
     if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
   }
@@ -130,8 +140,14 @@ export class Health {
     const timer = this.#timerOf(to);
     const stuck = timer !== undefined && (timer.isStuck || timer.isSilent);
     const stalled = this.#isCommitStalled;
-    if (!stuck && !stalled) return heartbeat;
-    return { ...heartbeat, ...(stalled && { stalled }), ...(stuck && { stuck }) };
+    const unheard = timer?.isUnheard === true;
+    if (!stuck && !stalled && !unheard) return heartbeat;
+    return {
+      ...heartbeat,
+      ...(stalled && { stalled }),
+      ...(stuck && { stuck }),
+      ...(unheard && { unheard }),
+    };
   }
 
   annotateResponse(response: ExtendedHeartbeatResponse): ExtendedHeartbeatResponse {

@@ -63,6 +63,11 @@ export class MemberTimer {
     this.#timeoutMs = timeoutMs;
   }
 
+  /** The member has not responded since the last check of the quorum but one. */
+  get isUnheard(): boolean {
+    return this.#silentMs > 0;
+  }
+
   get isSilent(): boolean {
     return this.#silentMs >= this.#timeoutMs;
   }

@@ -1,0 +1,90 @@
+import { expect } from 'chai';
+import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
+import { MS } from '../../sim/world/event-loop.ts';
+import { slow } from '../shared/long.ts';
+
+/** Plays a scenario in a cluster that n1 leads, while n2 gets a write several times a second. */
+function play(size: number, script: (driver: ScenarioDriver) => void): void {
+  const violation = runScenario(new ScenarioDriver({ size }), driver => {
+    const [leader] = driver.startWithLeader();
+    driver.waitForLevel(leader);
+    driver.waitForConvergence();
+    const keepWriting = () => {
+      driver.set(driver.node(2), '/a', 'busy');
+      driver.world.timeline.after(200 * MS, keepWriting);
+    };
+    keepWriting();
+    script(driver);
+  });
+  if (violation !== undefined) throw violation;
+}
+
+function expectCommitWithin(driver: ScenarioDriver, timeoutMs: number): void {
+  const { ledger } = driver.world;
+  const { lastIndex } = ledger;
+  driver.waitUntil(() => ledger.lastIndex > lastIndex, 'the majority commits', timeoutMs);
+}
+
+/** Lets n1 and n2 hold elections that the hung disk of n2 cannot finish, until n1 has just begun a long wait. */
+function raiseBackoff(driver: ScenarioDriver): void {
+  const { world } = driver;
+  world.kill(driver.node(3));
+  driver.node(2).disk.stalls = () => true;
+  driver.elapse(500);
+  world.kill(driver.node(1));
+  world.start(driver.node(1));
+  driver.waitUntil(() => (driver.node(1).raft?.election.timer.timeout ?? 0) >= 160, 'n1 backs off', 60_000);
+  driver.elapse(100);
+}
+
+slow.describe('a healthy majority', () => {
+  for (const [from, to] of [
+    ['n1', 'n3'],
+    ['n3', 'n1'],
+  ] as const)
+    it(`replaces a leader whose disk hangs while the path from ${from} to ${to} is cut`, () => {
+      play(3, driver => {
+        driver.node(1).disk.stalls = () => true;
+        driver.world.path(from, to).cut(false);
+        driver.elapse(500);
+        expectCommitWithin(driver, 3_000);
+      });
+    });
+
+  it('elects at once when a voter returns to a candidate that has backed off', () => {
+    play(3, driver => {
+      raiseBackoff(driver);
+      driver.world.start(driver.node(3));
+      expectCommitWithin(driver, 200);
+    });
+  });
+
+  it('ends a back-off when a partition heals without a new connection', () => {
+    play(3, driver => {
+      raiseBackoff(driver);
+      driver.world.filter = (_from, to) => to !== 'n3';
+      driver.world.start(driver.node(3));
+      driver.elapse(500);
+      driver.world.filter = () => true;
+      expectCommitWithin(driver, 3_000);
+    });
+  });
+
+  for (const [situation, fsyncsMs] of [
+    ['all disks are slow', [2_000, 2_000, 2_000]],
+    ['the leader has the only slow disk', [2_000, 0, 0]],
+    ['two fast followers wait for a slow one', [2_000, 0, 0, 2_000, 0]],
+  ] as const)
+    it(`keeps its leader if ${situation}, and another node hears nothing`, () => {
+      play(fsyncsMs.length, driver => {
+        const { world } = driver;
+        const term = world.leader?.raft?.state.term;
+        for (const [index, fsyncMs] of fsyncsMs.entries())
+          driver.node(index + 1).disk.throttleUs = fsyncMs * MS;
+        world.filter = (_from, to) => to !== `n${fsyncsMs.length}`;
+        driver.elapse(15_000);
+        expect(world.leader?.raft?.state).to.include({ id: 'n1', term });
+        world.filter = () => true;
+      });
+    });
+});
