@@ -1,3 +1,4 @@
+import type { Frontend } from '../net/frontend.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import { ownResponder, type Service } from '../ports/requests.ts';
 import type { Outcome } from '../wire/reply.ts';
@@ -28,23 +29,27 @@ export function localStatus(service: Service): Status {
   return status as unknown as Status;
 }
 
+type Server = Pick<Frontend, 'service' | 'isStopping'>;
+
 /**
- * A node is ready if it can serve a linearizable read. The health checks of all protocols share this definition. The
- * cause may lie with other nodes, so being unready is no reason to restart this node.
+ * A node is ready if it can serve a linearizable read, and is not stopping. The health checks of all protocols share this
+ * definition. The cause may lie with other nodes, so being unready is no reason to restart this node.
  */
 export class Readiness {
+  readonly #server: Server;
   readonly #service: RaftService;
   /** Concurrent checks share one read, since anybody may send them. */
   #read: Promise<unknown> | undefined;
 
-  constructor(service: RaftService) {
-    this.#service = service;
+  constructor(server: Server) {
+    this.#server = server;
+    this.#service = server.service;
   }
 
   /** Resolves with why this node should not receive traffic, or with undefined if it is ready. */
   async check(): Promise<string | undefined> {
     const status = localStatus(this.#service);
-    const problem = problemIn(status);
+    const problem = this.#server.isStopping ? `${status.node} is shutting down` : problemIn(status);
     if (problem !== undefined) return problem;
     // The status cannot show a lag: a follower's commit index is never ahead of its own log.
     this.#read ??= this.#service.catchUp().finally(() => {

@@ -116,11 +116,11 @@ export abstract class Frontend {
   readonly listeners: ProtocolListener[] = [];
   acceptHttp2: Acceptor | undefined;
   meter: MetricsRecorder | undefined;
+  /** Set from the start of a graceful stop. The node still serves, but reports that it is not ready. */
+  isStopping = false;
   readonly #nodeName: string;
   #peers: PeerAcceptor | undefined;
   readonly #ports: Server[] = [];
-  /** Each resolves when the last connection of a closed port has ended. */
-  readonly #closingPorts: Promise<unknown>[] = [];
   readonly #connections = new Set<ClientConnection>();
   readonly #newConnections: AcceptBatch;
   readonly #handshakes: HandshakeQueue;
@@ -358,19 +358,14 @@ export abstract class Frontend {
     }
   }
 
-  /** Closes all ports, and keeps serving the connections that are open. */
-  stopListening(): void {
-    this.#newConnections.admitAll();
-    for (const port of this.#ports.splice(0))
-      this.#closingPorts.push(new Promise(resolve => port.close(resolve)));
-  }
-
   /**
    * Stops accepting connections, waits a few seconds for pending requests, and then closes all connections. Peer
    * connections are closed last, because pending requests may need them.
    */
   async close(): Promise<void> {
-    this.stopListening();
+    this.#newConnections.admitAll();
+    // Each resolves when the last connection of its port has ended.
+    const closingPorts = this.#ports.splice(0).map(port => new Promise(resolve => port.close(resolve)));
     const clientsClosed = new Promise<void>(resolve => {
       this.#onClientsClosed = resolve;
     });
@@ -380,7 +375,7 @@ export abstract class Frontend {
     if (this.connections > 0) await clientsClosed;
     timer.stop();
     for (const { socket } of this.#connections) socket.destroy();
-    await Promise.all(this.#closingPorts);
+    await Promise.all(closingPorts);
     for (const listener of this.listeners) listener.close?.();
     this.#sweepTimer?.stop();
   }

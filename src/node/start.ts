@@ -91,7 +91,6 @@ async function runNode(
   server: LineServer,
   journal: OpenedJournal,
   options: NodeOptions,
-  queryStatus: StatusQuery,
 ): Promise<RunningNode> {
   const { clock } = server;
   /** Closes the client connections first, and then the peer connections. */
@@ -119,8 +118,7 @@ async function runNode(
       cancelUserReset();
       const { replica } = node;
       const hasElections = node.stage >= FIRST_STAGE_WITH_ELECTIONS;
-      if (replica !== undefined)
-        await handOver({ replica, server, queryStatus, hasElections, timing: options.timing });
+      if (replica !== undefined) await handOver({ replica, server, hasElections, timing: options.timing });
       // The replica keeps running while requests drain, and fails those that it cannot finish in time.
       const abortTimer = clock.after(DRAIN_TIMEOUT_MS, () => node.replica?.abortPendingRequests());
       await disconnect();
@@ -185,7 +183,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
     const node = new RaftNode(nodeOptions, formatAddress(options.listen));
     const server: LineServer = new LineServer(node.requests, { ...options, ledger });
     server.peers = node;
-    const running = await runNode(node, server, journal, options, nodeOptions.queryStatus);
+    const running = await runNode(node, server, journal, options);
     return {
       ...running,
       close: () => running.close().then(release),

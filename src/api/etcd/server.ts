@@ -80,7 +80,7 @@ export function openEtcdPort(
   endpoints: ReadonlyMap<string, Endpoint>,
   dispatcher: CallDispatcher,
 ): Promise<number> {
-  const json = new JsonServer(node, endpoints, dispatcher, new Readiness(server.service));
+  const json = new JsonServer(node, endpoints, dispatcher, new Readiness(server));
   const protocolName = 'gRPC, and JSON over HTTP, for clients of etcd';
   const main = acceptHttp1(server, protocolName, (exchange, connection) =>
     json.serve(exchange, exchange, connection),

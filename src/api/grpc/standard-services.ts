@@ -67,7 +67,7 @@ export class HealthService {
   #isShutDown = false;
 
   constructor(server: Frontend) {
-    this.#readiness = new Readiness(server.service);
+    this.#readiness = new Readiness(server);
   }
 
   async #statusOf(service: string): Promise<HealthStatus> {

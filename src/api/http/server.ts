@@ -37,7 +37,7 @@ export class HttpListener implements ProtocolListener {
     this.#server = server;
     this.#keyRoutes = new KeyRoutes(server);
     this.#metrics = new Metrics(server.clock, node, dataDir);
-    this.#readiness = new Readiness(server.service);
+    this.#readiness = new Readiness(server);
     server.meter = this.#metrics;
   }
 

@@ -16,7 +16,10 @@ describe(
           reads.count += 1;
         },
       };
-      return { readiness: new Readiness(service as unknown as RaftService), reads };
+      return {
+        readiness: new Readiness({ service: service as unknown as RaftService, isStopping: false }),
+        reads,
+      };
     }
 
     it('does not make a node with a stalled disk ready', async () => {

@@ -1,18 +1,14 @@
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect } from 'chai';
-import { Security } from '../../../src/net/security.ts';
 import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
 import { CLIENT_RELEASE_TIMEOUT_MS } from '../../../src/wire/limits.ts';
-import { LineClient } from '../../../tools/shared/line-client.ts';
+import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { GrpcClient } from '../../shared/grpc-client.ts';
 import { long, slow } from '../../shared/long.ts';
-import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { EtcdClient } from '../api/etcd/etcd-client.ts';
-import { addUsers, asRoot, WITH_ETCD } from '../api/etcd/etcd-cluster.ts';
+import { WITH_ETCD } from '../api/etcd/etcd-cluster.ts';
 import { channelOptions } from '../api/etcd/simulated-channel.ts';
 
 const FEW = THRESHOLDS.clientsReleasedAtOnce;
@@ -31,19 +27,6 @@ describe(
       return clients;
     }
 
-    /** Connects to another node than `id`, as a released client does. */
-    async function moveFrom(id: string): Promise<void> {
-      const other = cluster.runningIds.findLast(running => running !== id);
-      // That node may be stopping too.
-      if (other !== undefined) await cluster.connect(cluster.address(other)).catch(() => {});
-    }
-
-    async function connectMovingClients(id: string, count: number): Promise<LineClient[]> {
-      const clients = await connectClients(id, count);
-      for (const client of clients) void client.closed.then(() => moveFrom(id));
-      return clients;
-    }
-
     async function timeToStop(...ids: string[]): Promise<number> {
       const startedAt = now();
       await Promise.all(ids.map(id => cluster.stop(id)));
@@ -56,20 +39,41 @@ describe(
       return Math.max(...times.map(from => times.filter(time => time >= from && time < from + 1_000).length));
     }
 
-    slow.it('refuses new clients, and serves those that it has not released yet', async () => {
-      const id = await cluster.bootstrap();
-      const clients = await connectMovingClients(id, MANY);
+    slow.it(
+      'serves a released client that returns, and does not release it again until it closes',
+      async () => {
+        const id = await cluster.bootstrap();
+        const clients = await connectClients(id, MANY);
+        const stopped = cluster.stop(id);
+        await Promise.race(clients.map(client => client.closed));
+        const returned = await cluster.connect(cluster.address(id));
+        await Promise.all(clients.slice(FEW, -20).map(client => client.closed));
+        expect(await returned.request({ op: 'set', key: '/k', value: 'v' })).to.include({ ok: true });
+        expect(await clients[0]?.request({ op: 'status' })).to.include({ role: 'follower' });
+        await stopped;
+      },
+    );
+
+    slow.it('reports that it is not ready, but alive', async () => {
+      const id = await cluster.bootstrap({ http: ANY_PORT });
+      const address = cluster.node(id).running?.httpAddress ?? '';
+      const statusLineOf = async (path: string) => {
+        const probe = await cluster.connect(address);
+        probe.socket.write(`GET ${path} HTTP/1.0\r\n\r\n`);
+        return probe.readLine();
+      };
+      await connectClients(id, MANY);
+      expect(await statusLineOf('/readyz')).to.include('200');
       const stopped = cluster.stop(id);
       await advance(1_000);
-      expect(await failureOf(LineClient.connect(cluster.address(id)))).to.include({ code: 'ECONNREFUSED' });
-      expect(await clients[0]?.request({ op: 'set', key: '/k', value: 'v' })).to.include({ ok: true });
-      expect(await clients[0]?.request({ op: 'status' })).to.include({ role: 'follower' });
+      expect(await statusLineOf('/readyz')).to.include('503');
+      expect(await statusLineOf('/livez')).to.include('200');
       await stopped;
     });
 
     long.it('spreads hundreds of clients evenly over the time that it has', async () => {
       const id = await cluster.bootstrap();
-      const clients = await connectMovingClients(id, 300);
+      const clients = await connectClients(id, 300);
       const peakRate = peakRateOf(clients.map(client => client.waitForClose()));
       expect(await timeToStop(id)).to.be.closeTo(CLIENT_RELEASE_TIMEOUT_MS, 500);
       expect(await peakRate).to.be.below(80);
@@ -81,7 +85,6 @@ describe(
       const streams = clients.map(client => client.stream('LeaseKeepAlive'));
       for (const stream of streams) stream.write({ ID: 1 });
       await Promise.all(streams.map(stream => once(stream, 'data')));
-      for (const stream of streams) stream.once('error', () => moveFrom(id));
       const peakRate = peakRateOf(streams.map(stream => once(stream, 'error')));
       await cluster.stop(id);
       expect(await peakRate).to.be.below(50);
@@ -93,24 +96,15 @@ describe(
       const clients = Array.from({ length: MANY }, () => new GrpcClient(address, channelOptions()));
       const streams = clients.map(client => client.stream('Watch', { prefix: '/' }));
       await Promise.all(streams.map(stream => once(stream, 'data')));
-      for (const stream of streams) stream.once('error', () => moveFrom(id));
       const peakRate = peakRateOf(streams.map(stream => once(stream, 'error')));
       await cluster.stop(id);
       expect(await peakRate).to.be.below(50);
     });
 
-    long.it('releases its clients gradually although the other nodes deny it their status', async () => {
-      const id = await cluster.bootstrap();
-      await addUsers(cluster);
-      await asRoot(cluster, { op: 'access', on: true });
-      await connectMovingClients(id, MANY);
-      expect(await timeToStop(id)).to.be.above(3_000);
-    });
-
     long.it('keeps releasing its clients gradually while another node is slow to respond', async () => {
       await cluster.bootstrap();
       const [, stopping = '', busy = ''] = await cluster.idsFromLeader();
-      await connectMovingClients(stopping, MANY);
+      await connectClients(stopping, MANY);
       cluster.node(busy).pause();
       const stopped = timeToStop(stopping);
       await advance(2_500);
@@ -120,7 +114,7 @@ describe(
 
     long.it('hands over a leadership that it has gained while it released its clients', async () => {
       const id = await cluster.bootstrap();
-      const [client] = await connectMovingClients(id, MANY);
+      const [client] = await connectClients(id, MANY);
       const stopped = cluster.stop(id);
       await advance(1_000);
       expect(await client?.request({ op: 'transfer-leader', to: id })).to.include({ ok: true });
@@ -132,17 +126,23 @@ describe(
       await stopped;
     });
 
-    long.it(
-      'keeps releasing its clients gradually if they are slow to reconnect, and some never do',
-      async () => {
-        const id = await cluster.bootstrap();
-        const clients = await connectClients(id, MANY);
-        for (const client of clients.filter((_, index) => index % 3 > 0))
-          void client.closed.then(() => advance(250)).then(() => moveFrom(id));
-        expect(await timeToStop(id)).to.be.above(3_000);
-        await advance(500);
-      },
-    );
+    long.it('moves its watchers gradually, although its idle clients do not reconnect', async () => {
+      await cluster.bootstrap();
+      const ids = await cluster.idsFromLeader();
+      const [stopping = ''] = ids;
+      await connectClients(stopping, 30);
+      const watchers = Array.from({ length: 60 }, () => cluster.client(ids));
+      await Promise.all(watchers.map(client => client.cached('/app/').ready));
+      const moves = watchers.map(
+        client =>
+          new Promise<void>(resolve =>
+            client.on('connected', ({ address }) => address !== cluster.address(stopping) && resolve()),
+          ),
+      );
+      const peakRate = peakRateOf(moves);
+      await cluster.stop(stopping);
+      expect(await peakRate).to.be.below(30);
+    });
 
     long.it('keeps releasing its clients gradually while they are too busy to leave', async () => {
       await cluster.bootstrap();
@@ -156,32 +156,9 @@ describe(
       expect(await stopped).to.be.above(3_000);
     });
 
-    slow.it('stops waiting after about a second if its clients do not move to other nodes', async () => {
-      await cluster.bootstrap();
-      const [stopping = '', other = ''] = await cluster.idsFromLeader();
-      await connectClients(other, FEW);
-      await connectClients(stopping, MANY);
-      expect(await timeToStop(stopping)).to.be.below(1_200);
-    });
-
-    long.it(
-      'notices under access control that its clients do not move, if the nodes share a secret',
-      async () => {
-        const secretFile = join(cluster.temporaryDirectory, 'secret');
-        writeFileSync(secretFile, 'the secret of the nodes in this test', { mode: 0o600 });
-        for (const id of ['n1', 'n2', 'n3'])
-          await cluster.start(id, { security: new Security(id, { secretFile }) });
-        const id = await cluster.initialise(...cluster.ids);
-        await addUsers(cluster);
-        await asRoot(cluster, { op: 'access', on: true });
-        await connectClients(id, MANY);
-        expect(await timeToStop(id)).to.be.below(1_200);
-      },
-    );
-
     it('does not wait if it has few clients', async () => {
       const id = await cluster.bootstrap();
-      await connectMovingClients(id, FEW);
+      await connectClients(id, FEW);
       expect(await timeToStop(id)).to.be.below(400);
     });
 
@@ -192,15 +169,15 @@ describe(
     ] as const) {
       long.it(`does not wait if ${situation}`, async () => {
         const id = await cluster.bootstrap(options);
-        await connectMovingClients(id, MANY);
+        await connectClients(id, MANY);
         expect(await timeToStop(id)).to.be.below(400);
       });
     }
 
-    long.it('stops waiting when the other nodes stop too', async () => {
+    long.it('stops waiting when the other nodes have stopped', async () => {
       await cluster.bootstrap();
       const [, first = '', second = ''] = await cluster.idsFromLeader();
-      for (const id of [first, second]) await connectMovingClients(id, MANY);
+      await connectClients(first, MANY);
       const times = await Promise.all([timeToStop(first), advance(100).then(() => timeToStop(second))]);
       expect(Math.max(...times)).to.be.below(700);
     });
