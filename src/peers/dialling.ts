@@ -1,6 +1,7 @@
-import type { LookupFunction, Socket } from 'node:net';
-import type { Network } from '../ports/platform.ts';
-import { parseAddress } from '../wire/address.ts';
+import { isIP, type Socket } from 'node:net';
+import type { Platform } from '../ports/platform.ts';
+import { Resolver } from '../ports/resolver.ts';
+import { formatAddress, parseAddress } from '../wire/address.ts';
 
 /**
  * Heartbeats use a separate connection, so the main one needs TCP keep-alives, or a firewall may drop it while idle.
@@ -13,12 +14,15 @@ const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 
  * forever.
  */
 export class AddressRotation {
-  readonly #resolve: Network['lookup'];
+  readonly #resolver: Resolver | undefined;
+  readonly #address: string;
   #index = 0;
   #count = 1;
 
-  constructor(resolve: Network['lookup']) {
-    this.#resolve = resolve;
+  /** A proxy looks up host names itself. */
+  constructor(address: string, platform: Platform, hasProxy: boolean) {
+    this.#address = address;
+    this.#resolver = hasProxy || isIP(parseAddress(address).host) !== 0 ? undefined : Resolver.of(platform);
   }
 
   /** How many addresses the last lookup found. */
@@ -26,19 +30,19 @@ export class AddressRotation {
     return this.#count;
   }
 
-  /** The `lookup` option of a socket. */
-  readonly lookup: LookupFunction = (name, options, done) => {
-    this.#resolve(name, { ...options, all: true }, (error, addresses) => {
-      const selected = addresses?.[this.#index % addresses.length];
-      if (error !== null || selected === undefined) {
-        done(error ?? Object.assign(new Error(`${name} has no address`), { code: 'ENOTFOUND' }), []);
-        return;
-      }
-      this.#count = addresses.length;
-      if (options.all) done(null, [selected]);
-      else done(null, selected.address, selected.family);
-    });
-  };
+  /** Finds the address for the next attempt. If that needs no lookup, `onFound` is called at once. */
+  resolve(onFound: (address: string) => void, onError: (error: Error) => void): void {
+    if (this.#resolver === undefined) {
+      onFound(this.#address);
+      return;
+    }
+    const { host, port } = parseAddress(this.#address);
+    this.#resolver.resolve(host).then(found => {
+      const selected = found[this.#index % found.length] ?? found[0];
+      this.#count = found.length;
+      onFound(formatAddress({ host: selected.address, port }));
+    }, onError);
+  }
 
   /** Makes the next attempt use the next address. */
   advance(): void {
@@ -71,7 +75,6 @@ class ProxyError extends Error {
 /** Classifies an error of `connectToNode`. If the proxy itself refuses the connection, the node may still be up. */
 export function breakCodeOf(error: NodeJS.ErrnoException, proxy: URL | undefined): BreakCode {
   if (error instanceof ProxyError && error.status === BAD_GATEWAY_STATUS) return 'refused';
-  if (error.syscall === 'getaddrinfo') return 'unresolved';
   if (error.code !== 'ECONNREFUSED') return 'lost';
   return proxy === undefined ? 'refused' : 'unavailable';
 }
@@ -82,20 +85,20 @@ export interface PendingConnection {
 }
 
 interface Route {
-  readonly network: Network;
-  readonly lookup: LookupFunction;
-  /** An HTTP proxy, as `http://ID@host:port`. It looks up host names itself. */
+  readonly platform: Platform;
+  /** An HTTP proxy, as `http://ID@host:port`. */
   readonly proxy: URL | undefined;
 }
 
+/** `address` comes from an `AddressRotation`. */
 export function connectToNode(
   address: string,
-  { network, lookup, proxy }: Route,
+  { platform, proxy }: Route,
   onOpen: (socket: Socket) => void,
   onError: (error: Error) => void,
 ): PendingConnection {
-  if (proxy !== undefined) return openTunnel(network, proxy, address, onOpen, onError);
-  const socket = network.connect({ ...parseAddress(address), lookup, ...SOCKET_OPTIONS });
+  if (proxy !== undefined) return openTunnel(platform, proxy, address, onOpen, onError);
+  const socket = platform.network.connect({ ...parseAddress(address), ...SOCKET_OPTIONS });
   socket.once('connect', () => onOpen(socket));
   socket.on('error', onError);
   return socket;
@@ -103,7 +106,7 @@ export function connectToNode(
 
 /** Opens a CONNECT tunnel through an HTTP proxy (RFC 9110 §9.3.6), authenticating as the user in the proxy URL. */
 function openTunnel(
-  network: Network,
+  platform: Platform,
   proxy: URL,
   target: string,
   onOpen: (socket: Socket) => void,
@@ -115,7 +118,8 @@ function openTunnel(
   const address = { host: proxy.hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(proxy.port || 80) };
   const connectRequest = request({
     ...address,
-    createConnection: () => network.connect({ ...address, ...SOCKET_OPTIONS }),
+    createConnection: () =>
+      platform.network.connect({ ...address, lookup: Resolver.of(platform).lookup, ...SOCKET_OPTIONS }),
     method: 'CONNECT',
     path: target,
     headers: { 'proxy-authorization': `Basic ${user}` },

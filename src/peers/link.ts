@@ -44,7 +44,8 @@ export interface Connector<Encoded> {
 
 export interface Destination {
   readonly peer: NodeAddress;
-  readonly addresses: AddressRotation;
+  /** The peer's address, resolved unless there is a proxy. */
+  readonly address: string;
   /** Undefined if this attempt uses no TLS. */
   readonly tls: Tls | undefined;
 }
@@ -98,7 +99,7 @@ interface Route<Encoded> extends LinkOptions {
 
 export function dialWith<Encoded>(connector: Connector<Encoded>, options: LinkOptions): Dial {
   return (peer, handshake, events, account) => {
-    const addresses = new AddressRotation(options.platform.network.lookup);
+    const addresses = new AddressRotation(peer.address, options.platform, options.proxy !== undefined);
     return new Link({ ...options, peer, addresses, connector, account }, handshake, events);
   };
 }
@@ -195,28 +196,37 @@ class Link<Encoded> implements PeerLink {
     this.#destroyConnection();
   }
 
+  /** The connect timer starts after the lookup, which no timer could cancel. */
   #dial(): void {
-    const { peer, addresses, connector, security } = this.#route;
+    this.#route.addresses.resolve(
+      this.#ifCurrentAttempt(address => this.#connect(address)),
+      this.#ifCurrentAttempt(error => this.#onBroken(error.message, 'unresolved')),
+    );
+  }
+
+  #ifCurrentAttempt<Args extends unknown[]>(handler: (...args: Args) => void): (...args: Args) => void {
     const attempt = this.#attemptId;
-    const ifCurrentAttempt =
-      <Args extends unknown[]>(handler: (...args: Args) => void) =>
-      (...args: Args) => {
-        if (attempt === this.#attemptId) handler(...args);
-      };
+    return (...args) => {
+      if (attempt === this.#attemptId) handler(...args);
+    };
+  }
+
+  #connect(address: string): void {
+    const { peer, connector, security } = this.#route;
     const tls = this.#isPlaintext ? undefined : security.tls;
     let initiator: HandshakeInitiator | undefined;
     let connection: OpenConnection<Encoded> | undefined;
     let isUntrusted = false;
     this.#startConnectTimer();
     this.#connection = connector.open(
-      { peer, addresses, tls },
+      { peer, address, tls },
       {
-        onOpen: ifCurrentAttempt(opened => {
+        onOpen: this.#ifCurrentAttempt(opened => {
           connection = opened;
           initiator = new HandshakeInitiator(this.#handshake, security, tls !== undefined);
           connection.sendHandshake(initiator.firstMessage);
         }),
-        onHandshakeReply: ifCurrentAttempt(reply => {
+        onHandshakeReply: this.#ifCurrentAttempt(reply => {
           let next: object | undefined;
           try {
             next = initiator?.nextMessage(reply);
@@ -228,18 +238,20 @@ class Link<Encoded> implements PeerLink {
           if (next !== undefined) connection?.sendHandshake(next);
           else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply), reply);
         }),
-        onRejected: ifCurrentAttempt(({ reason, error }) => {
+        onRejected: this.#ifCurrentAttempt(({ reason, error }) => {
           if (error.retry !== true && !this.#isPlaintext)
             this.#backoff.onRejected(`rejected this node: ${reason}`);
           this.#onBroken(reason, 'rejected');
           this.#events.onRejected?.(initiator?.verifyRejection(error) ?? error);
         }),
-        onUntrusted: ifCurrentAttempt(reason => {
+        onUntrusted: this.#ifCurrentAttempt(reason => {
           isUntrusted = true;
           if (tls?.isOptional !== true) this.#reportUntrusted(reason);
         }),
-        onBroken: ifCurrentAttempt((reason, code) => this.#onBroken(reason, isUntrusted ? 'rejected' : code)),
-        onReply: ifCurrentAttempt(frame => this.#events.onReply(frame)),
+        onBroken: this.#ifCurrentAttempt((reason, code) =>
+          this.#onBroken(reason, isUntrusted ? 'rejected' : code),
+        ),
+        onReply: this.#ifCurrentAttempt(frame => this.#events.onReply(frame)),
       },
     );
   }

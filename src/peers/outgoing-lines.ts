@@ -44,12 +44,12 @@ class OutgoingLines implements OutgoingConnection {
   constructor(
     destination: Destination,
     events: OutgoingEvents<EncodedFrame>,
-    { clock, network }: Platform,
+    platform: Platform,
     proxy: URL | undefined,
   ) {
-    const { peer, addresses, tls } = destination;
+    const { peer, address, tls } = destination;
     this.#events = events;
-    this.#clock = clock;
+    this.#clock = platform.clock;
     const onConnect = (socket: Socket) => {
       this.isReached = true;
       if (tls === undefined) {
@@ -65,12 +65,7 @@ class OutgoingLines implements OutgoingConnection {
       });
     };
     const onError = (error: Error): void => events.onBroken(error.message, breakCodeOf(error, proxy));
-    this.#socketOrTunnel = connectToNode(
-      peer.address,
-      { network, lookup: addresses.lookup, proxy },
-      onConnect,
-      onError,
-    );
+    this.#socketOrTunnel = connectToNode(address, { platform, proxy }, onConnect, onError);
   }
 
   get mayLackTls(): boolean {

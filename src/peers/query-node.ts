@@ -1,4 +1,4 @@
-import type { LookupFunction, Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import split2 from 'split2';
 import { WholeLineStream } from '../net/line-input.ts';
 import { HandshakeInitiator, NO_SECURITY, type Security } from '../net/security.ts';
@@ -56,8 +56,8 @@ export async function queryNode(
   { platform, security = NO_SECURITY, proxy, login, signal }: QueryOptions,
 ): Promise<Outcome> {
   signal?.throwIfAborted();
-  const { clock, network } = platform;
-  const addresses = new AddressRotation(network.lookup);
+  const { clock } = platform;
+  const addresses = new AddressRotation(node.address, platform, proxy !== undefined);
   const modes = securityModesOf(security);
   const url = proxy === undefined ? undefined : new URL(proxy);
   const deadline = clock.now() + timeoutMs;
@@ -116,25 +116,20 @@ interface Attempt {
 }
 
 async function attemptQuery(node: TargetNode, request: object, attempt: Attempt): Promise<Outcome> {
-  const { security, mode, addresses, proxy, login, timeBudgetMs, signal } = attempt;
-  const { clock, network } = attempt.platform;
+  const { platform, security, mode, addresses, proxy, login, timeBudgetMs, signal } = attempt;
   let socketOrTunnel: PendingConnection | undefined;
   let timer: Timer | undefined;
-  const abort = () => socketOrTunnel?.destroy(new Error('aborted'));
-  signal?.addEventListener('abort', abort);
+  let abort = (): void => {};
+  let isOver = false;
   try {
     return await new Promise<Outcome>((resolve, reject) => {
-      const restartTimer = () => {
+      const startTimer = (problem: string) => {
         timer?.stop();
         const timeoutMs = Math.ceil(timeBudgetMs());
-        timer = clock.after(timeoutMs, () => reject(new Error(`no response within ${timeoutMs} ms`)));
+        timer = platform.clock.after(timeoutMs, () => reject(new Error(`${problem} within ${timeoutMs} ms`)));
       };
-      restartTimer();
-      const lookup: LookupFunction = (name, options, done) =>
-        addresses.lookup(name, options, (...found) => {
-          restartTimer(); // the lookup has found the address count, which determines the time budget
-          done(...found);
-        });
+      abort = () => reject(new Error('aborted'));
+      signal?.addEventListener('abort', abort);
       const onOpen = (socket: Socket) => {
         socketOrTunnel = socket;
         const { tls, id } = security;
@@ -151,9 +146,16 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
           });
         }
       };
-      socketOrTunnel = connectToNode(node.address, { network, lookup, proxy }, onOpen, reject);
+      // A lookup that outlasts this query goes on, and the next query uses its answer.
+      startTimer('its name was not resolved');
+      addresses.resolve(address => {
+        if (isOver) return;
+        startTimer('no response'); // the lookup has found the address count, which determines the time budget
+        socketOrTunnel = connectToNode(address, { platform, proxy }, onOpen, reject);
+      }, reject);
     });
   } finally {
+    isOver = true;
     timer?.stop();
     signal?.removeEventListener('abort', abort);
     socketOrTunnel?.destroy();

@@ -8,6 +8,7 @@ import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import type { Security } from '../../../src/net/security.ts';
 import { removedNodeMessage } from '../../../src/peers/handshake.ts';
 import { queryNode } from '../../../src/peers/query-node.ts';
+import { Resolver } from '../../../src/ports/resolver.ts';
 import {
   type Address,
   formatAddress,
@@ -112,6 +113,7 @@ export async function advertisedAddress(
 
 function localHostTowards(address: Address): Promise<string | undefined> {
   const { clock, network } = currentPlatform();
+  const { lookup } = Resolver.of({ clock, network });
   return new Promise(resolve => {
     const finish = (host?: string) => {
       timer.stop();
@@ -119,7 +121,9 @@ function localHostTowards(address: Address): Promise<string | undefined> {
       resolve(host);
     };
     const timer = clock.after(STATUS_TIMEOUT_MS, finish);
-    const socket = network.connect(address, () => finish(socket.localAddress)).on('error', () => finish());
+    const socket = network
+      .connect({ ...address, lookup }, () => finish(socket.localAddress))
+      .on('error', () => finish());
   });
 }
 

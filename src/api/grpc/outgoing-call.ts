@@ -1,4 +1,3 @@
-import { isIP } from 'node:net';
 import {
   type ChannelCredentials,
   Client,
@@ -22,7 +21,6 @@ import {
 } from '../../peers/link.ts';
 import type { Dial } from '../../peers/peers.ts';
 import type { Frame } from '../../ports/transport.ts';
-import { formatAddress, parseAddress } from '../../wire/address.ts';
 import { failureFromTrailers, type Message } from '../../wire/grpc.ts';
 import { MAX_MESSAGE_BYTES } from './native-call.ts';
 import {
@@ -66,20 +64,12 @@ class OutgoingCall implements OutgoingConnection {
   #client: Client | undefined;
   #stream: ClientDuplexStream<Buffer, PeerMessages> | undefined;
   #isAccepted = false;
-  #isDestroyed = false;
 
   constructor(destination: Destination, events: OutgoingEvents<Message>, proxy: URL | undefined) {
     this.#destination = destination;
     this.#events = events;
     this.#proxy = proxy;
-    const { host, port } = parseAddress(destination.peer.address);
-    if (proxy !== undefined) this.#startCall(proxy.host);
-    else if (isIP(host) !== 0) this.#startCall(destination.peer.address);
-    else
-      destination.addresses.lookup(host, { all: false }, (error, resolvedHost) => {
-        if (error !== null) events.onBroken(error.message, 'unresolved');
-        else if (!this.#isDestroyed) this.#startCall(formatAddress({ host: String(resolvedHost), port }));
-      });
+    this.#startCall(proxy?.host ?? destination.address);
   }
 
   get #connectivityState(): connectivityState | undefined {
@@ -190,7 +180,6 @@ class OutgoingCall implements OutgoingConnection {
   }
 
   destroy(): void {
-    this.#isDestroyed = true;
     this.#stream?.cancel();
     this.#client?.close();
   }

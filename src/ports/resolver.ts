@@ -1,0 +1,97 @@
+import type { LookupAddress } from 'node:dns';
+import type { LookupFunction } from 'node:net';
+import type { Network, Platform } from './platform.ts';
+
+/** After this long, the last good answer stands in for a lookup. */
+const SLOW_LOOKUP_MS = 250;
+
+type Addresses = readonly [LookupAddress, ...LookupAddress[]];
+type Host = Pick<Platform, 'clock' | 'network'>;
+
+interface Answer {
+  readonly addresses: Addresses;
+  /** Until then, it is used without a new lookup. */
+  readonly freshUntil: number;
+}
+
+/**
+ * Resolves the host names of a process, for peers, gRPC and clients alike. It uses the system's lookup, so that hosts
+ * files and search domains work.
+ *
+ * libuv runs two lookups at once, and cannot cancel one. If each attempt to connect started its own, one slow name would
+ * soon delay all others without limit. So a name has one lookup in flight, which outlives the attempts that wait for it.
+ * While that is slow, or if it fails for a temporary reason, the last good answer is used. That may be outdated, which is
+ * safe, because nodes and clients check who has answered.
+ */
+export class Resolver {
+  static readonly #byNetwork = new WeakMap<Network, Resolver>();
+  readonly #host: Host;
+  readonly #answers = new Map<string, Answer>();
+  /** The results of the lookups in flight. Those of slow ones may have settled with the last good answer. */
+  readonly #results = new Map<string, Promise<Addresses>>();
+
+  private constructor(host: Host) {
+    this.#host = host;
+  }
+
+  static of(host: Host): Resolver {
+    const resolver = Resolver.#byNetwork.get(host.network) ?? new Resolver(host);
+    Resolver.#byNetwork.set(host.network, resolver);
+    return resolver;
+  }
+
+  resolve(name: string): Promise<Addresses> {
+    const { clock } = this.#host;
+    const last = this.#answers.get(name);
+    if (last !== undefined && clock.now() < last.freshUntil) return Promise.resolve(last.addresses);
+    const result =
+      this.#results.get(name) ??
+      new Promise<Addresses>((resolve, reject) => {
+        const timer = last && clock.after(SLOW_LOOKUP_MS, () => resolve(last.addresses));
+        const onEnd = (): void => {
+          timer?.stop();
+          this.#results.delete(name);
+        };
+        this.#refresh(name).finally(onEnd).then(resolve, reject);
+      });
+    this.#results.set(name, result);
+    return result;
+  }
+
+  /** The `lookup` option of a socket. */
+  readonly lookup: LookupFunction = (name, { all }, done) => {
+    this.resolve(name).then(
+      found => (all ? done(null, [...found]) : done(null, found[0].address, found[0].family)),
+      error => done(error, []),
+    );
+  };
+
+  async #refresh(name: string): Promise<Addresses> {
+    const { clock, network } = this.#host;
+    const startedAt = clock.now();
+    try {
+      const addresses = await lookUpAll(network, name);
+      // A slow answer is good for as long as it took. A process waits for its lookups before it exits, so a short command
+      // must not start a second one.
+      const elapsedMs = clock.now() - startedAt;
+      const freshUntil = elapsedMs < SLOW_LOOKUP_MS ? 0 : clock.now() + elapsedMs;
+      this.#answers.set(name, { addresses, freshUntil });
+      return addresses;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') this.#answers.delete(name);
+      const last = this.#answers.get(name);
+      if (last === undefined) throw error;
+      return last.addresses;
+    }
+  }
+}
+
+function lookUpAll(network: Network, name: string): Promise<Addresses> {
+  return new Promise((resolve, reject) =>
+    network.lookup(name, { all: true }, (error, found) => {
+      const [first, ...others] = error ? [] : found;
+      if (first !== undefined) resolve([first, ...others]);
+      else reject(error ?? Object.assign(new Error(`${name} has no address`), { code: 'ENOTFOUND' }));
+    }),
+  );
+}
