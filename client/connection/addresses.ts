@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { sleep } from '../../src/ports/clock.ts';
-import type { Network, Platform } from '../../src/ports/platform.ts';
+import type { Platform } from '../../src/ports/platform.ts';
+import { Resolver } from '../../src/ports/resolver.ts';
 import { type Address, formatAddress, parseAddress } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { TlsOptions } from '../options.ts';
@@ -71,13 +72,20 @@ export function parseTargets(
   const tls = resolveTls(certificates, isEncrypted);
   const addresses = parseAddresses(texts.map(text => text.replace(SCHEME_PATTERN, '')));
   const dial: Dial = isGrpc
-    ? (address, owner) => new GrpcLink(platform.clock, address, owner, login, tls)
+    ? (address, owner) => new GrpcLink(platform, address, owner, login, tls)
     : (address, owner) => new LineLink(platform, address, owner, login, tls);
   return { addresses, isGrpc, dial, login, tls };
 }
 
-/** Timeouts double after each round of the addresses, up to this many times. */
-const MAX_TIMEOUT_DOUBLINGS = 3;
+/** Timeouts double after each round of the addresses, up to this factor. */
+const MAX_TIMEOUT_FACTOR = 8;
+/** A single address may be a load balancer, so it counts as this many nodes. */
+const ATTEMPTS_PER_SINGLE_ADDRESS = 3;
+/**
+ * A balancer may choose a node that has just fallen silent again and again, while the leases of the client run out. So
+ * the timeouts start at this factor then. A slow node loses nothing, since its connection is kept (see `SlowLinks`).
+ */
+const TIMEOUT_FACTOR_AFTER_SILENCE = 1 / 4;
 
 /** Parses addresses separated by commas or spaces, and drops duplicates. */
 export function parseAddresses(input: string | readonly string[]): Address[] {
@@ -135,6 +143,8 @@ export class AddressList {
   #failures = 0;
   /** Consecutive connections that were abandoned as silent since the last reply. */
   #silentConnections = 0;
+  /** Whether one of those had been serving the client. */
+  #hasNodeFallenSilent = false;
   readonly #failureReasons = new Map<
     string,
     { readonly reason: string; readonly code?: string | undefined }
@@ -228,7 +238,9 @@ export class AddressList {
   }
 
   #timeoutFactor(attempts: number): number {
-    return 2 ** Math.min(MAX_TIMEOUT_DOUBLINGS, Math.floor(attempts / this.#targets.length));
+    const firstFactor = this.hasSingleAddress && this.#hasNodeFallenSilent ? TIMEOUT_FACTOR_AFTER_SILENCE : 1;
+    const roundLength = this.hasSingleAddress ? ATTEMPTS_PER_SINGLE_ADDRESS : this.#targets.length;
+    return Math.min(MAX_TIMEOUT_FACTOR, firstFactor * 2 ** Math.floor(attempts / roundLength));
   }
 
   advance(): void {
@@ -259,7 +271,8 @@ export class AddressList {
   }
 
   /** Records that a node is silent. It may be waiting for a leader, so this does not count towards `isExhausted`. */
-  recordSilence(name: string, reason: string): void {
+  recordSilence(name: string, reason: string, wasServing = false): void {
+    this.#hasNodeFallenSilent ||= wasServing;
     this.#failures = 0;
     this.#silentConnections += 1;
     this.#failureReasons.set(name, { reason });
@@ -269,6 +282,7 @@ export class AddressList {
   recordReply(): void {
     this.#failures = 0;
     this.#silentConnections = 0;
+    this.#hasNodeFallenSilent = false;
     this.#needsLookup = this.#hasHostNames;
     if (this.#failureReasons.size > 0) this.#failureReasons.clear();
   }
@@ -320,17 +334,14 @@ function shuffleWithinIpFamilies(addresses: readonly Address[], random: () => nu
   );
 }
 
+/** A slow name must not hold up the others. Its lookup goes on, and a connection to that name waits for it. */
 const LOOKUP_TIMEOUT_MS = 1_000;
 
 /** Resolves a host name to all of its IPv4 and IPv6 addresses. */
 export type Lookup = (name: string) => Promise<readonly string[]>;
 
-function lookUpAll(network: Network, name: string): Promise<readonly string[]> {
-  return new Promise((resolve, reject) =>
-    network.lookup(name, { all: true }, (error, found) =>
-      error === null ? resolve(found.map(({ address }) => address)) : reject(error),
-    ),
-  );
+async function lookUpAll(platform: Platform, name: string): Promise<readonly string[]> {
+  return (await Resolver.of(platform).resolve(name)).map(({ address }) => address);
 }
 
 /**
@@ -340,13 +351,13 @@ function lookUpAll(network: Network, name: string): Promise<readonly string[]> {
 export async function resolveAddress(
   address: Address,
   find?: Lookup,
-  { clock, network }: Platform = currentPlatform(),
+  platform: Platform = currentPlatform(),
 ): Promise<readonly Address[]> {
   const { host, port } = address;
   if (isIP(host) !== 0) return [address];
-  const lookup = find === undefined ? lookUpAll(network, host) : find(host);
+  const lookup = find === undefined ? lookUpAll(platform, host) : find(host);
   const timerController = new AbortController();
-  const timedOut = sleep(clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);
+  const timedOut = sleep(platform.clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);
   const resolved = await Promise.race([lookup.catch(() => []), timedOut]);
   timerController.abort();
   const hosts = [...new Set(resolved)];

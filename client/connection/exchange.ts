@@ -165,7 +165,12 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   get isUnreachable(): boolean {
-    return this.#addresses.isExhausted && !this.#link?.isOpen && !this.#slowLinks.hasPendingHandshake;
+    const { openingSince = Number.NEGATIVE_INFINITY } = this.#slowLinks;
+    return this.#hasEveryAddressFailed && this.#clock.now() - openingSince >= SILENCE_TIMEOUT_MS;
+  }
+
+  get #hasEveryAddressFailed(): boolean {
+    return this.#addresses.isExhausted && !this.#link?.isOpen;
   }
 
   get clusterReplaced(): AbortSignal {
@@ -597,7 +602,9 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   #redialOrFailFast(): void {
-    if (this.#failFast && this.isUnreachable) this.#failWaitingCalls();
+    // A slow lookup or handshake gets the whole timeout of a request.
+    if (this.#failFast && this.#hasEveryAddressFailed && this.#slowLinks.openingSince === undefined)
+      this.#failWaitingCalls();
     else this.#scheduleFlush();
   }
 
@@ -647,7 +654,8 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     if (link === undefined || link.wasOpen) return;
     const timeoutMs = link.connectTimeoutMs * this.#addresses.connectTimeoutFactor;
     if (now - link.dialledAt <= timeoutMs) return;
-    const summary = `did not respond within ${timeoutMs} ms`;
+    const isResolving = link.resolvedAt === Number.POSITIVE_INFINITY;
+    const summary = isResolving ? 'could not be resolved in time' : `did not respond within ${timeoutMs} ms`;
     this.#slowLinks.add(link, undefined);
     this.#addresses.recordFailure(link.name, summary);
     this.#detachFailedLink(link, { summary });
@@ -667,8 +675,10 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
         link.lastReceivedAt < call.sentAt && silentMs > Math.min(silenceTimeoutMs, call.timeout);
       if (link === this.#link && (shouldResend || wasIgnored)) this.#leaveSilentLink(link, call, isOverdue);
       if (call === this.#slowLinks.probeOf(link)) continue;
-      // Nobody needs a late reply to an overdue or internal call. One to a watch would open it on the old connection.
-      if (isOverdue || call.isInternal || call.op === 'watch') link.inFlight.delete(id);
+      // Nobody needs a late reply to an overdue call, or to an internal one unless the client may return to this node.
+      // One to a watch would open it on the old connection.
+      const isObsolete = isOverdue || (call.isInternal && !this.#slowLinks.has(link));
+      if (isObsolete || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
       if (call.op === 'watch') this.#slowLinks.delete(link);
       if (!call.isSafe) call.unansweredBy = link.name;
@@ -688,7 +698,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     const reason = `did not respond within ${isOverdue ? call.timeout : this.#silenceTimeoutFor(call)} ms`;
     // Internal probes have short timeouts, which a mere pause can exceed, so they do not fail the address.
     if (isOverdue && !call.isInternal) this.#addresses.recordFailure(link.name, reason);
-    else this.#addresses.recordSilence(link.name, reason);
+    else this.#addresses.recordSilence(link.name, reason, this.#admittedAt !== undefined);
     const { probe } = this.#verifier;
     if (this.#admittedAt === undefined && probe !== undefined) this.#slowLinks.add(link, probe);
     this.#abandonLink(link, reason);

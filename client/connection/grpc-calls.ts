@@ -82,13 +82,20 @@ export class GrpcCalls {
   readonly #owner: CallsOwner;
   readonly #login: Login | undefined;
 
-  /** `login`: the user for whom all calls are made, if there is one. */
-  constructor(address: DialledAddress, owner: CallsOwner, login?: Login, tls?: ClientTls) {
+  /** `login`: the user for whom all calls are made, if there is one. `ip`: the host, if it is already resolved. */
+  constructor(
+    address: DialledAddress,
+    owner: CallsOwner,
+    login?: Login,
+    tls?: ClientTls,
+    ip: string = address.host,
+  ) {
     this.#owner = owner;
     this.#login = login;
     const { channel, options } = channelConfigFor(address, tls);
-    this.#client = new Client(`dns:${formatAddress(address)}`, channel, {
+    this.#client = new Client(`dns:${formatAddress({ host: ip, port: address.port })}`, channel, {
       ...options,
+      'grpc.default_authority': formatAddress(address),
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
       'grpc.enable_channelz': 0,

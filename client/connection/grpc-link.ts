@@ -1,4 +1,7 @@
+import { isIP } from 'node:net';
 import type { Clock } from '../../src/ports/clock.ts';
+import type { Platform } from '../../src/ports/platform.ts';
+import { Resolver } from '../../src/ports/resolver.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Failure } from '../../src/wire/errors.ts';
 import type { Fields } from '../../src/wire/grpc.ts';
@@ -38,20 +41,23 @@ export class GrpcLink implements Link {
   /** Longer than for the line protocol, since HTTP/2 needs one more round trip. */
   readonly connectTimeoutMs = 2_000;
   readonly #clock: Clock;
+  readonly #resolver: Resolver;
   readonly #owner: LinkOwner;
   readonly #watchCancellers = new Map<number, () => void>();
   #calls: GrpcCalls | undefined;
   #lastWatchId = 0;
   #dialledAt: number | undefined;
+  resolvedAt: number | undefined;
   lastReceivedAt = 0;
   #isOpen = false;
   #isClosed = false;
   #wasFull = false;
 
   /** `login`: the user for whom all calls are made, if there is one. */
-  constructor(clock: Clock, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
+  constructor(platform: Platform, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
     this.name = formatAddress(address);
-    this.#clock = clock;
+    this.#clock = platform.clock;
+    this.#resolver = Resolver.of(platform);
     this.#owner = owner;
     this.#dial(address, login, tls).catch(error =>
       this.#destroy({ summary: 'failed', detail: String(error) }),
@@ -99,6 +105,8 @@ export class GrpcLink implements Link {
     );
     if (!grpcModule || this.#isClosed) return;
     this.#dialledAt = this.#clock.now();
+    const ip = isIP(address.host) === 0 ? await this.#resolve(address.host) : address.host;
+    if (this.#isClosed) return;
     const owner = {
       opened: () => {
         if (this.#isClosed) return;
@@ -108,7 +116,15 @@ export class GrpcLink implements Link {
       lost: (error: NodeJS.ErrnoException) =>
         this.#destroy(this.lastReceivedAt === 0 ? grpcFailureReason(error) : socketErrorReason(error)),
     };
-    this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls);
+    this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls, ip);
+  }
+
+  /** gRPC would start a lookup of its own for each connection. A failure closes this link. */
+  async #resolve(name: string): Promise<string | undefined> {
+    this.resolvedAt = Number.POSITIVE_INFINITY;
+    const found = await this.#resolver.resolve(name).catch(error => this.#destroy(socketErrorReason(error)));
+    this.resolvedAt = this.#clock.now();
+    return found?.[0].address;
   }
 
   #sendRequest({ id, ...request }: RequestLine): void {

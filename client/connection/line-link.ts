@@ -1,4 +1,4 @@
-import type { Socket } from 'node:net';
+import { isIP, type Socket } from 'node:net';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { formatAddress } from '../../src/wire/address.ts';
@@ -54,6 +54,7 @@ export class LineLink implements Link {
   #loginError: Failure | undefined;
   #loginRetryTimer: Timer | undefined;
   lastReceivedAt = 0;
+  resolvedAt: number | undefined;
   isAccepted = false;
   #isOpen = false;
   #isClosed = false;
@@ -62,13 +63,8 @@ export class LineLink implements Link {
   #closeReason: CloseReason | undefined;
 
   /** With a `login`, the link logs in before it sends anything else. */
-  constructor(
-    { clock, network }: Platform,
-    address: DialledAddress,
-    owner: LinkOwner,
-    login?: Login,
-    tls?: ClientTls,
-  ) {
+  constructor(platform: Platform, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
+    const { clock } = platform;
     this.name = formatAddress(address);
     this.dialledAt = clock.now();
     this.#clock = clock;
@@ -82,9 +78,13 @@ export class LineLink implements Link {
       owner.onOpen(this);
       socket.uncork();
     };
-    const socket = openSocket(address, tls, onOpen, network);
+    const socket = openSocket(address, tls, onOpen, platform);
     const maxLineBytes = () => (this.streams.size > 0 ? MAX_PUSH_BYTES : MAX_REPLY_BYTES);
     const lineBuffer = new LineBuffer();
+    if (isIP(address.host) === 0) this.resolvedAt = Number.POSITIVE_INFINITY;
+    socket.once('lookup', () => {
+      this.resolvedAt = clock.now();
+    });
     socket.once('connect', () => {
       this.isAccepted = true;
     });

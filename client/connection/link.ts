@@ -16,6 +16,8 @@ export interface Link {
   /** The open streams, by the id that the node assigned. */
   readonly streams: Map<number, LinkStream>;
   readonly dialledAt: number;
+  /** For a host name: when its lookup ended, and Infinity until then. */
+  readonly resolvedAt?: number | undefined;
   /** Milliseconds that the connection may take to open before the next address is tried. */
   readonly connectTimeoutMs: number;
   /** Whether the TCP connection was accepted, if the protocol can tell. A TLS handshake may still be pending. */

@@ -34,9 +34,15 @@ export class SlowLinks {
     this.#outbox = outbox;
   }
 
-  /** Whether one of the nodes is known to run, although its handshake is not finished. */
-  get hasPendingHandshake(): boolean {
-    return [...this.#admissions.keys()].some(link => link.isAccepted === true && !link.wasOpen);
+  /**
+   * When the oldest connection was dialled that is not open yet, but may be soon: it waits for its lookup or its TLS
+   * handshake, or has not had its whole connect timeout since. Undefined if there is none.
+   */
+  get openingSince(): number | undefined {
+    const now = this.#clock.now();
+    const isOpening = ({ wasOpen, isAccepted, dialledAt, resolvedAt = dialledAt, connectTimeoutMs }: Link) =>
+      !wasOpen && (isAccepted === true || now - resolvedAt <= connectTimeoutMs);
+    return [...this.#admissions.keys()].find(isOpening)?.dialledAt;
   }
 
   add(link: Link, probe: Call | undefined): void {

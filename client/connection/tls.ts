@@ -10,7 +10,8 @@ import {
 } from '../../src/files/pem.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError } from '../../src/files/system-errors.ts';
-import type { Network } from '../../src/ports/platform.ts';
+import type { Platform } from '../../src/ports/platform.ts';
+import { Resolver } from '../../src/ports/resolver.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { TlsOptions } from '../options.ts';
 import type { DialledAddress } from './link.ts';
@@ -168,14 +169,15 @@ export function openSocket(
   address: DialledAddress,
   tls: ClientTls | undefined,
   onOpen: () => void,
-  network: Network = currentPlatform().network,
+  platform: Platform = currentPlatform(),
 ): Socket {
   const { host, port } = address;
+  const { lookup } = Resolver.of(platform);
   if (tls === undefined) {
     const keepAlive = { keepAlive: true, keepAliveInitialDelay: KEEPALIVE_DELAY_MS };
-    return network.connect({ host, port, noDelay: true, ...keepAlive }, onOpen);
+    return platform.network.connect({ host, port, lookup, noDelay: true, ...keepAlive }, onOpen);
   }
-  const options = { ...tls.optionsFor(address), host, port };
+  const options = { ...tls.optionsFor(address), host, port, lookup };
   const socket = process.getBuiltinModule('node:tls').connect(options, onOpen);
   // Enable keep-alive only once connected: before that, Windows ignores or rejects the delay (see uv__tcp_set_socket).
   socket.once('connect', () => socket.setKeepAlive(true, KEEPALIVE_DELAY_MS));

@@ -59,7 +59,7 @@ export interface ClientContext {
   mayEncrypt?(key: string): boolean;
   /** A lower bound for the cluster's feature level. */
   readonly clusterLevel: number;
-  /** Whether every address has failed since the last reply, and no connection is open. */
+  /** Whether every address has failed since the last reply, and no connection has opened in time. */
   readonly isUnreachable: boolean;
   /**
    * Aborted when the cluster has been replaced, which invalidates its revisions and leases. Later reads of this

@@ -148,9 +148,10 @@ async function waitForTurn(
   let isWaitOver = wait === 0;
   const onWaitOver = () => {
     isWaitOver = true;
-    if (holder !== undefined) return stopWaiting();
+    if (holder !== undefined || context.isUnreachable) return stopWaiting();
     timer = awakeClock.after(timeout, stopWaiting);
-    waitForOutage(context, pollController.signal).then(stopWaiting, () => {});
+    for (const waitForOutage of [waitUntilUnreachable, waitUntilLeaderless])
+      waitForOutage(context, pollController.signal).then(stopWaiting, () => {});
   };
   let timer = wait ? awakeClock.after(wait * 1_000, onWaitOver) : undefined;
   const onWait = (first: Leader) => {
@@ -180,12 +181,20 @@ async function waitForTurn(
   }
 }
 
+/** Resolves when no node is reachable. */
+async function waitUntilUnreachable(context: ClientContext, signal: AbortSignal): Promise<void> {
+  while (!context.isUnreachable) {
+    await sleep(context.clock, OUTAGE_POLL_INTERVAL_MS, signal);
+    signal.throwIfAborted();
+  }
+}
+
 /**
- * Resolves when no node is reachable, or the connected one has no leader. It asks for the status, since a node holds a
- * write for seconds before it answers NO_LEADER.
+ * Resolves when the connected node has no leader. It asks for the status, since a node holds a write for seconds before
+ * it answers NO_LEADER.
  */
-async function waitForOutage(context: ClientContext, signal: AbortSignal): Promise<void> {
-  while (!context.isUnreachable && (await context.request('status', {}, { signal })).leader !== null)
+async function waitUntilLeaderless(context: ClientContext, signal: AbortSignal): Promise<void> {
+  while ((await context.request('status', {}, { signal })).leader !== null)
     await sleep(context.clock, OUTAGE_POLL_INTERVAL_MS, signal);
 }
 

@@ -195,7 +195,8 @@ async function fetchFromAnyNode(
 /** Throws if the addresses belong to two clusters. The download's own connections do not check for that. */
 async function assertSingleCluster(invocation: Invocation): Promise<void> {
   const { addresses } = targetsOf(invocation);
-  if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length < 2) return;
+  // If no name has resolved yet, the ping also waits for the first that does.
+  if ((await Promise.all(addresses.map(address => resolveAddress(address)))).flat().length === 1) return;
   await using client = clientFor(invocation);
   try {
     await client.ping();

@@ -206,13 +206,12 @@ long.describe(
 
     it('an address has 1 s to accept a connection before the next is dialled, and twice as long in the next round', async () => {
       start([A]);
-      const read = await send('get', { timeout: 3_500 });
-      await advance(990);
-      expect(links).to.have.length(1);
-      await advance(2_000);
-      expect(links).to.have.length(2);
-      await advance(600);
-      expect(links).to.have.length(3);
+      const read = await send('get', { timeout: 5_700 });
+      await advance(5_800);
+      const secondsDialled = links.map(({ dialledAt }) =>
+        Math.floor((dialledAt - (links[0]?.dialledAt ?? 0)) / 1_000),
+      );
+      expect(secondsDialled, 'a round of a single address has three attempts').to.deep.equal([0, 1, 2, 3, 5]);
       expect(read.error?.message).to.equal(`no node is reachable: ${A} did not respond within 2000 ms`);
     });
 
@@ -322,7 +321,7 @@ long.describe(
       expect(last().name).to.equal(A);
     });
 
-    it('a silent node gets 2 s, or half of a short timeout, or at least 250 ms, and twice as long in the next round', async () => {
+    it('a silent node gets 2 s, or half of a short timeout, or at least 250 ms', async () => {
       for (const [timeout, silenceMs] of [
         [10_000, 2_000],
         [1_001, 501],
@@ -338,13 +337,23 @@ long.describe(
           2,
           true,
         ]);
-        if (timeout === 10_000) {
-          await last().open();
-          await advance(3_900);
-          expect(links).to.have.length(2);
-        }
         await exchange.close();
       }
+    });
+
+    it('a single address that falls silent is redialled quickly at first, and then ever more slowly', async () => {
+      await connected([A]);
+      await send('get', { timeout: 60_000 });
+      const openAllFor = async (durationMs: number) => {
+        const count = links.length;
+        for (const until = now() + durationMs; now() < until; await advance(10))
+          if (!last().wasOpen) await last().open();
+        return links.length - count;
+      };
+      await advance(1_900);
+      expect(await openAllFor(2_000)).to.equal(3);
+      await openAllFor(20_000);
+      expect(await openAllFor(20_000)).to.be.within(2, 3);
     });
 
     it('replies to other requests show that a node is alive, so an overdue request causes no failover', async () => {

@@ -28,7 +28,7 @@ long.describe(
         onReply: (_link: unknown, _call: unknown, reply: Reply) => replies.push(reply),
         onClose: (_link: unknown, reason: CloseReason) => log.push(describeCloseReason(reason)),
       };
-      link = new GrpcLink(currentPlatform().clock, { host: '127.0.0.1', port: 1 }, owner, login);
+      link = new GrpcLink(currentPlatform(), { host: '127.0.0.1', port: 1 }, owner, login);
     }
 
     async function dial(login?: Login): Promise<void> {
