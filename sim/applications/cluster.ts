@@ -1,5 +1,6 @@
 import { type Client, ClientError } from '../../client/client.ts';
-import { createMachines, MAX_PACKET_BYTES, type Machine, NODE_FAULTS, type NodeFault } from './machine.ts';
+import type { Address } from '../../src/wire/address.ts';
+import { createMachines, MAX_PACKET_BYTES, Machine, NODE_FAULTS, type NodeFault } from './machine.ts';
 import { FAULT_DURATIONS_MS, type Run } from './run.ts';
 
 /** Outlasts all faults of a run. */
@@ -11,7 +12,7 @@ const LARGE_WRITE_TIMEOUT_MS = 3_000;
 const SLOW_WRITE_BYTES = 300_000;
 const SLOW_WRITE_TIMEOUT_MS = 60_000;
 
-/** The machines of a run, their faults, and the operator who replaces one of them. */
+/** The machines of a run, their faults, and the operator who adds, moves and replaces them. */
 export class Cluster {
   members: readonly Machine[];
   readonly #run: Run;
@@ -39,8 +40,9 @@ export class Cluster {
     for (const machine of this.#machines) await machine.start();
   }
 
+  /** Ends the run. A node with a lasting fault cannot stop gracefully. */
   async stop(): Promise<void> {
-    for (const machine of this.#machines) await machine.stop();
+    for (const machine of this.#machines) if (!machine.isFaulty) await machine.stop();
   }
 
   /** Resolves when the fault has been repaired. A fault of the network also affects some of the applications. */
@@ -113,18 +115,63 @@ export class Cluster {
     run.isHealthy = false;
     await spare.start();
     this.#machines = [...this.#machines, spare];
-    await this.#insist(administrator, 'add-learner', {
-      node: { id: spare.options.id, address: spare.address },
-    });
-    await this.#insist(administrator, 'change-membership', {
-      members: members.map(({ options }) => options.id),
-    });
-    this.members = members;
+    await this.#announce(administrator, spare);
+    await this.#setVoters(administrator, members);
     this.#isChangingMembers = false;
     run.count('membership change', spare.options.id);
   }
 
-  async #insist(administrator: Client, op: string, fields: Record<string, unknown>): Promise<void> {
+  /** Adds two voters. */
+  async grow(administrator: Client): Promise<void> {
+    const { etcd: _, ...options } = this.#spare.options;
+    const added = ['n5', 'n6'].map(
+      id => new Machine(this.#run, { ...options, id, listen: this.#newAddress() }),
+    );
+    this.#machines = [...this.#machines, ...added];
+    for (const machine of added) {
+      await machine.start();
+      await this.#announce(administrator, machine);
+    }
+    await this.#setVoters(administrator, [...this.members, ...added]);
+  }
+
+  /** Replaces the IP address of each member with a host name. */
+  async useHostNames(administrator: Client): Promise<void> {
+    for (const machine of this.members) {
+      const { id, listen } = machine.options;
+      machine.hostName = `${id}.test`;
+      this.#run.simulation.network.names.set(machine.hostName, [listen.host]);
+      await this.#announce(administrator, machine);
+    }
+  }
+
+  /** Restarts a member on another port, and tells the cluster, as `--join` does. */
+  async move(administrator: Client, machine: Machine): Promise<void> {
+    await machine.stop();
+    machine.options = { ...machine.options, listen: this.#newAddress() };
+    await machine.start();
+    await this.#announce(administrator, machine);
+    this.#run.count('move', machine.options.id);
+  }
+
+  #newAddress(): Address {
+    return { host: '127.0.0.1', port: this.#run.simulation.network.freePort() };
+  }
+
+  /** Adds a learner, or changes the address of a member. */
+  #announce(administrator: Client, { options: { id }, address }: Machine): Promise<void> {
+    return this.insist(administrator, 'add-learner', { node: { id, address } });
+  }
+
+  async #setVoters(administrator: Client, members: readonly Machine[]): Promise<void> {
+    await this.insist(administrator, 'change-membership', {
+      members: members.map(({ options }) => options.id),
+    });
+    this.members = members;
+  }
+
+  /** Repeats an operator's request until it succeeds. */
+  async insist(administrator: Client, op: string, fields: Record<string, unknown>): Promise<void> {
     const run = this.#run;
     const deadline = run.now + MEMBERSHIP_TIMEOUT_MS;
     while (run.violation === undefined) {

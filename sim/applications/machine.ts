@@ -21,7 +21,7 @@ export const NODE_FAULTS = [
   'slow link',
   'dropped packets',
 ] as const;
-export type NodeFault = (typeof NODE_FAULTS)[number];
+export type NodeFault = (typeof NODE_FAULTS)[number] | 'hung disk';
 
 /** The limit of a path with a wrong MTU. Heartbeats and votes are smaller. */
 export const MAX_PACKET_BYTES = 1_400;
@@ -32,7 +32,9 @@ const MIB = 1_048_576;
 
 /** A machine with a disk and a node of the production server. */
 export class Machine {
-  readonly options: HostedNodeOptions;
+  options: HostedNodeOptions;
+  /** Set if the cluster and its applications know this machine by name. */
+  hostName: string | undefined;
   readonly #run: Run;
   readonly #disk: SimDisk;
   readonly #heapBytes: number | undefined;
@@ -49,7 +51,8 @@ export class Machine {
   }
 
   get address(): string {
-    return formatAddress(this.options.listen);
+    const { host, port } = this.options.listen;
+    return formatAddress({ host: this.hostName ?? host, port });
   }
 
   get term(): number | undefined {
@@ -122,6 +125,7 @@ export class Machine {
     else if (fault === 'partition') network.partition([[id], others]);
     else if (fault === 'proxy outage') refuse();
     else if (fault === 'node pause') node.host.pause();
+    else if (fault === 'hung disk') this.#disk.stalls = () => true;
     else if (fault === 'node restart') await node.close();
     else if (fault === 'node kill') node.kill();
     else {
@@ -134,6 +138,7 @@ export class Machine {
     else if (fault === 'dropped packets') limitPackets(Number.POSITIVE_INFINITY);
     else if (fault === 'partition' || fault === 'proxy outage') network.heal();
     else if (fault === 'node pause') node.host.resume();
+    else if (fault === 'hung disk') this.#disk.unstall();
     else await this.start();
     this.isFaulty = false;
     run.trace(`${id} is repaired`);

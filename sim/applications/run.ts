@@ -30,6 +30,8 @@ export class Run {
   /** How often each fault was injected, and each workload was completed. */
   readonly counts = new Map<string, number>();
   violation: Violation | undefined;
+  /** See `ApplicationsResult`. */
+  recoveryMs: number | undefined;
   /** False from the first fault of a node or a connection until the cluster has recovered from the last. */
   isHealthy = true;
   readonly #trace: ((line: string) => void) | undefined;

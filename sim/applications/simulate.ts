@@ -16,6 +16,8 @@ import {
   countReferences,
   type Workload,
 } from './application.ts';
+import { Outage } from './availability/outage.ts';
+import { checkGracefulRestart } from './availability/restart.ts';
 import { Cluster } from './cluster.ts';
 import { coordinationWorkloads, EXPIRY_MARGIN_MS, LEASED_PREFIXES } from './coordination.ts';
 import { Discovery } from './discovery.ts';
@@ -47,6 +49,8 @@ export interface ApplicationsResult {
   readonly violation: Violation | undefined;
   /** How often each fault was injected, and each workload was completed. */
   readonly counts: ReadonlyMap<string, number>;
+  /** The longest gap in service while only a majority was healthy. Undefined if it had to wait for slow lookups. */
+  readonly recoveryMs: number | undefined;
 }
 
 /** Runs a seed. It takes over the platform of this thread, so runs cannot overlap. */
@@ -72,7 +76,7 @@ export async function simulateApplications(
     stopListening();
     process.emitWarning = emitWarning;
   }
-  return { violation: run.violation, counts: run.counts };
+  return { violation: run.violation, counts: run.counts, recoveryMs: run.recoveryMs };
 }
 
 /** The cluster and the applications of a run, and the schedule of their faults. */
@@ -136,7 +140,18 @@ class Deployment {
     await auditor.close();
     if (run.violation === undefined && run.hasAccessControl)
       await checkLoginAfterRestart(run, cluster.members);
+    if (run.violation === undefined) await this.#checkAvailability();
     await cluster.stop();
+  }
+
+  /** The seed chooses the size of the cluster, and how its machines find each other. */
+  async #checkAvailability(): Promise<void> {
+    const [run, cluster] = [this.#run, this.#cluster];
+    const administrator = run.connect(cluster.addresses);
+    if (run.rng.chance(0.35)) await cluster.grow(administrator);
+    if (run.rng.chance(0.5)) await cluster.useHostNames(administrator);
+    if (run.rng.chance(0.2)) await checkGracefulRestart(run, cluster);
+    if (run.violation === undefined) run.recoveryMs = await new Outage(run, cluster).play(administrator);
   }
 
   /** Starts the cluster, with or without access control, a schema and a restore. Returns a client with all permissions. */

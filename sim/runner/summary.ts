@@ -1,7 +1,7 @@
 import type { OutcomeCounts } from '../checks/history.ts';
 import { ALL_FAULTS } from '../world/fault-schedule.ts';
 import { ALL_OPERATOR_ACTIONS } from '../world/operator.ts';
-import type { Task, TaskResult } from './task.ts';
+import type { SeedRun, Task, TaskResult } from './task.ts';
 
 /** The replay starts this long before the violation. */
 const REPLAY_LEAD_SECONDS = 1;
@@ -26,13 +26,16 @@ export class Summary {
   #elapsedMs = 0;
   readonly #totals = new Map<string, number>();
   readonly #applicationTotals = new Map<string, number>();
+  readonly #recoveriesMs: Record<SeedRun, number[]> = { world: [], applications: [] };
 
   add(result: TaskResult): void {
-    const { run, finding, elapsedMs, applications = [] } = result;
+    const { run, finding, elapsedMs, applications } = result;
     if (finding !== undefined) this.findings.push(result);
     if (run === undefined) return;
     this.seeds += 1;
     this.#elapsedMs += elapsedMs;
+    if (run.recoveryMs !== undefined) this.#recoveriesMs.world.push(run.recoveryMs);
+    if (applications?.recoveryMs !== undefined) this.#recoveriesMs.applications.push(applications.recoveryMs);
     const counters = COUNTERS.map(name => [name, run[name]] as const);
     for (const [name, count] of [
       ...counters,
@@ -41,7 +44,7 @@ export class Summary {
       ...run.operatorActions,
     ])
       this.#totals.set(name, (this.#totals.get(name) ?? 0) + count);
-    for (const [name, count] of applications)
+    for (const [name, count] of applications?.counts ?? [])
       this.#applicationTotals.set(name, (this.#applicationTotals.get(name) ?? 0) + count);
   }
 
@@ -62,9 +65,18 @@ export class Summary {
       ...[...ALL_FAULTS, ...ALL_OPERATOR_ACTIONS].map(name => row(name, this.#totals.get(name))),
       'workloads and faults of the applications:',
       ...[...this.#applicationTotals.keys()].sort().map(name => row(name, this.#applicationTotals.get(name))),
+      'recovery with only a majority repaired, unless it needs slow disks, links or lookups:',
+      `  at the nodes: ${describeRecoveries(this.#recoveriesMs.world)}`,
+      `  in applications: ${describeRecoveries(this.#recoveriesMs.applications)}`,
       this.findings.length === 0 ? 'nothing was violated' : `${this.findings.length} seeds FAILED`,
     ].join('\n');
   }
+}
+
+function describeRecoveries(timesMs: readonly number[]): string {
+  if (timesMs.length === 0) return 'not measured';
+  const sorted = timesMs.toSorted((a, b) => a - b);
+  return `median ${sorted[sorted.length >> 1]} ms, longest ${sorted.at(-1)} ms, in ${sorted.length} seeds`;
 }
 
 export function taskName(task: Task): string {

@@ -1,4 +1,4 @@
-import { simulateApplications } from '../applications/simulate.ts';
+import { type ApplicationsResult, simulateApplications } from '../applications/simulate.ts';
 import { checkDocuments } from '../checks/documents.ts';
 import { runUnitTest, type UnitTest } from '../mutants/unit-test.ts';
 import { playScenario } from '../scenarios/scenarios.ts';
@@ -23,8 +23,8 @@ export interface TaskResult {
   readonly finding: Finding | undefined;
   readonly elapsedMs: number;
   readonly run: Omit<SeedResult, 'violation'> | undefined;
-  /** The faults and workloads of the applications, which run only if the `World` of the seed has no violation. */
-  readonly applications?: ReadonlyMap<string, number>;
+  /** The applications run only if the `World` of the seed has no violation. */
+  readonly applications?: Omit<ApplicationsResult, 'violation'>;
 }
 
 export async function runTask(task: Task): Promise<TaskResult> {
@@ -47,8 +47,8 @@ async function resultOf(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
     case 'seed': {
       const { seed, duration, only } = task;
       if (only === 'applications') {
-        const { violation, counts } = await simulateApplications(seed);
-        return { task, finding: violation && findingOf(violation), run: undefined, applications: counts };
+        const { violation, ...applications } = await simulateApplications(seed);
+        return { task, finding: violation && findingOf(violation), run: undefined, applications };
       }
       const { violation, ...run } = simulate(seed, {
         onWorld: checkDocuments,
@@ -56,8 +56,8 @@ async function resultOf(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
       });
       if (violation !== undefined || only === 'world')
         return { task, finding: violation && findingOf(violation), run };
-      const { violation: brokenPromise, counts } = await simulateApplications(seed);
-      return { task, finding: brokenPromise && findingOf(brokenPromise), run, applications: counts };
+      const { violation: brokenPromise, ...applications } = await simulateApplications(seed);
+      return { task, finding: brokenPromise && findingOf(brokenPromise), run, applications };
     }
   }
 }

@@ -111,11 +111,18 @@ export class FaultSchedule implements ActivityListener {
   }
 
   stopAndHeal(): void {
+    this.stopAndRepair(this.#world.nodes, this.#world.machines.paths);
+  }
+
+  /** Repairs these nodes, and by default the paths between them. All other faults last. */
+  stopAndRepair(
+    nodes: readonly SimNode[],
+    paths: readonly NetworkPath[] = this.#pathsBetween(nodes, nodes),
+  ): void {
     this.#isStopped = true;
-    const { nodes, machines } = this.#world;
-    for (const link of machines.paths) {
-      link.conditions = HEALTHY_NETWORK;
-      link.heal();
+    for (const path of paths) {
+      path.conditions = HEALTHY_NETWORK;
+      path.heal();
     }
     for (const node of nodes) {
       node.repairDisk();
@@ -123,6 +130,12 @@ export class FaultSchedule implements ActivityListener {
       node.process?.loop.resume();
       this.#world.start(node);
     }
+  }
+
+  #pathsBetween(from: readonly SimNode[], to: readonly SimNode[]): NetworkPath[] {
+    return from.flatMap(source =>
+      to.flatMap(other => (source === other ? [] : [this.#world.path(source.id, other.id)])),
+    );
   }
 
   #after(delayMs: number, run: () => void): void {
@@ -218,11 +231,7 @@ export class FaultSchedule implements ActivityListener {
     const links = machines.paths;
     const rng = this.#rng;
     const others = nodes.filter(other => other !== node);
-    const pathsBetween = (from: readonly SimNode[], to: readonly SimNode[]) =>
-      from.flatMap(source =>
-        to.flatMap(other => (source === other ? [] : [this.#world.path(source.id, other.id)])),
-      );
-    const cut = (cuts: ReturnType<typeof pathsBetween>, cutMs = durationMs) => {
+    const cut = (cuts: readonly NetworkPath[], cutMs = durationMs) => {
       const buffersMessages = rng.chance(0.3);
       for (const link of cuts) link.cut(buffersMessages);
       this.#after(cutMs, () => {
@@ -235,12 +244,12 @@ export class FaultSchedule implements ActivityListener {
     };
     switch (fault) {
       case 'cut off':
-        cut([...pathsBetween([node], others), ...pathsBetween(others, [node])]);
+        cut([...this.#pathsBetween([node], others), ...this.#pathsBetween(others, [node])]);
         return;
       case 'split': {
         const shuffled = rng.shuffled(nodes);
         const [sideA, sideB] = [shuffled.slice(0, nodes.length >> 1), shuffled.slice(nodes.length >> 1)];
-        cut([...pathsBetween(sideA, sideB), ...pathsBetween(sideB, sideA)]);
+        cut([...this.#pathsBetween(sideA, sideB), ...this.#pathsBetween(sideB, sideA)]);
         return;
       }
       case 'lose majority': {
@@ -248,13 +257,13 @@ export class FaultSchedule implements ActivityListener {
         const rest = nodes.filter(other => !lost.includes(other));
         // A leader needs up to two election timeouts to notice.
         cut(
-          [...pathsBetween(lost, rest), ...pathsBetween(rest, lost)],
+          [...this.#pathsBetween(lost, rest), ...this.#pathsBetween(rest, lost)],
           durationMs + rng.pick([0, 1_000, 1_000]),
         );
         return;
       }
       case 'one way':
-        cut(rng.chance(0.5) ? pathsBetween([node], others) : pathsBetween(others, [node]));
+        cut(rng.chance(0.5) ? this.#pathsBetween([node], others) : this.#pathsBetween(others, [node]));
         return;
       case 'mesh':
         cut(links.filter(() => rng.chance(0.4)));
@@ -264,12 +273,15 @@ export class FaultSchedule implements ActivityListener {
         return;
       case 'refusing proxy':
         this.#refuse(
-          [...pathsBetween(others, [node]), ...(rng.chance(0.7) ? pathsBetween([node], others) : [])],
+          [
+            ...this.#pathsBetween(others, [node]),
+            ...(rng.chance(0.7) ? this.#pathsBetween([node], others) : []),
+          ],
           durationMs,
         );
         return;
       case 'slow link':
-        this.#degradeNetwork(rng.pick([pathsBetween([node], others), [rng.pick(links)]]), durationMs, {
+        this.#degradeNetwork(rng.pick([this.#pathsBetween([node], others), [rng.pick(links)]]), durationMs, {
           ...HEALTHY_NETWORK,
           delayUs: 150 * MS,
         });
@@ -332,8 +344,9 @@ export class FaultSchedule implements ActivityListener {
     this.#world.timeline.after(0, () => {
       if (node.incarnation !== incarnation) return;
       this.#world.losePower(node);
-      this.#startLater(node, 1_000);
-      if (this.#isStopped) this.#world.start(node);
+      if (!this.#isStopped) this.#startLater(node, 1_000);
+      // A node whose disk stays full may fail at each start.
+      else if (!Number.isFinite(node.disk.freeBytes)) this.#world.start(node);
     });
   }
 }

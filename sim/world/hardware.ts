@@ -2,7 +2,7 @@ import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
 
 const SLOW_SEED_SHARE = 0.15;
-/** The limits of "Failover" in docs/design/guarantees.md: an fsync of 2 s, and a round trip of 120 ms. */
+/** The limits of "Availability" in docs/design/guarantees.md: an fsync of 2 s, and a round trip of 120 ms. */
 const SLOW_FSYNCS_MS = [100, 600, 1_300, 2_000];
 const SLOW_LINK_DELAYS_MS = [0, 15, 60];
 /** The machines that join later repeat the first ones. */

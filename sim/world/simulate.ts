@@ -1,6 +1,7 @@
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import type { Request } from '../../src/wire/ops.ts';
+import { MAX_GAP_MS } from '../checks/availability.ts';
 import { unfinishedWorkOf } from '../checks/derived-state.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
 import { checkFailover } from '../checks/progress.ts';
@@ -9,6 +10,7 @@ import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
 import { type Fault, type FaultMix, FaultSchedule } from './fault-schedule.ts';
 import { chooseSlowHardware, replicationRoundMs } from './hardware.ts';
+import { MajorityPhase } from './majority-phase.ts';
 import { Operator, type OperatorAction } from './operator.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
 import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
@@ -17,7 +19,7 @@ import { World } from './world.ts';
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
 const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
-/** Slow hardware extends that limit by this many rounds of replication, to about a minute with fsyncs of 2 s. */
+/** Slow hardware extends that limit, and the longest gap in service, by this many rounds of replication, to about a minute with fsyncs of 2 s. */
 const RECOVERY_ROUNDS = 25;
 /** A busy cluster ends its fault phase early. More seeds try more combinations than a longer run of one does. */
 const MAX_FAULT_PHASE_CALLBACKS = 40_000;
@@ -68,9 +70,11 @@ export interface SeedResult {
   /** The number of revisions that watchers received, and how often a watcher resumed at another node. */
   readonly watchedRevisions: number;
   readonly resumed: number;
+  /** The longest gap in service while only a majority was healthy. Undefined on slow hardware. */
+  readonly recoveryMs: number | undefined;
 }
 
-/** Runs a seed: a cluster with faults, and then its recovery. */
+/** Runs a seed: a cluster with faults, the repair of a majority, and then that of all nodes. */
 export function simulate(seed: number, options: SimulateOptions = {}): SeedResult {
   const rng = new Rng(seed);
   const tuning = chooseTuning(rng.fork());
@@ -140,7 +144,12 @@ function play(
   upgrades?.finishUpgrade();
   // The recovery needs writes.
   if (isQuiet) world.addClient('c', { keys: ['/a'], maxPending: 1, meanPauseUs: 100 * MS, largeShare: 0 });
-  const timeoutMs = RECOVERY_TIMEOUT_MS + (hardware ? RECOVERY_ROUNDS * replicationRoundMs(hardware) : 0);
+  const allowanceMs = hardware ? RECOVERY_ROUNDS * replicationRoundMs(hardware) : 0;
+  const gapMs =
+    world.violation === undefined
+      ? new MajorityPhase(world, rng.fork()).play(faultSchedule, MAX_GAP_MS + allowanceMs)
+      : undefined;
+  const timeoutMs = RECOVERY_TIMEOUT_MS + allowanceMs;
   if (world.violation === undefined) recover(world, faultSchedule, timeoutMs);
   if (world.violation === undefined && hardware !== undefined) checkFailover(world, timeoutMs);
   return {
@@ -159,6 +168,7 @@ function play(
     operatorActions: operator?.counts ?? new Map(),
     watchedRevisions: world.watchers.reduce((sum, { events }) => sum + events, 0),
     resumed: world.watchers.reduce((sum, { resumed }) => sum + resumed, 0),
+    recoveryMs: hardware === undefined ? gapMs : undefined,
   };
 }
 
