@@ -4,6 +4,7 @@ import { ClientError, connect } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
+import { Resolver } from '../../src/ports/resolver.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 
 const MEMBER_TIMEOUT_MS = 1_500;
@@ -74,7 +75,7 @@ function startLookup({ address }: MemberStatus): { readonly hasSucceeded: boolea
   const { host } = parseAddress(address);
   const lookup = { hasSucceeded: isIP(host) !== 0 };
   if (!lookup.hasSucceeded)
-    currentPlatform().network.lookup(host, { all: true }, error => {
+    Resolver.of(currentPlatform()).lookup(host, { all: true }, error => {
       lookup.hasSucceeded = error === null;
     });
   return lookup;

@@ -193,7 +193,7 @@ export class Bootstrap {
       if (code === 'UNAUTHENTICATED')
         return { is: 'member', cluster: undefined, hasData: true, hasLeader: false, members: undefined };
       if (rejected === true) return { is: 'rejected', reason: message };
-      const [lookupError] = /getaddrinfo \w+/.exec(message) ?? [];
+      const [lookupError] = /getaddrinfo \w+|not resolved within \d+ ms/.exec(message) ?? [];
       if (lookupError === undefined) return { is: 'away' };
       return { is: 'away', notice: unresolvedNotice(this.#options.id, { id, address, reason: lookupError }) };
     }
