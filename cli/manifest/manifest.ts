@@ -37,13 +37,18 @@ const SHARED_SETTINGS = { schema: text, encrypt, keepVersions };
 export const TOP_SETTINGS = { name: text, ...SHARED_SETTINGS };
 export const LAYER_SETTINGS = { file: text, base: text, partial, recipients, ...SHARED_SETTINGS };
 
+interface SchemaFile {
+  readonly file: string;
+  readonly text: string;
+}
+
 interface Settings {
   readonly name?: string;
   readonly file?: string;
   readonly base?: string;
   readonly partial?: boolean;
   readonly recipients?: readonly string[];
-  readonly schema?: string | null;
+  readonly schema?: SchemaFile | null;
   readonly encrypt?: readonly string[];
   readonly keepVersions?: number;
 }
@@ -51,6 +56,7 @@ interface Settings {
 export interface Layer {
   readonly prefix: string;
   readonly file: string;
+  readonly schemaFile: string | undefined;
   /** The layers that readers merge it over, lowest first. */
   readonly bases: readonly Layer[];
   /** Whether it may lack required members even when it is merged over its bases. */
@@ -129,7 +135,7 @@ class ManifestReader {
       );
   }
 
-  /** `schema` becomes the text of its file. */
+  /** `schema` becomes a `SchemaFile`. */
   #readSettings(
     map: ConfigNode,
     directory: string,
@@ -169,13 +175,13 @@ class ManifestReader {
     return name === 'schema' ? this.#readSchema(path, this.#resolve(value as string)) : value;
   }
 
-  #readSchema(path: string, file: string): string | undefined {
+  #readSchema(path: string, file: string): SchemaFile | undefined {
     try {
       const json = decodeTextFile(readSmallFile(file), file);
       if (parseJson(json) === undefined) throw new SettingsError(`invalid JSON${describeJsonFault(json)}`);
       for (const problem of runToCompletion(checkSchemaText(json)).problems)
         this.#problems.add(file, problem);
-      return JSON.stringify(JSON.parse(json));
+      return { file, text: JSON.stringify(JSON.parse(json)) };
     } catch (error) {
       return this.#report(path, describeFileError(error, file));
     }
@@ -192,7 +198,8 @@ class ManifestReader {
       settings.base === undefined
         ? undefined
         : this.#baseOf(prefix, directoryPrefix(settings.base), dependants);
-    const { schema = base?.policy.schema, recipients = base?.recipients ?? [] } = settings;
+    const { recipients = base?.recipients ?? [] } = settings;
+    const { schema = { file: base?.schemaFile, text: base?.policy.schema } } = settings;
     // What is secret in production is also secret in a canary over it.
     const encrypt = own.encrypt ?? [...new Set([...(this.#shared.encrypt ?? []), ...(base?.encrypt ?? [])])];
     // Such a pattern would match nothing, and so leave its secret unprotected.
@@ -201,6 +208,7 @@ class ManifestReader {
     const layer: Layer = {
       prefix,
       file: this.#resolve(file),
+      schemaFile: schema?.file,
       bases: base === undefined ? [] : [...base.bases, base],
       isPartial,
       encrypt,
@@ -208,7 +216,7 @@ class ManifestReader {
       policy: {
         prefix,
         keepVersions,
-        ...(schema && { schema }),
+        ...(schema?.text && { schema: schema.text }),
         // A node sees one layer at a time, so it must not ask for what a base provides.
         ...((isPartial || base !== undefined) && { partial: true }),
         ...(recipients.length > 0 && { recipients }),

@@ -12,11 +12,15 @@ import { eventually } from '../shared/cluster.ts';
 import { full, long } from '../shared/long.ts';
 import { PROGRAM } from '../shared/program.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
+import { TestCluster } from '../shared/test-cluster.ts';
 import { type Build, buildRelease } from './build-release.ts';
+import { expectSharedRecords } from './shared-records.ts';
 
+const LAYERS = 'layers:\n  /app/: { file: app.yaml }\n';
+/** A release has a `manifest` if it has `apply`. */
 const RELEASES = [
-  { version: '0.10.0', commit: 'ec68e823', tier: long },
-  { version: '0.9.0', commit: 'e1c7f40b', tier: full },
+  { version: '0.10.0', commit: 'ec68e823', tier: long, manifest: `name: shop\n${LAYERS}` },
+  { version: '0.9.0', commit: 'e1c7f40b', tier: full, manifest: LAYERS },
   { version: '0.8.0', commit: 'c98a3e17', tier: full },
 ];
 const CURRENT: Build = { program: PROGRAM, connect };
@@ -73,7 +77,7 @@ async function startApplication(client: Client, name: string) {
   };
 }
 
-for (const { version, commit, tier } of RELEASES)
+for (const { version, commit, tier, manifest } of RELEASES)
   tier.describe(`a cluster of raftline ${version} with TLS and users`, function () {
     this.timeout(600_000);
     const nodes: NodeProcess[] = [];
@@ -139,6 +143,13 @@ for (const { version, commit, tier } of RELEASES)
       await admin.request('access', { on: true });
       await admin.close();
     }
+
+    if (manifest !== undefined)
+      describe('its CLI', () => {
+        const cluster = TestCluster.forEachTest({ nodes: 1 });
+        it('shares the records of apply with the current one', () =>
+          expectSharedRecords(cluster, released.program, manifest));
+      });
 
     for (const [transport, scheme] of Object.entries({ lines: 'raftlines', grpc: 'grpcs' }))
       it(`clients of both versions notice no rolling upgrade and no way back, over ${transport}`, async () => {

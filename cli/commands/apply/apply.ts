@@ -5,10 +5,11 @@ import {
   checkLayers,
   commitLayers,
   diffIdOfLayers,
+  shrinkToFit,
   writesOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
+import type { RunSource } from '../../../client/tooling/apply/layer-source.ts';
 import { type LayerPlan, planLayers } from '../../../client/tooling/apply/plan-layers.ts';
-import type { RunSource } from '../../../client/tooling/apply/provenance.ts';
 import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/tooling/apply/record.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
@@ -34,11 +35,11 @@ import { isInteractive, promptYesNo } from '../../review/confirm.ts';
 import { toClusterPolicies } from '../../review/policies.ts';
 import { reviewDrift } from './drift.ts';
 import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
-import { readCheckout } from './git-checkout.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import { describeRecipientChanges } from './recipients.ts';
+import { readRunSource } from './run-source.ts';
 import {
   hasFile,
   type SelectedLayer,
@@ -55,7 +56,7 @@ export const apply = clientCommand({
   hasSession: true,
   about: 'makes prefixes and their policies equal to the files of raftline.yaml',
   usage:
-    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--overwrite] [--prune] [-m TEXT] [--yes]',
+    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--strict] [--overwrite] [--prune] [-m TEXT] [--yes]',
   details: `raftline.yaml names a file for each layer, with paths relative to itself. Without a PREFIX, all layers are applied.
 
   name: shop
@@ -71,15 +72,16 @@ no secret key.
 
 It writes nothing and exits with 2 if a file has a problem, such as plain text in place of a token, or a violation of the schema once
 the layer is merged over its bases. It writes nothing and exits with 1 if it would undo a change that was made in the store. Put that
-change into the file, or pass --overwrite. With a name, it also exits with 1 if it would change a layer that was last applied under
-another name, or from a git commit that this checkout lacks.
+change into the file, or pass --overwrite. The same holds for a layer that was last applied under another name. If this checkout has not
+seen the file that was last applied, --strict exits with 1, as it does in a shallow clone or outside git. Without --strict, that is
+a warning, unless the manifest has a name and the checkout lacks the applied commit too.
 
 To recognise such changes, it keeps a record of each layer under ${RECORD_PREFIX}. So applying /app/ needs write permission for /app/
 and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both. Only a changed policy needs all permissions.
 
   raftline apply --check
   raftline apply --dry-run
-  raftline apply /staging/ -m 'pull request 12'`,
+  raftline apply /staging/ --strict -m 'pull request 12'`,
   flags: APPLY_FLAGS,
   arity: [0, Number.POSITIVE_INFINITY],
   contactsNode: ({ flags }) => !flags.check,
@@ -109,8 +111,9 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     const { client } = context;
     const layers = [...wanted, ...(await selectRemovedLayers(invocation, client, manifest))];
     try {
-      const plans = await planAndShow(invocation, client, layers, manifest, problems);
-      if (!(await reviewDrift(invocation, client, manifest, plans))) return 1;
+      const source = readRunSource(invocation, manifest, layers);
+      const plans = await planAndShow(invocation, client, layers, manifest, source, problems);
+      if (!(await reviewDrift(invocation, client, source, plans))) return 1;
       return await carryOut(invocation, client, plans);
     } catch (error) {
       if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
@@ -124,34 +127,22 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
   },
 });
 
-function readSource({ args, flags }: ApplyInvocation, { name, path }: Manifest): RunSource {
-  const checkout = readCheckout(path, reason =>
-    warn(`git cannot read the repository of ${path} (${reason}), so an old checkout would go unnoticed`),
-  );
-  // An --overwrite that is meant for one layer must not take over the others.
-  return { name, checkout, takesOver: Boolean(flags.overwrite) && args.length > 0 };
-}
-
 async function planAndShow(
   invocation: ApplyInvocation,
   client: Client,
   wanted: readonly SelectedLayer[],
   manifest: Manifest,
+  source: RunSource,
   problems: Problems,
 ): Promise<Plans> {
   const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
-  const { plans, policies: listed } = await planLayers(
-    client,
-    wanted,
-    readSource(invocation, manifest),
-    await loadJsonParser(),
-    onWait,
-  );
+  const planned = await planLayers(client, wanted, source, await loadJsonParser(), onWait);
   if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))
     throw new UsageError(
       `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
     );
-  const policies = await toClusterPolicies(client, listed);
+  const policies = await toClusterPolicies(client, planned.policies);
+  const plans = shrinkToFit(client, planned.plans);
   const filePlans = plans.filter(hasFile);
   checkBlankFiles(filePlans, problems);
   checkSize(client, plans, problems);

@@ -1,27 +1,27 @@
-/* Explains what `apply` would undo: the changes made in the store, by another manifest, or by a later commit. */
+/* Explains what `apply` would undo: the changes made in the store, by another manifest, or from files that it has not seen. */
 import type { Change, Client } from '../../../client/client.ts';
+import type { ProvenanceConflict } from '../../../client/tooling/apply/layer-source.ts';
 import { countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
-import type { ProvenanceConflict } from '../../../client/tooling/apply/provenance.ts';
 import { tokensOfStored } from '../../../client/tooling/apply/tokens.ts';
 import { isOutline } from '../../../src/config/read.ts';
 import { isJsonList } from '../../../src/document/json-members.ts';
 import { parentsOf } from '../../../src/document/paths.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
-import type { Manifest } from '../../manifest/manifest.ts';
 import { warn } from '../../manifest/problems.ts';
 import { pagesOf } from '../../program/command-context.ts';
-import { printError } from '../../program/output.ts';
+import { printError, quoteIfNeeded } from '../../program/output.ts';
 import type { ApplyInvocation } from './flags.ts';
+import type { GitSource } from './run-source.ts';
 import { hasFile, locateIn, type SelectedPlan } from './selection.ts';
 
-const SHORT_COMMIT_CHARS = 12;
+const SHORT_ID_CHARS = 12;
 
 const REMEDIES = {
   unnamed: 'pull if a later commit gives this manifest that name',
   'other-name':
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
-  'missing-commit': 'pull or merge those changes to keep them',
+  unseen: 'pull or merge those changes, and update any submodules, to keep them',
   drift: 'put these changes into the files to keep them',
 };
 
@@ -29,21 +29,27 @@ const REMEDIES = {
 export async function reviewDrift(
   { flags }: ApplyInvocation,
   client: Client,
-  manifest: Manifest,
+  { name, missingHistory }: GitSource,
   plans: readonly SelectedPlan[],
 ): Promise<boolean> {
-  // The branch of a pull request may lack a commit that its merge will have.
-  const requiresCommit = manifest.name !== undefined && !flags['dry-run'];
+  if (flags.strict && missingHistory !== undefined) {
+    const finding = `--strict needs the whole history, but ${missingHistory}`;
+    if (flags['dry-run'] || flags.overwrite) warn(finding);
+    else {
+      printError(`apply: nothing was written; ${finding}`);
+      return false;
+    }
+  }
   const remedies = new Set<string>();
   for (const plan of plans) {
     const { layer, conflict, drift } = plan;
     if (conflict !== undefined) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
       const remedy = REMEDIES[conflict.code];
-      if (conflict.code === 'missing-commit' && !requiresCommit) warn(`${finding}; ${remedy}`);
+      if (!stopsRun(conflict, flags, name)) warn(`${finding}; ${remedy}`);
       else {
         printError(`apply: ${finding}`);
-        if (manifest.name === undefined) remedies.add(REMEDIES.unnamed);
+        if (name === undefined && conflict.code === 'other-name') remedies.add(REMEDIES.unnamed);
         remedies.add(remedy);
       }
     }
@@ -60,12 +66,27 @@ export async function reviewDrift(
   return Boolean(flags.overwrite);
 }
 
+function stopsRun(
+  conflict: ProvenanceConflict,
+  flags: ApplyInvocation['flags'],
+  name: string | undefined,
+): boolean {
+  if (conflict.code === 'other-name') return true;
+  // The branch of a pull request may lack a change that its merge will have.
+  if (flags['dry-run']) return false;
+  // Without --strict, a run that raftline 0.10.0 lets pass must still pass.
+  return Boolean(flags.strict) || (name !== undefined && conflict.lacksCommit);
+}
+
 function describeConflict(conflict: ProvenanceConflict): string {
   if (conflict.code === 'other-name')
     return `was last applied by the manifest named ${JSON.stringify(conflict.name)}`;
-  const { id, time, isDirty } = conflict.commit;
-  const source = isDirty ? 'uncommitted changes to commit' : 'commit';
-  return `was last applied from ${source} ${id.slice(0, SHORT_COMMIT_CHARS)} of ${time}, which this checkout lacks`;
+  const { commit, file, lacksCommit } = conflict;
+  const kind = commit.isDirty ? 'uncommitted changes to commit' : 'commit';
+  const source = `${kind} ${commit.id.slice(0, SHORT_ID_CHARS)} of ${commit.time}`;
+  if (lacksCommit || file === undefined) return `was last applied from ${source}, which this checkout lacks`;
+  const change = `${file.editId === undefined ? 'a' : 'an uncommitted'} change to ${quoteIfNeeded(file.path)}`;
+  return `was last applied with ${change} (blob ${file.blob.slice(0, SHORT_ID_CHARS)}), which this checkout lacks in its history`;
 }
 
 /** With `advises`, the lines also say how a file can keep a change. */

@@ -5,6 +5,10 @@ import { REVIEW_FLAGS } from '../../review/apply-plan.ts';
 export const APPLY_FLAGS = {
   ...MANIFEST_FLAG,
   check: { type: 'boolean', about: 'only validate the files, without a cluster' },
+  strict: {
+    type: 'boolean',
+    about: 'stop unless the git history shows that this checkout has seen what it replaces',
+  },
   overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
   prune: {
     type: 'boolean',

@@ -1,60 +1,105 @@
-/* Asks git which commit a manifest comes from. */
+/* Asks git about the working tree and the history of one repository. */
 import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
-import { existsSync, realpathSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
-import type { Checkout, Commit } from '../../../client/tooling/apply/provenance.ts';
+import { createHash } from 'node:crypto';
+import { statSync } from 'node:fs';
+import { relative, sep } from 'node:path';
+import type { FileChange, GitHistory, TrackedFile } from '../../../client/tooling/apply/file-versions.ts';
+import type { Checkout } from '../../../client/tooling/apply/layer-source.ts';
+import type { Commit } from '../../../client/tooling/apply/provenance.ts';
 
-/** Undefined unless git tracks the manifest in a repository with a commit. `onFailure` gets the reason if git cannot tell. */
-export function readCheckout(
-  manifestPath: string,
-  onFailure: (reason: string) => void,
-): Checkout | undefined {
-  const directory = realpathSync(dirname(manifestPath));
-  if (!isInRepository(directory)) return undefined;
-  const tracked = runGit(directory, 'ls-files', '--', basename(manifestPath));
-  if (tracked.status !== 0) onFailure(tracked.error?.message ?? tracked.stderr.split('\n')[0] ?? '');
-  if (!tracked.stdout) return undefined;
-  const head = readHead(directory);
-  return head && new GitCheckout(directory, head);
-}
+const SHA1_CHARS = 40;
+const EDIT_ID_CHARS = 12;
+/** Prints the date and the blobs of each commit that changes a file, on all merged branches, oldest first. */
+const LOG_FLAGS = [
+  '--format=%ct',
+  '--raw',
+  '-c',
+  '--no-abbrev',
+  '--full-history',
+  '--date-order',
+  '--reverse',
+];
+/** Overrides the user's settings that would change that output. */
+const PLAIN_LOG_FLAGS = ['--root', '--no-follow', '--no-renames', '--no-color', '--no-show-signature'];
+/** A date, and then a line such as `:100644 100644 PARENT_BLOB BLOB M`. A merge has these fields for each parent. */
+const LOGGED_CHANGE = /^(\d+)\n+:+(?:\d{6} )+((?:[\da-f]{40,} )+)/gm;
 
-function isInRepository(directory: string): boolean {
-  const parent = dirname(directory);
-  return existsSync(join(directory, '.git')) || (parent !== directory && isInRepository(parent));
-}
-
-function readHead(directory: string): Commit | undefined {
-  const { stdout } = runGit(directory, 'rev-list', '--max-count=1', '--timestamp', 'HEAD', '--');
-  const [seconds, id] = stdout.trim().split(' ');
-  if (id === undefined) return undefined;
-  const isDirty = runGit(directory, 'status', '--porcelain', '--untracked-files=no').stdout !== '';
-  return { id, time: new Date(Number(seconds) * 1000).toISOString(), ...(isDirty && { isDirty }) };
-}
-
-class GitCheckout implements Checkout {
+export class GitCheckout implements Checkout, GitHistory {
   readonly head: Commit;
   readonly isShallow: boolean;
-  readonly #directory: string;
-  /** By commit, since most layers share theirs with others. */
-  readonly #mergeBases = new Map<string, string>();
+  readonly #root: string;
+  /** By arguments, since layers share their commits, their manifest and their schema. */
+  readonly #outputs = new Map<string, string>();
 
-  constructor(directory: string, head: Commit) {
-    this.#directory = directory;
-    this.head = head;
-    this.isShallow = runGit(directory, 'rev-parse', '--is-shallow-repository').stdout.trim() === 'true';
+  /** Undefined if the repository has no commit. */
+  static open(root: string): GitCheckout | undefined {
+    const { stdout } = runGit(root, 'rev-list', '--max-count=1', '--timestamp', 'HEAD', '--');
+    const [seconds, id] = stdout.trim().split(' ');
+    return id === undefined ? undefined : new GitCheckout(root, id, new Date(Number(seconds) * 1000));
+  }
+
+  private constructor(root: string, id: string, date: Date) {
+    this.#root = root;
+    const isDirty = this.#query('status', '--porcelain', '--untracked-files=no') !== '';
+    this.head = { id, time: date.toISOString(), ...(isDirty && { isDirty }) };
+    this.isShallow = this.#query('rev-parse', '--is-shallow-repository') === 'true';
+  }
+
+  contains(id: string): boolean {
+    return this.#mergeBaseWith(id) === id;
   }
 
   compareWith({ id, time }: Commit): ReturnType<Checkout['compareWith']> {
-    // It is empty if the repository lacks the commit.
-    const mergeBase =
-      this.#mergeBases.get(id) ?? runGit(this.#directory, 'merge-base', this.head.id, id).stdout.trim();
-    this.#mergeBases.set(id, mergeBase);
-    if (mergeBase === id) return 'contains';
-    return mergeBase === this.head.id || Date.parse(this.head.time) < Date.parse(time) ? 'older' : 'newer';
+    if (this.contains(id)) return 'contains';
+    const isAncestor = this.#mergeBaseWith(id) === this.head.id;
+    return isAncestor || Date.parse(this.head.time) < Date.parse(time) ? 'older' : 'newer';
+  }
+
+  changesOf(path: string): FileChange[] {
+    const log = this.#query('log', ...LOG_FLAGS, ...PLAIN_LOG_FLAGS, this.head.id, '--', path);
+    return [...log.matchAll(LOGGED_CHANGE)].map(([, seconds, ids = '']) => {
+      const blobs = ids.trim().split(' ');
+      return { blob: blobs.at(-1) as string, parentBlobs: blobs.slice(0, -1), date: Number(seconds) * 1000 };
+    });
+  }
+
+  /** Undefined if `HEAD` lacks the file. */
+  findFile(realPath: string, bytes: Buffer): TrackedFile | undefined {
+    const path = relative(this.#root, realPath).replaceAll(sep, '/');
+    const committedBlob = this.#query('rev-parse', '--verify', '--quiet', `${this.head.id}:${path}`);
+    if (committedBlob === '') return undefined;
+    const rawBlob = blobIdOf(bytes, committedBlob.length === SHA1_CHARS ? 'sha1' : 'sha256');
+    // When git stores a file, it may convert its line endings or run a filter.
+    const blob = rawBlob === committedBlob ? rawBlob : this.#query('hash-object', '--', path) || rawBlob;
+    const editId = blob === committedBlob ? undefined : this.#editIdOf(committedBlob);
+    return { path, blob, committedBlob, editId, history: this };
+  }
+
+  /** The inode tells apart the working trees that have the same path on two machines. */
+  #editIdOf(committedBlob: string): string {
+    const identity = JSON.stringify([this.#root, statSync(this.#root).ino, committedBlob]);
+    return createHash('sha256').update(identity).digest('hex').slice(0, EDIT_ID_CHARS);
+  }
+
+  /** Empty if the repository lacks the commit. */
+  #mergeBaseWith(id: string): string {
+    return id === this.head.id ? id : this.#query('merge-base', this.head.id, id);
+  }
+
+  #query(...args: string[]): string {
+    const key = args.join('\0');
+    const output = this.#outputs.get(key) ?? runGit(this.#root, ...args).stdout?.trim() ?? '';
+    this.#outputs.set(key, output);
+    return output;
   }
 }
 
-function runGit(directory: string, ...args: string[]): SpawnSyncReturns<string> {
+/** The id that git gives to a file with these bytes. */
+export function blobIdOf(bytes: Buffer, algorithm: 'sha1' | 'sha256'): string {
+  return createHash(algorithm).update(`blob ${bytes.length}\0`).update(bytes).digest('hex');
+}
+
+export function runGit(directory: string, ...args: string[]): SpawnSyncReturns<string> {
   const env = {
     ...process.env,
     // A hook inherits these, and they may name another repository or be relative to another directory.
@@ -65,5 +110,10 @@ function runGit(directory: string, ...args: string[]): SpawnSyncReturns<string> 
     GIT_NO_LAZY_FETCH: '1',
     GIT_OPTIONAL_LOCKS: '0',
   };
-  return spawnSync('git', ['-C', directory, ...args], { env, encoding: 'utf8', windowsHide: true });
+  return spawnSync('git', ['-C', directory, ...args], {
+    env,
+    encoding: 'utf8',
+    windowsHide: true,
+    maxBuffer: Number.POSITIVE_INFINITY,
+  });
 }

@@ -15,6 +15,7 @@ import { contextOfClient } from '../../config/target.ts';
 import { localError } from '../../errors.ts';
 import { flatSettingsOf, MANAGED_SETTINGS } from './members.ts';
 import type { LayerPlan } from './plan-layers.ts';
+import { withoutFiles } from './provenance.ts';
 import { lockKeyOf } from './record.ts';
 
 /** Each layer takes one condition for its keys, and one for its record. */
@@ -52,6 +53,12 @@ function stackOf({ layer }: LayerPlan): string[] {
 
 export function fitInOneRevision(client: Client, plans: readonly LayerPlan[]): boolean {
   return fitsOneRevision(contextOfClient(client), writesOf(plans));
+}
+
+/** The versions of the files must not take the room of data. Without them, the next run compares commits. */
+export function shrinkToFit<Plan extends LayerPlan>(client: Client, plans: readonly Plan[]): readonly Plan[] {
+  if (fitInOneRevision(client, plans)) return plans;
+  return plans.map(plan => ({ ...plan, provenanceWrites: plan.provenanceWrites.map(withoutFiles) }));
 }
 
 /** A stored value is represented by its revision, so the id reveals nothing that is not in the files. */

@@ -1,4 +1,6 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
+
+import { isDeepStrictEqual } from 'node:util';
 import { type Plan, plan, type Target, type Write } from '../../../src/config/plan.ts';
 import type { JsonParser } from '../../../src/document/tree.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
@@ -7,6 +9,7 @@ import { contextOfClient, loadPolicies, loadTarget } from '../../config/target.t
 import { backOff } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
 import type { Entry } from '../../results.ts';
+import { LayerSource, type ProvenanceConflict, type RunSource } from './layer-source.ts';
 import {
   changesBetween,
   type FlatMembers,
@@ -15,16 +18,16 @@ import {
   type LayerChanges,
   type LayerState,
 } from './members.ts';
+import { type FileRole, type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
 import {
-  adoptedProvenance,
-  conflictOf,
-  type ProvenanceConflict,
-  parseProvenance,
-  provenanceAfterChange,
-  provenanceWritesOf,
-  type RunSource,
-} from './provenance.ts';
-import { driftOf, isRecorded, lockKeyOf, provenanceKeyOf, recordKeyOf, recordWriteOf } from './record.ts';
+  driftOf,
+  isRecorded,
+  lockKeyOf,
+  provenanceKeyOf,
+  recordKeyOf,
+  recordWriteOf,
+  unrecordedRolesOf,
+} from './record.ts';
 
 export interface WantedLayer {
   readonly prefix: string;
@@ -135,7 +138,7 @@ function planLayer<Layer extends WantedLayer>(
   // A removal also takes the settings that no file can have.
   const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
   const changes = changesBetween({ ...stored, settings }, wanted);
-  const isChanged = writes.length + changes.settings.length > 0;
+  const roles = { changed: changedRolesOf(writes, changes), drifted: unrecordedRolesOf(record, stored) };
   return {
     ...planned,
     writes,
@@ -144,42 +147,61 @@ function planLayer<Layer extends WantedLayer>(
     changes,
     drift: driftOf(record, stored, wanted),
     appliedRev: record.mod,
-    ...(removal
-      ? planRecordRemoval(storedLayer, source)
-      : planRecord(storedLayer, source, wanted, isChanged)),
+    ...(removal ? planRecordRemoval(storedLayer, source) : planRecord(storedLayer, source, wanted, roles)),
     noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
   };
 }
 
+/** The roles of the files that a change comes from. It is the manifest that adds or removes a schema. */
+function changedRolesOf(writes: readonly Write[], { settings }: LayerChanges): FileRole[] {
+  const roles = settings.map(({ path, before, after }) =>
+    path === 'schema' && before && after ? 'schema' : 'manifest',
+  );
+  return writes.length > 0 ? ['layer', ...roles] : roles;
+}
+
 type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites'>;
 
+const KEEP_RECORD: RecordPlan = { provenanceWrites: [] };
+
 function planRecord(
-  { record, provenance }: StoredLayer,
-  source: RunSource,
+  { target, record, provenance }: StoredLayer,
+  run: RunSource,
   wanted: LayerState,
-  isChanged: boolean,
+  { changed, drifted }: Readonly<Record<'changed' | 'drifted', readonly FileRole[]>>,
 ): RecordPlan {
-  const recorded = record.value === null ? {} : parseProvenance(provenance);
-  const conflict = conflictOf(recorded, source);
-  const isForeign = conflict?.code === 'other-name';
-  if (isChanged || (isForeign && source.takesOver)) {
-    const provenanceWrites = provenanceWritesOf(provenance, provenanceAfterChange(recorded, source));
-    return { conflict, recordWrite: recordWriteOf(record, wanted), provenanceWrites };
-  }
-  // New digests would let the owner's next run undo a change that was made in the store.
-  if (isForeign) return { provenanceWrites: [] };
-  const adopt = (isOutdated: boolean): Write[] =>
-    provenanceWritesOf(provenance, adoptedProvenance(recorded, source, isOutdated));
+  const recorded = record.value === null ? {} : parseProvenance(provenance, record.version);
+  const source = new LayerSource(run, target.base, recorded);
+  const { name } = run;
+  const rewrite = (next: Provenance): RecordPlan => ({
+    recordWrite: recordWriteOf(record, wanted),
+    provenanceWrites: provenanceWritesOf(provenance, next, record.version + 1),
+  });
+  if (changed.length > 0 || (source.isForeign && run.takesOver))
+    return {
+      conflict: source.conflictOf(changed),
+      ...rewrite(source.provenanceAfterChange(changed, drifted)),
+    };
+  // New digests would let the next run of the owner, or of a newer checkout, undo a change that was made in the store.
+  if (source.isForeign || source.isBehindIn(drifted)) return KEEP_RECORD;
   if (!isRecorded(record, wanted))
-    return { recordWrite: recordWriteOf(record, wanted), provenanceWrites: adopt(true) };
-  if (source.name === undefined) return { provenanceWrites: [] };
+    return rewrite({ name, commit: source.adoptedCommit(true), files: source.adoptedFiles(drifted) });
+
   // raftline 0.9.0 writes a record without its provenance.
-  const writes = adopt(provenance.mod < record.mod);
+  const commit = source.adoptedCommit(provenance.mod < record.mod);
+  const adopts =
+    name !== undefined && (name !== recorded.name || !isDeepStrictEqual(commit, recorded.commit));
+  if (!adopts && !run.refreshesFiles) return KEEP_RECORD;
+  const writes = provenanceWritesOf(
+    provenance,
+    { name, commit, files: source.adoptedFiles([]) },
+    record.version,
+  );
   return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
 }
 
 function planRecordRemoval({ target, record, provenance }: StoredLayer, source: RunSource): RecordPlan {
-  const recorded = parseProvenance(provenance);
+  const recorded = parseProvenance(provenance, record.version);
   if (recorded.name !== source.name)
     throw localError(
       'CONFLICT',
@@ -187,8 +209,8 @@ function planRecordRemoval({ target, record, provenance }: StoredLayer, source: 
       { op: 'txn' },
     );
   return {
-    conflict: conflictOf(recorded, source),
+    conflict: new LayerSource(source, target.base, recorded).conflictOf(['layer', 'manifest']),
     recordWrite: { key: record.key, before: record, after: undefined, guard: record.mod },
-    provenanceWrites: provenanceWritesOf(provenance, {}),
+    provenanceWrites: provenanceWritesOf(provenance, {}, 0),
   };
 }

@@ -1,15 +1,20 @@
 /*
- * The part of a layer's record that says where its files came from: the name of the manifest, and the git commit.
+ * The part of a layer's record that says where it came from: the name of the manifest, the git commit, and the version
+ * of each file.
  *
- * It has a key of its own. raftline 0.9.0 rewrites a record whose text is not exactly what it would write, and would
- * drop the name even in a run that changes nothing.
+ * Its layout lets earlier releases share a cluster with this one. Each of them rewrites a key whose text is not exactly
+ * what it would write, even in a run that changes nothing. So for 0.9.0, the provenance has a key of its own. For
+ * 0.10.0, the files are stored inside the commit, which that release copies or replaces as a whole.
  */
 import type { Write } from '../../../src/config/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import type { Entry } from '../../results.ts';
+import { type FileVersion, isFileVersion, isObjectId } from './file-versions.ts';
 
-/** SHA-1 or SHA-256. The id comes from the store, and becomes an argument of git. */
-const COMMIT_ID = /^[\da-f]{40,64}$/;
+/** The files that make up a layer: its own has the members, and the other two have its policy. */
+export const FILE_ROLES = ['layer', 'manifest', 'schema'] as const;
+export type FileRole = (typeof FILE_ROLES)[number];
+export type ByRole<Value> = { readonly [Role in FileRole]?: Value | undefined };
 
 export interface Commit {
   readonly id: string;
@@ -22,78 +27,50 @@ export interface Commit {
 export interface Provenance {
   readonly name?: string | undefined;
   readonly commit?: Commit | undefined;
+  readonly files?: ByRole<FileVersion> | undefined;
 }
 
-export interface Checkout {
-  readonly head: Commit;
-  readonly isShallow: boolean;
-  /** Whether the history of `head` contains a commit, and otherwise whether `head` is older or newer. */
-  compareWith(commit: Commit): 'contains' | 'older' | 'newer';
+/** Undefined if no role has a value. */
+export function mapRoles<Value>(valueFor: (role: FileRole) => Value | undefined): ByRole<Value> | undefined {
+  const pairs = FILE_ROLES.map(role => [role, valueFor(role)]).filter(([, value]) => value !== undefined);
+  return pairs.length === 0 ? undefined : Object.fromEntries(pairs);
 }
 
-/** Where the files of this run come from. */
-export interface RunSource {
-  readonly name?: string | undefined;
-  /** Undefined outside git. */
-  readonly checkout?: Checkout | undefined;
-  /** Whether the run takes over the layers of another name even if it does not change them. */
-  readonly takesOver?: boolean;
-}
-
-export type ProvenanceConflict =
-  | { readonly code: 'other-name'; readonly name: string }
-  | { readonly code: 'missing-commit'; readonly commit: Commit };
-
-/** Why a change from this source could undo the work of the run that was recorded. */
-export function conflictOf({ name, commit }: Provenance, source: RunSource): ProvenanceConflict | undefined {
-  if (name !== undefined && name !== source.name) return { code: 'other-name', name };
-  const { checkout } = source;
-  if (commit === undefined || checkout === undefined) return undefined;
-  const relation = checkout.compareWith(commit);
-  // A shallow clone lacks most of its history, so there only the time counts.
-  const isMissing = checkout.isShallow ? relation === 'older' : relation !== 'contains';
-  const lacksChanges = commit.isDirty && commit.id === checkout.head.id && !checkout.head.isDirty;
-  return isMissing || lacksChanges ? { code: 'missing-commit', commit } : undefined;
-}
-
-/** Files outside git keep the recorded commit, which still stops the checkouts that are older. */
-export function provenanceAfterChange(recorded: Provenance, { name, checkout }: RunSource): Provenance {
-  const earlier = recorded.name === name ? recorded.commit : undefined;
-  return { name, commit: checkout?.head ?? (earlier && { ...earlier, isDirty: true }) };
-}
-
-/**
- * For a layer that already equals its file. The commit never moves back. It moves forward if the history lacks it, as
- * after a squash merge, or if the layer has got its content since that commit (`isOutdated`).
- */
-export function adoptedProvenance(
-  { commit }: Provenance,
-  { name, checkout }: RunSource,
-  isOutdated: boolean,
-): Provenance {
-  if (commit === undefined || checkout === undefined) return { name, commit: commit ?? checkout?.head };
-  const relation = checkout.compareWith(commit);
-  const advances = relation === 'newer' || (relation === 'contains' && (isOutdated || commit.isDirty));
-  return { name, commit: advances ? checkout.head : commit };
-}
-
-/** A provenance with neither a name nor a commit has no key. */
-export function provenanceWritesOf(entry: Entry, provenance: Provenance): Write[] {
-  const isEmpty = provenance.name === undefined && provenance.commit === undefined;
+/** `recordVersion` is the version of the record's key after this run. A provenance with neither a name nor a commit has no key. */
+export function provenanceWritesOf(
+  entry: Entry,
+  { name, commit, files }: Provenance,
+  recordVersion: number,
+): Write[] {
+  const isEmpty = name === undefined && commit === undefined;
   if (isEmpty && entry.value === null) return [];
-  const after = isEmpty ? undefined : { value: JSON.stringify(provenance) };
+  const json = { name, commit: commit && { ...commit, files: files && { recordVersion, ...files } } };
+  const after = isEmpty ? undefined : { value: JSON.stringify(json) };
   return [{ key: entry.key, before: entry, after, guard: entry.mod }];
 }
 
-/** Leaves out what is malformed. */
-export function parseProvenance({ value }: Entry): Provenance {
-  const { name, commit } = fieldsOf(parseJson(value ?? ''));
-  return { name: typeof name === 'string' ? name : undefined, commit: isCommit(commit) ? commit : undefined };
+/** The same write with only the name and the commit. */
+export function withoutFiles(write: Write): Write {
+  if (write.after === undefined) return write;
+  const { name, commit } = parseProvenance(write.after);
+  return { ...write, after: { value: JSON.stringify({ name, commit }) } };
 }
 
-function isCommit(json: unknown): json is Commit {
-  const { id, time } = fieldsOf(json);
-  return typeof id === 'string' && COMMIT_ID.test(id) && typeof time === 'string';
+/** Leaves out what is malformed, and the files if an earlier release has written the record since. */
+export function parseProvenance({ value }: Pick<Entry, 'value'>, recordVersion?: number): Provenance {
+  const json = fieldsOf(parseJson(value ?? ''));
+  const name = typeof json.name === 'string' ? json.name : undefined;
+  const { id, time, isDirty, files } = fieldsOf(json.commit);
+  // The id becomes an argument of git.
+  if (!isObjectId(id) || typeof time !== 'string') return { name };
+  const commit: Commit = { id, time, ...(isDirty === true && { isDirty }) };
+  const versions = fieldsOf(files);
+  if (versions.recordVersion !== recordVersion) return { name, commit };
+  return {
+    name,
+    commit,
+    files: mapRoles(role => (isFileVersion(versions[role]) ? versions[role] : undefined)),
+  };
 }
 
 function fieldsOf(json: unknown): Readonly<Record<string, unknown>> {

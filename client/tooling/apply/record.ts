@@ -5,6 +5,7 @@
  * change the record together with the data. It holds only digests of what the files hold, where a secret is ciphertext.
  */
 import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import type { Write } from '../../../src/config/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import type { Entry } from '../../results.ts';
@@ -18,6 +19,7 @@ import {
   type MemberChange,
   typedTextOf,
 } from './members.ts';
+import { type ByRole, FILE_ROLES, type FileRole } from './provenance.ts';
 
 export const RECORD_PREFIX = '/.raftline-apply/';
 
@@ -63,6 +65,20 @@ export function isRecorded(entry: Entry, state: LayerState): boolean {
   return entry.value === formatRecord(state, entry.version);
 }
 
+/** The roles of the files whose part of `state` differs from the record. */
+export function unrecordedRolesOf(entry: Entry, state: LayerState): FileRole[] {
+  const record = parseRecord(entry);
+  if (record === undefined) return [...FILE_ROLES];
+  const partsOf = ({ members, settings }: Omit<LayerRecord, 'version'>): ByRole<Digests> => ({
+    layer: members,
+    manifest: settings.filter(([name]) => name !== digestOf('schema')),
+    schema: settings.filter(([name]) => name === digestOf('schema')),
+  });
+  const recorded = partsOf(record);
+  const actual = partsOf({ members: digestsOf(state.members), settings: digestsOf(state.settings) });
+  return FILE_ROLES.filter(role => !isDeepStrictEqual(recorded[role], actual[role]));
+}
+
 export function recordWriteOf(entry: Entry, state: LayerState): Write {
   return {
     key: entry.key,
@@ -97,8 +113,6 @@ function unrecorded(changes: readonly MemberChange[], digests: Digests): MemberC
 }
 
 function formatRecord({ members, settings }: LayerState, version: number): string {
-  const digestsOf = (all: FlatMembers): Digests =>
-    [...all].map(([path, member]) => [digestOf(path), digestOfValue(member)]);
   return JSON.stringify({
     version,
     members: digestsOf(members),
@@ -114,6 +128,10 @@ function parseRecord({ value, version }: Entry): LayerRecord | undefined {
     list => Array.isArray(list) && list.every(Array.isArray),
   );
   return hasDigests && record.version === version ? (record as LayerRecord) : undefined;
+}
+
+function digestsOf(members: FlatMembers): Digests {
+  return [...members].map(([path, member]) => [digestOf(path), digestOfValue(member)]);
 }
 
 function digestOfValue(member: FlatMember): string {

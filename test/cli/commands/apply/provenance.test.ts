@@ -1,11 +1,10 @@
-import { execFileSync, spawnSync } from 'node:child_process';
-import { renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
-import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { Git, skipWithoutGit } from './git.ts';
 import { Repository } from './repository.ts';
 
 const UP_TO_DATE = 'the store is up to date, and nothing was written\n';
@@ -79,19 +78,23 @@ describe(
     describe('its commit', () => {
       const MISSING = 'raftline.yaml:2: /app/ was last applied from commit';
       const UNCOMMITTED = 'raftline.yaml:2: /app/ was last applied from uncommitted changes to commit';
-      let seconds = 1_700_000_000;
+      const UNSEEN = 'raftline.yaml:2: /app/ was last applied with';
+      const runner = new Git();
+      const git = (...args: string[]) => runner.run(repo.path(''), ...args);
 
-      /** Each command runs a minute after the previous one. */
-      function git(...args: string[]): string {
-        seconds += 60;
-        const env = { PATH: process.env.PATH, GIT_COMMITTER_DATE: `${seconds} +0000` };
-        const user = ['-c', 'user.name=test', '-c', 'user.email=test@example.com'];
-        return execFileSync('git', [...user, ...args], {
-          cwd: repo.path(''),
-          env,
-          encoding: 'utf8',
-          stdio: 'pipe',
-        }).trim();
+      function cloneShallow(branch: string): void {
+        if (!existsSync(repo.path('remote'))) renameSync(repo.path('.git'), repo.path('remote'));
+        rmSync(repo.path('.git'), { recursive: true, force: true });
+        git('init');
+        git('fetch', '--depth=1', pathToFileURL(repo.path('remote')).href, branch);
+        git('checkout', '--force', 'FETCH_HEAD');
+      }
+
+      async function expectWarning(text: string): Promise<void> {
+        const { status, out, err } = await repo.run(['apply']);
+        expect(err).to.include(`warning: ${text}`);
+        expect(out).to.include('changed in revision');
+        expect(status).to.equal(0);
       }
 
       function commit(size: number): void {
@@ -104,9 +107,7 @@ describe(
         return repo.apply();
       }
 
-      before(function () {
-        if (spawnSync('git', ['--version']).error !== undefined) skip(this, 'needs git');
-      });
+      before(skipWithoutGit);
 
       beforeEach(async () => {
         git('init', '--initial-branch=main');
@@ -142,11 +143,10 @@ describe(
         await repo.overwrite();
         git('commit', '--amend', '-m', 'reworded');
         expect(await repo.apply()).to.equal(UP_TO_DATE);
-        writeSize(3);
-        const { status, out, err } = await repo.run(['apply']);
-        expect(err).to.include(`warning: ${MISSING}`);
-        expect(out).to.include('1 member of 1 layer changed');
-        expect(status).to.equal(0);
+        git('checkout', 'old');
+        repo.setName(undefined);
+        await repo.expectNoWrite(1, MISSING, '--strict');
+        await expectWarning(MISSING);
       });
 
       long.it('is no field of the record, which 0.9.0 would then have to rewrite', async () => {
@@ -173,7 +173,7 @@ describe(
 
       long.it('does not move back to an ancestor with the same files, whatever their times', async () => {
         await deploy(2);
-        seconds -= 3600;
+        runner.seconds -= 3600;
         await deploy(1);
         git('checkout', 'old');
         expect(await repo.apply()).to.equal(UP_TO_DATE);
@@ -228,13 +228,6 @@ describe(
       long.it('is compared by time in a shallow clone', async () => {
         await deploy(2);
         commit(3);
-        renameSync(repo.path('.git'), repo.path('remote'));
-        const cloneShallow = (branch: string) => {
-          rmSync(repo.path('.git'), { recursive: true, force: true });
-          git('init');
-          git('fetch', '--depth=1', pathToFileURL(repo.path('remote')).href, branch);
-          git('checkout', '--force', 'FETCH_HEAD');
-        };
         cloneShallow('old');
         await repo.expectNoWrite(1, MISSING);
         cloneShallow('main');
@@ -245,6 +238,7 @@ describe(
         await deploy(2);
         git('checkout', 'old');
         git('rm', '--cached', 'raftline.yaml');
+        writeSize(4);
         await repo.apply();
         git('add', 'raftline.yaml');
         writeSize(3);
@@ -271,6 +265,141 @@ describe(
       long.it('warns if git cannot read the repository', async () => {
         repo.write({ '.git/config': '[' });
         await repo.expectNoWrite(0, 'warning: git cannot read the repository of raftline.yaml (');
+      });
+
+      long.it('does not hide an uncommitted edit from the next merge', async () => {
+        writeSize(2);
+        await repo.apply('--strict');
+        commit(1);
+        await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`, '--strict');
+        await repo.expectNoWrite(0, `warning: ${UNSEEN}`, '--strict', '--dry-run');
+        await expectWarning(UNSEEN);
+      });
+
+      long.it('does not hide the fix of a branch from a newer shallow clone', async () => {
+        git('checkout', '-b', 'fix');
+        await deploy(2);
+        git('checkout', 'main');
+        commit(1);
+        cloneShallow('main');
+        await repo.expectNoWrite(1, 'is a shallow clone', '--strict');
+        await repo.expectNoWrite(0, 'warning: --strict needs the whole history', '--strict', '--dry-run');
+        await expectWarning(UNSEEN);
+      });
+
+      for (const isShallow of [false, true])
+        long.it(
+          `protects a revert from a ${isShallow ? 'shallow' : 'full'} clone until it is merged`,
+          async () => {
+            await deploy(2);
+            git('checkout', '-b', 'fix');
+            commit(1);
+            if (isShallow) {
+              cloneShallow('fix');
+              await expectWarning(UNSEEN);
+              rmSync(repo.path('.git'), { recursive: true });
+              renameSync(repo.path('remote'), repo.path('.git'));
+            } else await repo.apply();
+            git('checkout', 'main');
+            commit(3);
+            await repo.expectNoWrite(1, MISSING);
+            commit(1);
+            await deploy(4);
+          },
+        );
+
+      long.it('does not hide an old submodule, and does not stop the current one', async () => {
+        mkdirSync(repo.path('shared'));
+        git('-C', 'shared', 'init', '--initial-branch=main');
+        for (const size of [2, 3]) {
+          repo.write({ 'shared/base.yaml': `size: ${size}\n` });
+          git('-C', 'shared', 'add', '.');
+          git('-C', 'shared', 'commit', '-m', 'change');
+        }
+        git('submodule', 'add', repo.path('shared'), 'module');
+        repo.replace('raftline.yaml', 'app.yaml', 'module/base.yaml');
+        commit(1);
+        await repo.apply();
+        git('-C', 'module', 'checkout', 'HEAD~');
+        await repo.expectNoWrite(1, UNSEEN, '--strict');
+        await expectWarning(UNSEEN);
+        git('submodule', 'update');
+        expect(await repo.apply('--strict')).to.include('size: 2 -> 3');
+      });
+
+      for (const [subject, change] of Object.entries({
+        'a schema': () => repo.write({ 'schema.json': '{}' }),
+        'a setting': () => repo.replace('raftline.yaml', 'app.yaml', 'app.yaml, keepVersions: 9'),
+        'the choice of a file': () => repo.replace('raftline.yaml', 'app.yaml', 'other.yaml'),
+      }))
+        long.it(`does not hide an uncommitted change to ${subject}`, async () => {
+          repo.write({ 'other.yaml': 'size: 7\n' });
+          repo.replace('raftline.yaml', 'app.yaml', 'app.yaml, schema: schema.json');
+          git('add', '.');
+          await deploy(1);
+          change();
+          await repo.apply('--strict');
+          git('checkout', '.');
+          commit(1);
+          await repo.expectNoWrite(1, UNSEEN, '--strict');
+        });
+
+      long.it('keeps a rollback from being recorded by the rerun of an old job', async () => {
+        const { rev } = await cluster.client().ping();
+        await deploy(2);
+        await cluster.run('rollback', '/app/', `--rev=${rev}`);
+        commit(2);
+        cloneShallow('old');
+        expect(await repo.apply()).to.equal(UP_TO_DATE);
+        cloneShallow('main');
+        await repo.expectNoWrite(1, '/app/size was set in the store');
+      });
+
+      long.it('need not be in the history of a checkout that has the applied file', async () => {
+        repo.write({ '.git/info/attributes': '*.yaml text eol=crlf\n', 'app.yaml': 'size: 2\r\n' });
+        await repo.apply();
+        commit(2);
+        await deploy(3);
+        commit(4);
+        await deploy(4);
+        git('checkout', 'HEAD~');
+        writeSize(5);
+        await repo.apply();
+      });
+
+      long.it('catches up with an edit that was committed with a comment', async () => {
+        writeSize(2);
+        await repo.apply();
+        repo.write({ 'app.yaml': 'size: 2 # the database is slow\n' });
+        git('commit', '--all', '-m', 'explain');
+        await repo.apply();
+        await deploy(3);
+      });
+
+      long.it('alone decides for a file that the checkout generates', async () => {
+        git('rm', '--cached', 'app.yaml');
+        for (const size of [2, 3]) await deploy(size);
+        git('checkout', 'HEAD~');
+        writeSize(2);
+        await repo.expectNoWrite(1, MISSING);
+      });
+
+      long.it('is required by --strict', async () => {
+        rmSync(repo.path('.git'), { recursive: true });
+        await repo.expectNoWrite(1, 'git has no history of raftline.yaml', '--strict');
+      });
+
+      long.it('alone decides if the version of a file is malformed', async () => {
+        await deploy(2);
+        git('checkout', 'old');
+        const client = cluster.client();
+        const { value } = await client.get(`${RECORD}.from`);
+        for (const fault of [{ commit: 'HEAD' }, { path: 'a\0' }, { blob: 7 }, { reverted: 7 }]) {
+          const provenance = JSON.parse(value ?? '');
+          Object.assign(provenance.commit.files.layer, fault);
+          await client.set(`${RECORD}.from`, JSON.stringify(provenance));
+          await repo.expectNoWrite(1, MISSING);
+        }
       });
 
       long.it('is ignored if it is malformed', async () => {
