@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isatty } from 'node:tty';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
+import { SIGNAL_RULES, signalsWhere } from './signals.ts';
 import { killProcessTree, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
@@ -31,9 +32,6 @@ const EXIT_POLL_INTERVAL_MS = 50;
 const KILL_WAIT_MS = 1_000;
 /** A second SIGTERM within this window is ignored: npm and a supervisor may both send one. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
-/** Signals that a terminal sends to all its foreground processes. */
-const TERMINAL_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set<NodeJS.Signals>(['SIGINT', 'SIGQUIT']);
-const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'] as const;
 /** The environment variable that identifies the child and its descendants. Nested commands append their own marker. */
 const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
 /** Where `spawn` searches if PATH is not set. */
@@ -50,8 +48,12 @@ export interface ChildCommandOptions {
   readonly input?: string;
   /** Milliseconds between the watchdog's SIGTERM and SIGKILL if this process is killed. Default: 10,000. */
   readonly stopTimeout?: number;
-  /** If false, signals are not forwarded to the child until `forwardSignals` is called. */
+  /** If false, no signal is forwarded. */
   readonly forwardsSignals?: boolean;
+  /** If true, this process stands for the child, and also forwards the signals that are for the child alone. */
+  readonly isWrapped?: boolean;
+  /** Runs before the first stop signal is forwarded. It must not reject. */
+  readonly beforeStop?: () => Promise<void>;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
   /** Receives the child's stdout and stderr. The child then has no terminal, and its own process group. */
@@ -81,7 +83,9 @@ export class ChildCommand {
   readonly #marker = randomUUID();
   readonly #child: ChildProcess | undefined;
   readonly #watchdog: ChildProcess | undefined;
-  readonly #onSignal = (signal: NodeJS.Signals) => this.forwardSignal(signal);
+  readonly #onSignal = (signal: NodeJS.Signals) => void this.#forwardSignal(signal);
+  #beforeStop: ChildCommandOptions['beforeStop'];
+  #isPreparingStop = false;
   #sigtermSentAt = Number.NEGATIVE_INFINITY;
   #killAt = Number.POSITIVE_INFINITY;
   #terminating: Promise<void> | undefined;
@@ -94,6 +98,7 @@ export class ChildCommand {
       input,
       stopTimeout = DEFAULT_STOP_TIMEOUT_MS,
       forwardsSignals = true,
+      isWrapped,
       isShellLine,
       onOutput,
     } = options;
@@ -107,7 +112,10 @@ export class ChildCommand {
     // Set up the watchdog and signal forwarding before spawning, since the child may signal us at once. Windows needs
     // no watchdog: the system kills the child, though not its descendants, along with this process (see uv_spawn).
     this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
-    if (forwardsSignals) this.forwardSignals();
+    this.#beforeStop = options.beforeStop;
+    if (forwardsSignals)
+      for (const signal of signalsWhere(({ target }) => isWrapped || target === 'tree'))
+        process.on(signal, this.#onSignal);
     try {
       const { file, args, ...spawnOptions } = isShellLine
         ? { file: command, args: [], shell: true }
@@ -148,15 +156,25 @@ export class ChildCommand {
     return this.#isAtTerminal && ![0, 1, 2].some(fd => isatty(fd));
   }
 
-  forwardSignals(): void {
-    for (const signal of FORWARDED_SIGNALS) process.on(signal, this.#onSignal);
+  /** Forwards a signal to the command, unless the terminal has sent it to the command, too. */
+  async #forwardSignal(signal: NodeJS.Signals): Promise<void> {
+    const { target, isStop, comesFromTerminal } = SIGNAL_RULES.get(signal) ?? {};
+    if (isStop && this.#beforeStop !== undefined) {
+      if (this.#isPreparingStop) return;
+      this.#isPreparingStop = true;
+      await this.#beforeStop();
+      this.#beforeStop = undefined;
+    }
+    if (IS_WINDOWS || (this.#isAtTerminal && comesFromTerminal)) return;
+    if (signal === 'SIGTERM' && performance.now() - this.#sigtermSentAt < DUPLICATE_SIGNAL_WINDOW_MS) return;
+    if (target === 'child') this.#signalChild(signal);
+    else this.#sendSignal(signal);
   }
 
-  /** Forwards a signal to the command, unless the terminal has sent it to the command, too. */
-  forwardSignal(signal: NodeJS.Signals): void {
-    if (IS_WINDOWS || (this.#isAtTerminal && TERMINAL_SIGNALS.has(signal))) return;
-    if (signal === 'SIGTERM' && performance.now() - this.#sigtermSentAt < DUPLICATE_SIGNAL_WINDOW_MS) return;
-    this.#sendSignal(signal);
+  /** `ChildProcess.kill` would report a child that has changed its user as an error, which ends the wait for its exit. */
+  #signalChild(signal: NodeJS.Signals): void {
+    const { pid, exitCode, signalCode } = this.#child ?? {};
+    if (pid !== undefined && exitCode === null && signalCode === null) tryKill(pid, signal);
   }
 
   /** Resolves with the child's exit status. Its background processes keep running. */
@@ -199,7 +217,7 @@ export class ChildCommand {
   }
 
   #cleanUp(): void {
-    for (const signal of FORWARDED_SIGNALS) process.off(signal, this.#onSignal);
+    for (const signal of SIGNAL_RULES.keys()) process.off(signal, this.#onSignal);
     this.#watchdog?.kill('SIGKILL');
   }
 

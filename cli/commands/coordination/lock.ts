@@ -16,6 +16,7 @@ import {
 } from '../../program/command-context.ts';
 import { type Flag, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../../program/output.ts';
+import { reserveChildSignals } from '../../program/signals.ts';
 
 export const TTL_FLAG = {
   type: 'seconds',
@@ -62,7 +63,7 @@ export const lock = clientCommand({
   about: 'runs a command while holding a lock',
   usage: 'lock NAME [--wait SECONDS | --once RUN] -- COMMAND…',
   details: `Acquires the lock, runs COMMAND, releases the lock, and exits with the status of COMMAND. Waiters are served in FIFO order.
-Signals are forwarded to COMMAND and its descendants. Processes that outlive COMMAND are terminated before the lock is released,
+Signals are forwarded to COMMAND. Processes that outlive COMMAND are terminated before the lock is released,
 unless they have their own process group (setsid).
 
 COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAFTLINE_LOCK_KEY. A write with the condition
@@ -86,6 +87,7 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
     if (invocation.childArgv.length === 0)
       throw new UsageError('lock: missing COMMAND: put it after --, as in lock a -- ls');
     rejectAtPrompt('lock', context);
+    reserveChildSignals();
     const { once, wait } = invocation.flags;
     if (once !== undefined && wait !== undefined)
       throw new UsageError('lock: --once and --wait are mutually exclusive');
@@ -194,6 +196,7 @@ async function runWhileHeld(
   const child = new ChildCommand(childArgv, {
     commandName,
     env,
+    isWrapped: true,
     stopTimeout: ttl * ORPHAN_GRACE_MS_PER_TTL_SECOND,
   });
   const onLost = () => {
@@ -234,7 +237,10 @@ The exit status is 3 if leadership is lost because the lease could not be renewe
     const [name = '', valueArg] = invocation.args;
     const hasCommand = invocation.childArgv.length > 0;
     if (valueArg === undefined && !hasCommand) return printLeader(name, invocation, context);
-    if (hasCommand) rejectAtPrompt('elect', context);
+    if (hasCommand) {
+      rejectAtPrompt('elect', context);
+      reserveChildSignals();
+    }
     const value = valueArg ?? `${hostname()} ${process.pid}`;
     return runUntilStopped(context, async stopSignal => {
       let leadership: Leadership;

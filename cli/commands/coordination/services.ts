@@ -16,6 +16,7 @@ import {
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
+import { reserveChildSignals } from '../../program/signals.ts';
 import { killProcessTree, strippedQuotesHint } from '../../program/windows.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { TTL_FLAG } from './lock.ts';
@@ -46,8 +47,8 @@ export const register = clientCommand({
   about: 'registers a service instance for discovery',
   usage: 'register SERVICE ID ADDRESS [--check COMMAND] [-- COMMAND…]',
   details: `The instance stays registered until Ctrl-C, or while COMMAND runs; raftline then exits with the status of COMMAND. If this
-process is killed, the instance expires after --ttl seconds. On shutdown, the instance is deregistered before COMMAND is
-signalled, so that clients stop using it first.
+process is killed, the instance expires after --ttl seconds. On SIGTERM or SIGINT, the instance is deregistered before COMMAND is
+signalled, so that clients stop using it first. Other signals, such as a reload, leave it registered.
 
 --check runs a shell command periodically as a health check, and the instance is registered only while it exits with 0. A check
 times out after 10 s, or after --every if that is longer.
@@ -65,20 +66,22 @@ instance; this process reports that, and registers again when the other one is g
     const { check, every } = invocation.flags;
     if (every !== undefined && check === undefined)
       throw new UsageError('register: --every requires --check');
-    if (invocation.childArgv.length > 0) rejectAtPrompt('register', context);
+    const { childArgv } = invocation;
+    if (childArgv.length > 0) {
+      rejectAtPrompt('register', context);
+      reserveChildSignals();
+    }
     const registration = new ManagedRegistration(invocation, context.client);
     return runUntilStopped(context, async stopSignal => {
+      const ignoreIfStopped = (error: unknown): void => {
+        if (!stopSignal.aborted) throw error;
+      };
       try {
         // Without a health check, register before starting the command, so that the command never starts if the
         // registration fails. With a health check, the command must start first, or the check could not pass.
-        if (check === undefined) await registration.register(stopSignal);
-        if (invocation.childArgv.length === 0) {
-          await registration.maintain(stopSignal);
-          return 0;
-        }
-        return await runRegistered(invocation.childArgv, registration, stopSignal);
-      } catch (error) {
-        if (!stopSignal.aborted) throw error;
+        if (check === undefined) await registration.register(stopSignal).catch(ignoreIfStopped);
+        if (childArgv.length > 0 && !stopSignal.aborted) return await runRegistered(childArgv, registration);
+        await registration.maintain(stopSignal).catch(ignoreIfStopped);
         return 0;
       } finally {
         await registration.deregister();
@@ -88,25 +91,25 @@ instance; this process reports that, and registers again when the other one is g
 });
 
 /** Runs the command of a registered instance, and resolves with its exit status. */
-async function runRegistered(
-  argv: readonly string[],
-  registration: ManagedRegistration,
-  stopSignal: AbortSignal,
-): Promise<number> {
-  const child = new ChildCommand(argv, { commandName: 'register', forwardsSignals: false });
+async function runRegistered(argv: readonly string[], registration: ManagedRegistration): Promise<number> {
+  const stopController = new AbortController();
   const exitController = new AbortController();
+  async function beforeStop(): Promise<void> {
+    stopController.abort();
+    // A health check may be registering the instance just now.
+    await maintenanceLoop.catch(() => {});
+    await Promise.race([registration.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
+  }
+  const child = new ChildCommand(argv, { commandName: 'register', isWrapped: true, beforeStop });
   const status = child.waitForExit().finally(() => exitController.abort());
-  const maintenanceLoop = registration.maintain(AbortSignal.any([stopSignal, exitController.signal]));
+  const maintenanceLoop = registration.maintain(
+    AbortSignal.any([stopController.signal, exitController.signal]),
+  );
   try {
     await maintenanceLoop;
   } catch (error) {
     await child.terminate(MIN_CHECK_TIMEOUT_MS);
     throw error;
-  }
-  if (stopSignal.aborted && !exitController.signal.aborted) {
-    await Promise.race([registration.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
-    child.forwardSignals();
-    child.forwardSignal(stopSignal.reason);
   }
   return status;
 }

@@ -11,6 +11,7 @@ import { sleep } from '../../program/clock.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
+import { reserveChildSignals, signalsWhere } from '../../program/signals.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import {
   ChangeTracker,
@@ -94,6 +95,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     const hasCommand = childArgv.length > 0;
     rejectCommandAsLayer(args);
     validateFlags(invocation);
+    if (hasCommand) reserveChildSignals();
     const prefixes = args.map(keyPrefix);
     const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
     const keepsCase = flags['keep-case'] === true;
@@ -126,7 +128,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
       );
     // Close the connection, since the command may run for a long time.
     await client.close();
-    if (hasCommand) return new ChildCommand(childArgv, { commandName: 'env', env: variables }).waitForExit();
+    if (hasCommand) return startChild(childArgv, variables).waitForExit();
     report(standardOutputCheck()(view.decryptedKeys));
     return flags.sources ? printSources(sources, invocation) : printVariables(variables, invocation);
   },
@@ -161,6 +163,10 @@ function isEmpty(layers: readonly Layer[]): boolean {
   );
 }
 
+function startChild(argv: readonly string[], variables: Variables): ChildCommand {
+  return new ChildCommand(argv, { commandName: 'env', env: variables, isWrapped: true });
+}
+
 /** Runs a command until it exits by itself, and restarts it when its variables have changed. */
 async function runWithRestarts(
   keys: WatchedKeys,
@@ -174,7 +180,7 @@ async function runWithRestarts(
   warnWhenStale(keys.view, keys.name);
   let variables = initial;
   for (;;) {
-    const child = new ChildCommand(invocation.childArgv, { commandName: 'env', env: variables });
+    const child = startChild(invocation.childArgv, variables);
     const exitController = new AbortController();
     void child.status.then(() => exitController.abort());
     let next = variables;
@@ -239,13 +245,14 @@ async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> 
   const onSignal = () => {
     gotSignal = true;
   };
-  for (const name of ['SIGINT', 'SIGTERM'] as const) process.on(name, onSignal);
+  const stopSignals = signalsWhere(({ isStop }) => isStop);
+  for (const name of stopSignals) process.on(name, onSignal);
   await child.terminate(STOP_TIMEOUT_MS);
   // An unkillable process never reports an exit status, so limit the wait.
   const timerController = new AbortController();
   const status = await Promise.race([child.status, sleep(EXIT_STATUS_TIMEOUT_MS, timerController.signal)]);
   timerController.abort();
-  for (const name of ['SIGINT', 'SIGTERM'] as const) process.off(name, onSignal);
+  for (const name of stopSignals) process.off(name, onSignal);
   return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
 }
 
