@@ -57,6 +57,8 @@ async function revisionsIn(client: Client, name: string, { first, last }: TimeSp
       for await (const change of client.changes(target, { since: new Date(first) })) {
         if (change.type === 'access' || change.time === undefined) continue;
         if (Date.parse(change.time) > last) break;
+        // Its leader's clock was behind.
+        if (Date.parse(change.time) < first) continue;
         if (!('lease' in (change.type === 'set' ? change : (change.prev ?? {})))) revisions.add(change.rev);
       }
     } catch (error) {

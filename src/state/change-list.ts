@@ -11,6 +11,7 @@ import type { Attribution, KeyEvent } from './history.ts';
 import { entryAfter, keptChangesFrom, leasedOmission, oldestReadableRevision } from './kept-history.ts';
 import type { Moment } from './kept-versions.ts';
 import type { Store } from './store.ts';
+import { lastBefore } from './time-search.ts';
 import { runToCompletion, WorkMeter } from './work.ts';
 
 /** Bounds the work for one page, so a page may be empty without being the last. */
@@ -67,11 +68,17 @@ export function listChanges(
 ): ReplyOf<'changes'> {
   const { limit = LIMITS.listDefault, after, since } = query;
   const sinceMs = since === undefined ? undefined : parseIsoTime(since);
-  const before = sinceMs === undefined ? momentOf(store, (query.from ?? 1) - 1) : lastBefore(store, sinceMs);
+  const before =
+    sinceMs === undefined ? store.history.momentOf((query.from ?? 1) - 1) : lastBefore(store, sinceMs);
   const oldest = runToCompletion(oldestReadableRevision(store, rangeOf(query), new WorkMeter()));
   const from = before.rev + 1;
   const canReadAuditLog = store.access.checkPermission(login, { op: 'users' }) === undefined;
-  const auditRecords = canReadAuditLog ? auditRecordsFrom(store, query.from ?? 0, sinceMs ?? 0) : [];
+  // A record that follows a listed revision is not older than that, whatever its own date says.
+  const isRequested = ({ rev, date = 0 }: AuditRecord): boolean =>
+    sinceMs === undefined
+      ? rev >= (query.from ?? 0)
+      : date >= sinceMs || (rev >= from && store.history.momentOf(rev).date !== undefined);
+  const auditRecords = canReadAuditLog ? auditRecordsOf(store, isRequested) : [];
   const items: Change[] = [];
   let bytesLeft = maxBytes;
   let next: string | null = null;
@@ -94,18 +101,6 @@ export function listChanges(
   };
 }
 
-function momentOf({ history }: Store, rev: number): Moment {
-  return { rev, date: history.attributionOf(rev).date };
-}
-
-/** The last revision known to be older than `date`. Of compacted revisions, only those with kept versions are dated. */
-function lastBefore(store: Store, date: number): Moment {
-  const { history, versions } = store;
-  const last = momentOf(store, history.firstSince(date) - 1);
-  if ((last.date ?? date) < date) return last;
-  return versions.lastBefore(date) ?? { rev: 0 };
-}
-
 function describeRevision({ rev, date }: Moment): RevisionTime {
   return { rev, ...fieldsOfAttribution({ date, user: undefined }) };
 }
@@ -118,14 +113,14 @@ function parseCursor(after = ''): Cursor {
 
 type CursorItem = readonly [cursor: Cursor, item: Change | undefined];
 
-function auditRecordsFrom({ accessLog }: Store, from: number, sinceMs: number): CursorItem[] {
+function auditRecordsOf({ accessLog }: Store, isRequested: (record: AuditRecord) => boolean): CursorItem[] {
   const auditRecords: CursorItem[] = [];
   let lastRev = 0;
   let ordinal = 0;
   for (const record of accessLog.records) {
     ordinal = record.rev === lastRev ? ordinal + 1 : 0;
     lastRev = record.rev;
-    if (record.rev < from || (record.date ?? 0) < sinceMs) continue;
+    if (!isRequested(record)) continue;
     auditRecords.push([[record.rev, AUDIT_ITEM_OFFSET + ordinal], fieldsOfAuditRecord(record)]);
   }
   return auditRecords;

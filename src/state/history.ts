@@ -106,6 +106,7 @@ export class History {
   #earlyCompactions = 0;
   #attribution = UNATTRIBUTED;
   #compactedAttribution = UNATTRIBUTED;
+  #backdatedRevs: readonly number[] = [];
 
   /** Creates an empty history, or a copy of `source` that shares its full chunks. */
   constructor(bounds: HistoryBounds, source?: History) {
@@ -134,6 +135,7 @@ export class History {
     this.#earlyCompactions = source.#earlyCompactions;
     this.#attribution = source.#attribution;
     this.#compactedAttribution = source.#compactedAttribution;
+    this.#backdatedRevs = source.#backdatedRevs;
   }
 
   get bounds(): HistoryBounds {
@@ -271,6 +273,7 @@ export class History {
     this.#firstRev += offset;
     this.#lastRev += offset;
     this.#compactedRev += offset;
+    this.#backdatedRevs = this.#backdatedRevs.map(rev => rev + offset);
     this.#inheritedRev = this.#lastRev;
   }
 
@@ -296,13 +299,13 @@ export class History {
     return this.#chunkOf(rev).attributions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? UNATTRIBUTED;
   }
 
-  /** The revision after the last one known to be older than `date`, or else the oldest retained revision. */
-  firstSince(date: number): number {
-    const isOlder = (attribution: Attribution | undefined) => (attribution?.date ?? date) < date;
-    const index = this.#chunks.findLastIndex(({ attributions }) => isOlder(attributions.at(-1))) + 1;
-    const lastOlderIndex = this.#chunks[index]?.attributions.findLastIndex(isOlder) ?? -1;
-    const lastOlderRev = this.#firstRev + index * REVISIONS_PER_CHUNK + lastOlderIndex;
-    return Math.min(Math.max(lastOlderRev, this.#compactedRev), this.#lastRev) + 1;
+  momentOf(rev: number): { readonly rev: number; readonly date: number | undefined } {
+    return { rev, date: this.attributionOf(rev).date };
+  }
+
+  /** The revisions whose date is earlier than that of the previous one. Some may be compacted. */
+  get backdatedRevs(): readonly number[] {
+    return this.#backdatedRevs;
   }
 
   #chunkOf(rev: number): HistoryChunk {
@@ -319,6 +322,11 @@ export class History {
     attribution = UNATTRIBUTED,
     bytes = revision.reduce((sum, event) => sum + eventBytes(event), 0),
   ): void {
+    if ((attribution.date ?? 0) < (this.attributionOf(this.#lastRev).date ?? 0))
+      this.#backdatedRevs = [
+        ...this.#backdatedRevs.filter(rev => rev > this.#compactedRev),
+        this.#lastRev + 1,
+      ];
     this.#lastRev += 1;
     this.#time = time;
     this.#attribution = attribution;

@@ -76,6 +76,7 @@ export class KeptVersions {
   readonly #byKey: Tree<string, KeyVersions>;
   /** All changes, oldest first. */
   readonly #byPosition: Tree<Position, KeptChange>;
+  readonly #backdatedRevs: Set<number>;
   readonly #digest: Digest;
   readonly #quotaUsage: QuotaUsage;
   #starts: ReadonlyMap<string, Moment>;
@@ -92,6 +93,7 @@ export class KeptVersions {
     this.#quotaUsage = quotaUsage;
     this.#byKey = source === undefined ? new BTree(undefined, byCodePoint) : source.#byKey.clone();
     this.#byPosition = source === undefined ? new BTree(undefined, byPosition) : source.#byPosition.clone();
+    this.#backdatedRevs = new Set(source?.backdatedRevs);
     this.#digest = new Digest(source === undefined ? undefined : source.#digest);
     this.#starts = source?.starts ?? new Map();
     this.#purges = source?.purges ?? [];
@@ -146,19 +148,15 @@ export class KeptVersions {
     return pairs.flatMap(pair => pair?.[1].attribution ?? []);
   }
 
-  /** The last revision with a kept change that was made before `date`. */
-  lastBefore(date: number): Moment | undefined {
-    let found: Moment | undefined;
-    for (let low = 0, high = this.#byPosition.maxKey()?.rev ?? -1; low <= high; ) {
-      const middle = low + Math.floor((high - low) / 2);
-      const [, change] = this.#byPosition.getPairOrNextHigher({ rev: middle, item: 0 }) ?? [];
-      if (change === undefined || (change.attribution.date ?? date) >= date) high = middle - 1;
-      else {
-        found = momentOf(change);
-        low = change.rev + 1;
-      }
-    }
-    return found;
+  /** The first revision from this one on that has a kept change. */
+  momentFrom(rev: number): Moment | undefined {
+    const [, change] = this.#byPosition.getPairOrNextHigher({ rev, item: 0 }) ?? [];
+    return change && momentOf(change);
+  }
+
+  /** The revisions whose date is earlier than that of the previous kept change. */
+  get backdatedRevs(): ReadonlySet<number> {
+    return this.#backdatedRevs;
   }
 
   /** Records a `put` of `entry`, or a `delete`, of the current write, and keeps the last `limit` changes of its key. */
@@ -317,6 +315,16 @@ export class KeptVersions {
     if (owner > 0) this.#quotaUsage.addKeys(owner, sign, 0);
   }
 
+  #checkDatesAround(rev: number): void {
+    this.#backdatedRevs.delete(rev);
+    for (const moment of [this.momentFrom(rev), this.momentFrom(rev + 1)]) {
+      if (moment === undefined) continue;
+      const previous = this.#byPosition.nextLowerPair({ rev: moment.rev, item: 0 })?.[1];
+      if ((moment.date ?? 0) < (previous?.attribution.date ?? 0)) this.#backdatedRevs.add(moment.rev);
+      else this.#backdatedRevs.delete(moment.rev);
+    }
+  }
+
   #accountChange(change: HashedChange, sign: 1 | -1): void {
     const {
       key,
@@ -326,6 +334,8 @@ export class KeptVersions {
     } = change;
     if (sign === 1) this.#byPosition.set(change, change);
     else this.#byPosition.delete(change);
+    // Removing a change cannot put ordered dates out of order.
+    if (sign === 1 || this.#backdatedRevs.size > 0) this.#checkDatesAround(change.rev);
     this.#digest.toggle(change);
     const contentBytes = (prev ? entryBytes(prev.value) : 0) + (message ? stringBytes(message) : 0);
     this.#bytes += sign * (OBJECT_BYTES.keptChange + stringBytes(key) + contentBytes);

@@ -29,14 +29,6 @@ describe('the bookkeeping of the history', () => {
       );
   });
 
-  it('the first revision since a timestamp is found at any position in the history', () => {
-    const history = sixtyRevisions();
-    for (let date = 0; date <= 1_100; date += 5)
-      expect(history.firstSince(date), `since ${date}`).to.equal(
-        Math.min(Math.max(Math.ceil(date / 10), 41), 101),
-      );
-  });
-
   it('the history has the timestamp of each retained revision and of the last compacted one', () => {
     const history = sixtyRevisions();
     const dates = [1, 39, 40, 41, 100, 101, 500].map(rev => history.attributionOf(rev).date);

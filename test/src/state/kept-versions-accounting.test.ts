@@ -143,14 +143,12 @@ describe('the accounting of kept versions', () => {
     ]);
   });
 
-  it('the last change before a time is found wherever it is', () => {
+  it('the next kept revision is found from any revision', () => {
     const revs = [1, 2, 5, 6, 7, 12, 20];
     const versions = tableOf(revs.map(rev => changeOf(`${rev}`, rev)));
-    for (let date = 0; date <= 210; date += 5)
-      expect(versions.lastBefore(date)?.rev, `before ${date}`).to.equal(
-        revs.findLast(rev => 10 * rev < date),
-      );
-    expect(tableOf([]).lastBefore(5)).to.equal(undefined);
+    for (let start = 0; start <= 21; start += 1)
+      expect(versions.momentFrom(start)?.rev, `from ${start}`).to.equal(revs.find(rev => rev >= start));
+    expect(tableOf([]).momentFrom(5)).to.equal(undefined);
   });
 
   it('a rebase shifts every revision, even where old and new positions overlap', () => {
