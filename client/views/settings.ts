@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
-import { type Layer, mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
+import { isOutline, type Layer, mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
 import { parentsOf } from '../../src/document/paths.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -9,6 +9,7 @@ import { notifyListeners, warn } from '../connection/notifications.ts';
 import type { ClientContext } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';
 import { localError } from '../errors.ts';
+import type { Entry } from '../results.ts';
 import { SettingReader } from './setting-reader.ts';
 import type { SettingProblem, Validator } from './setting-values.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
@@ -115,6 +116,15 @@ export function settings<Values extends object>(
     return new Map(names.map(name => [name, readers.get(name) as SettingReader]));
   }
 
+  /** The layers that have just lost their last key, and with it the value of one of these settings. */
+  function findVanishedLayers(changes: readonly CacheChange[], names: readonly string[]): string[] {
+    const removed = changes.filter(({ entry, before }) => entry === undefined && before?.lease === undefined);
+    return directories.filter((prefix, index) => {
+      const affected = readersOf(removed.map(({ key }) => key).filter(key => key.startsWith(prefix)));
+      return names.some(name => affected.has(name)) && !hasLastingKey(entries[index]?.values() ?? []);
+    });
+  }
+
   const allProblems = () => [...readers.values()].flatMap(({ problems }) => problems);
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
@@ -134,6 +144,11 @@ export function settings<Values extends object>(
       defineSetting(name, value);
     }
     warnOfFindings(reported.add(findings));
+    const vanished = findVanishedLayers(
+      changes,
+      changed.map(({ name }) => name),
+    );
+    if (vanished.length > 0) warnOfFindings([{ code: 'vanished-layer', keys: vanished }]);
     if (cacheFile !== undefined) view.checkpoint()({ invalidKeys: allProblems().map(({ key }) => key) });
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
@@ -156,6 +171,12 @@ export function settings<Values extends object>(
     },
     $close: { value: () => view.close() },
   }) as Settings<Values>;
+}
+
+/** Keys with a lease come and go, and `apply --prune` leaves them behind. */
+function hasLastingKey(entries: Iterable<Entry>): boolean {
+  for (const { key, value, lease } of entries) if (lease === undefined && !isOutline(key, value)) return true;
+  return false;
 }
 
 function directoriesOf(prefixes: string | readonly string[]): string[] {

@@ -22,8 +22,23 @@ function validator<Value>(check: (value: Value) => string | undefined): Validato
 describe(
   'live settings in the client',
   simulated(() => {
-    collectProcessWarnings(/ hides /);
+    const warnings = collectProcessWarnings(/ hides |all keys under/);
     const cluster = TestCluster.forSuite();
+
+    it('a layer that vanishes causes a warning if that changes a setting', async () => {
+      const client = cluster.client();
+      for (const key of ['/live/size', '/live/limit', '/canary/size']) await client.set(key, '2');
+      const settings = client.settings(['/live/', '/canary/'], { size: 1, limit: 1 });
+      await settings.$ready;
+      warnings.length = 0;
+      for (const key of ['/canary/size', '/live/limit', '/live/size']) await client.remove(key);
+      await eventually(
+        'the defaults are back, with a warning',
+        () => settings.size === 1 && warnings.length > 0,
+      );
+      expect(warnings).to.have.length(1);
+      expect(warnings[0]).to.match(/all keys under "?\/live\/"? were removed/);
+    });
 
     it('a setting has the type of its default, and follows its key', async () => {
       const client = cluster.client();
