@@ -8,17 +8,18 @@ const VARIABLE = 'RAFTLINE_IDENTITY';
 
 export const IDENTITY_FLAG = {
   identity: {
-    type: 'string',
+    type: 'strings',
     value: 'FILE',
-    about: `decrypt values with the secret keys in this age file (${VARIABLE})`,
+    about: `decrypt values with the secret keys in this age file (${VARIABLE}); repeatable`,
   },
 } satisfies Flags;
 
-/** The identity is the text of the file, which may be a pipe, and so can be read only once. */
+/** The identity is the text of the files. Each may be a pipe, and so can be read only once. */
 export function identityOptionOf({ flags }: Invocation<typeof IDENTITY_FLAG>): {
   readonly identity?: string;
 } {
-  if (flags.identity !== undefined) return { identity: readIdentity('--identity', flags.identity) };
+  if (flags.identity !== undefined)
+    return { identity: flags.identity.map(file => readIdentity('--identity', file)).join('\n') };
   const file = process.env[VARIABLE];
   return file ? { identity: readIdentity(VARIABLE, file) } : {};
 }

@@ -108,6 +108,7 @@ function shortFlagError(command: Command, arg: string): UsageError {
 const PLACEHOLDERS = {
   boolean: '',
   string: 'TEXT',
+  strings: 'TEXT',
   integer: 'N',
   duration: 'TIME',
   milliseconds: 'MS',
@@ -157,6 +158,10 @@ function parseFlags(command: Command, flagArgs: string[]): FlagValues<Flags> {
   const flags: Record<string, FlagValue> = {};
   for (const [name, flag] of Object.entries(command.flags)) {
     const value = flag.isRepeatable && Array.isArray(parsed[name]) ? parsed[name].join(',') : parsed[name];
+    if (flag.type === 'strings' && value !== undefined) {
+      flags[name] = [value].flat() as string[];
+      continue;
+    }
     if (Array.isArray(value)) {
       const hint = flag.value?.includes('[,') ? '; separate the values with commas' : '';
       throw usageError(

@@ -7,8 +7,17 @@ export interface Flag {
    * - `milliseconds`: the same, but a bare number means milliseconds.
    * - `seconds`: `30`, `30s` or `5m`. Parsed into seconds.
    * - `time`: a point in the past. It is checked, but stays text (see times.ts).
+   * - `strings`: may be repeated, and each value may contain commas.
    */
-  readonly type: 'boolean' | 'string' | 'integer' | 'duration' | 'milliseconds' | 'seconds' | 'time';
+  readonly type:
+    | 'boolean'
+    | 'string'
+    | 'strings'
+    | 'integer'
+    | 'duration'
+    | 'milliseconds'
+    | 'seconds'
+    | 'time';
   /** How the value is shown in help, such as `MS` or `A[,B…]`. */
   readonly value?: string;
   readonly about: string;
@@ -24,6 +33,7 @@ export type Flags = Readonly<Record<string, Flag>>;
 interface ValueByType {
   boolean: boolean;
   string: string;
+  strings: readonly string[];
   integer: number;
   duration: number;
   milliseconds: number;

@@ -78,7 +78,7 @@ const IMPORT_FLAGS = {
   'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
   ...REVEAL_FLAG,
   identity: {
-    type: 'string',
+    type: 'strings',
     value: 'FILE',
     about: 'the age identity to compare encrypted values, which are otherwise written again',
   },

@@ -171,7 +171,7 @@ With --ttl, the key expires after that time unless it is set again.
     ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
     lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
     identity: {
-      type: 'string',
+      type: 'strings',
       value: 'FILE',
       about: 'with --if-changed: the age identity to compare an encrypted value',
     },

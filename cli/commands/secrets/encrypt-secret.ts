@@ -1,8 +1,9 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
-import { createToken } from '../../../client/tooling/apply/tokens.ts';
+import { createToken, tokenOfEncrypted } from '../../../client/tooling/apply/tokens.ts';
 import { isLineWithNewline } from '../../../src/config/secrets.ts';
 import { trimName } from '../../../src/document/shape.ts';
+import { startsWithToken } from '../../../src/document/token.ts';
 import type { ConfigNode } from '../../../src/document/tree.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { parseJson } from '../../../src/wire/json.ts';
@@ -19,6 +20,7 @@ import { UsageError } from '../../program/command-spec.ts';
 import { promptSecret } from '../../program/login.ts';
 import { print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { readStdin } from '../../program/stdin.ts';
+import { findingPrinter } from '../../program/warnings.ts';
 import type { SecretsInvocation } from './flags.ts';
 import { replaceValue } from './replace-value.ts';
 import { resolveSecretKey, type SecretKey } from './secret-key.ts';
@@ -39,7 +41,28 @@ export async function encryptSecret(
   const source = existsSync(layer.file) ? await readSourceOf(layer, problems) : undefined;
   problems.stopIfAny();
   const place = placeOf(key, layer, source?.root);
-  const secret = await readSecret(key);
+  const token = await tokenFor(await readSecret(key), key, layer, place);
+  if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
+  else await printToken(invocation, token);
+  return 0;
+}
+
+async function tokenFor(
+  secret: string,
+  key: string,
+  layer: Layer,
+  place: (string | number)[],
+): Promise<string> {
+  const isInList = place.some(name => typeof name === 'number');
+  const existing = tokenOfEncrypted(secret, layer.recipients, isInList);
+  if (existing !== undefined) {
+    if (!startsWithToken(secret))
+      printError(
+        `${COMMAND}: warning: the input is an age file, whose recipients are unknown; check its token with raftline secrets decrypt`,
+      );
+    return existing;
+  }
+  if (startsWithToken(secret)) findingPrinter(COMMAND)([{ code: 'unusable-token', keys: [key] }]);
   const broken = ruleBrokenBy(secret, layer, place);
   if (broken !== undefined) reject(describeViolation({ ...broken, key }));
   const isTyped = TYPED_FORMATS.includes(formatOf(layer.file) ?? 'yaml') || hasDeclaredType(layer, place);
@@ -47,14 +70,7 @@ export async function encryptSecret(
     printError(
       `${COMMAND}: warning: ${layer.file} has no types, so readers may take this secret for a number or other JSON; give ${key} the type "string" in the schema`,
     );
-  const token = await createToken(
-    secret,
-    layer.recipients,
-    place.some(name => typeof name === 'number'),
-  );
-  if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
-  else await printToken(invocation, token);
-  return 0;
+  return createToken(secret, layer.recipients, isInList);
 }
 
 function printToken({ flags }: SecretsInvocation, token: string): Promise<void> {

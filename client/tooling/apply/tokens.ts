@@ -3,6 +3,7 @@ import { ciphertextsOf, isSwitch, leavesOf } from '../../../src/config/secrets.t
 import {
   type EncryptionPolicy,
   encryptsKey,
+  isCiphertext,
   plainParts,
   replaceParts,
   type ValuePart,
@@ -28,6 +29,20 @@ export async function createToken(
   const scope = parseJson(secret) === undefined ? 'anywhere' : isInList ? 'list' : 'key';
   const ciphertext = await encryptText(scope === 'list' ? JSON.stringify(secret) : secret, recipients);
   return formatToken(ciphertext, recipients, scope);
+}
+
+/** The token for a secret that is encrypted already, as a token or as a stored value. Undefined if it cannot be used as it is. */
+export function tokenOfEncrypted(
+  text: string,
+  recipients: readonly string[],
+  isInList: boolean,
+): string | undefined {
+  const scope = isInList ? 'list' : 'key';
+  const armoured = `${text.trim()}\n`;
+  if (isCiphertext(armoured)) return formatToken(armoured, recipients, scope);
+  const token = parseToken(text.trim());
+  const fits = token?.recipientsDigest === digestOf(recipients) && ['anywhere', scope].includes(token.scope);
+  return fits ? text.trim() : undefined;
 }
 
 /** Replaces the tokens in a value by their ciphertext, and finds the secrets that are not valid tokens. */

@@ -1,5 +1,6 @@
 import { Decrypter } from 'age-encryption';
 import { expect } from 'chai';
+import { encryptText } from '../../../../client/age/age.ts';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { FORMATS, Repository } from './repository.ts';
@@ -26,6 +27,38 @@ describe(
       slow.it(`encrypt reads ${JSON.stringify(input)} as ${JSON.stringify(secret)}`, async () => {
         expect(await decrypt(await repo.encrypt('/canary/db/password', input))).to.equal(secret);
       });
+
+    slow.it('encrypt takes a token or a stored value for its secret', async () => {
+      for (const input of [await repo.token('hunter2'), await encryptText('hunter2', [repo.recipient])]) {
+        repo.write({ 'prod.yaml': 'db:\n  password: TOKEN\n' });
+        await repo.run(['secrets', 'encrypt', '/prod/db/password', '--write'], `${input}\n`);
+        expect(await decrypt(String(repo.read('prod.yaml')).match(TOKEN)?.[0])).to.equal('hunter2');
+      }
+    });
+
+    slow.it('encrypt warns of a token that does not fit its place', async () => {
+      const tokens = {
+        'other recipients': await repo.token('hunter2', repo.otherRecipient),
+        'cut off': (await repo.token('hunter2')).slice(0, -8),
+        'not for a list': await repo.token('1234'),
+      };
+      for (const [fault, token] of Object.entries(tokens)) {
+        const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/users/0/password'], token);
+        expect(err, fault).to.include('get the text of a token');
+        expect(status, fault).to.equal(0);
+      }
+    });
+
+    slow.it('a repeated --identity has the keys of all its files', async () => {
+      repo.write({ 'a,b.key': repo.read('other.key') });
+      const flags = ['own.key', 'a,b.key'].map(name => `--identity=${repo.path(name)}`);
+      for (const recipient of [repo.recipient, repo.otherRecipient]) {
+        repo.write({ 'prod.yaml': `password: ${await repo.token('hunter2', recipient)}\n` });
+        expect(await repo.run(['secrets', 'decrypt', '/prod/password', ...flags])).to.include({
+          out: 'hunter2\n',
+        });
+      }
+    });
 
     slow.it('encrypt does not take a numeric name of an object for an index', async () => {
       repo.write({ 'prod.yaml': 'shards:\n  1: {}' });
