@@ -67,8 +67,9 @@ long.describe('the guide to configuration in git', function () {
   function job(name: string): [string, string] {
     const workflow = parse(readFileSync(pathOf('.github/workflows/config.yml'), 'utf8'));
     const { run, env } = workflow.jobs[name].steps.at(-1);
-    // Like actions/checkout, this makes a shallow clone.
-    const checkout = 'rm -rf ~/runner && git clone --quiet --depth 1 "file://$PWD" ~/runner && cd ~/runner';
+    // Like actions/checkout, this makes a shallow clone by default.
+    const depth = workflow.jobs[name].steps[0].with?.['fetch-depth'] === 0 ? '' : '--depth 1';
+    const checkout = `rm -rf ~/runner && git clone --quiet ${depth} "file://$PWD" ~/runner && cd ~/runner`;
     return [`${checkout} && RAFTLINE_TLS_CA=${workflow.env.RAFTLINE_TLS_CA} ${run}`, env.RAFTLINE_USER];
   }
 
@@ -88,13 +89,29 @@ long.describe('the guide to configuration in git', function () {
     expect(status, err).to.equal(expectedStatus);
   }
 
-  it('its commands, hook and workflow run on three nodes with TLS and access control', async function () {
+  beforeEach(async function () {
     if (spawnSync('git', ['--version']).error !== undefined) skip(this, 'needs git');
+    writeFileSync(cluster.path('raftline'), '#!/bin/sh\nexec node "$PROGRAM" "$@"\n', { mode: 0o755 });
+    cluster.write('.gitconfig', '[user]\nname = test\nemail = test@example.com\n');
+    cpSync(join(PACKAGE.directory, 'examples/config-in-git'), pathOf(''), { recursive: true });
+    await sh('git init -b main');
+  });
+
+  it('its hook checks the staged commit of a submodule', async () => {
+    await sh('git init "shared files"');
+    writeFileSync(pathOf('raftline.yaml'), 'layers:\n  /app/: { file: shared files/app.yaml }\n');
+    const commitLayer = (text: string) =>
+      sh(`cd "shared files" && echo '${text}' > app.yaml && git add . && git commit -m change`);
+    await commitLayer('size: 1');
+    await sh('git config core.hooksPath .githooks && git submodule add "$PWD/shared files" && git add .');
+    await commitLayer('size: [');
+    await sh('git commit -m valid');
+    await expectResult(attempt('git commit --all -m invalid'), 1, 'shared files/app.yaml: ');
+  });
+
+  it('its commands, hook and workflow run on three nodes with TLS and access control', async () => {
     cluster.connect = address => certificates.connect(address);
     await cluster.bootstrapPinned(3, id => ({ security: certificates.security(id) }));
-    writeFileSync(cluster.path('raftline'), '#!/bin/sh\nexec node "$PROGRAM" "$@"\n', { mode: 0o755 });
-    cpSync(join(PACKAGE.directory, 'examples/config-in-git'), pathOf(''), { recursive: true });
-    await sh('git init -b main && git config user.name test && git config user.email test@example.com');
     await cluster
       .launch('user', 'set', 'me', '--all', '--tls-ca', certificates.path('ca.crt'))
       .finish(PASSWORD);

@@ -25,11 +25,14 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+          submodules: recursive
       - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: npm install --global --allow-remote=all "$TARBALL"
-      - run: raftline apply --dry-run
+      - run: raftline apply --strict --dry-run
         env:
           RAFTLINE_USER: reviewer
           RAFTLINE_PASSWORD: ${{ secrets.REVIEWER_PASSWORD }}
@@ -44,11 +47,13 @@ jobs:
       - uses: actions/checkout@v7
         with:
           ref: main
+          fetch-depth: 0 # --strict searches the whole history
+          submodules: recursive
       - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: npm install --global --allow-remote=all "$TARBALL"
-      - run: raftline apply -m "$(git log -1 --format='%h %s')"
+      - run: raftline apply --strict -m "$(git log -1 --format='%h %s')"
         env:
           RAFTLINE_USER: deployer
           RAFTLINE_PASSWORD: ${{ secrets.DEPLOYER_PASSWORD }}
