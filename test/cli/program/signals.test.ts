@@ -1,5 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { get } from 'node:http';
+import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
@@ -67,7 +68,7 @@ long.describe('the signals of a wrapper', function () {
       configure(address: string, reply: string) {
         const rule = `http-request return status 200 content-type text/plain string ${reply}`;
         const config = `global\n maxconn 10\nfrontend web\n mode http\n timeout client 1m\n bind ${address}\n ${rule}\n`;
-        return ['haproxy', '-W', '-f', cluster.write('haproxy.cfg', config)];
+        return ['haproxy', '-W', '-S', cluster.path('master'), '-f', cluster.write('haproxy.cfg', config)];
       },
     },
   } as const;
@@ -76,6 +77,12 @@ long.describe('the signals of a wrapper', function () {
     return new Promise<string>((resolve, reject) => {
       get(`http://${address}`, { agent: false }, response => resolve(text(response))).on('error', reject);
     }).catch(String);
+  }
+
+  /** The master discards signals while it starts, and its worker may answer before that has ended. */
+  async function waitForHaproxyMaster(): Promise<void> {
+    const listProcesses = () => text(connect(cluster.path('master')).end('show proc\n')).catch(String);
+    await eventually('the master answers', async () => (await listProcesses()).includes('# workers'));
   }
 
   beforeEach(() => cluster.client().set('/app/size', '1'));
@@ -112,12 +119,11 @@ long.describe('the signals of a wrapper', function () {
         await eventually('the server answers', async () => (await replyAt(address)) === 'first');
         const held = await entriesUnder(prefix);
         configure(address, 'second');
-        // HAProxy's master ignores the signal until it has started, which may be after its worker answers.
-        if (program === 'haproxy')
-          await eventually('the master runs', () => wrapper.errors.includes('Loading success'));
+        if (program === 'haproxy') await waitForHaproxyMaster();
         wrapper.kill(reload);
         await eventually('the server has reloaded', async () => (await replyAt(address)) === 'second');
         expect(await entriesUnder(prefix)).to.deep.equal(held);
+        if (program === 'haproxy') await waitForHaproxyMaster();
         expect(await wrapper.terminate()).to.include({ signal: null });
       });
   }
