@@ -98,7 +98,7 @@ long.describe('the guide to configuration in git', function () {
   });
 
   it('its hook checks the staged commit of a submodule', async () => {
-    await sh('git init "shared files"');
+    await sh('git init -b main "shared files"');
     writeFileSync(pathOf('raftline.yaml'), 'layers:\n  /app/: { file: shared files/app.yaml }\n');
     const commitLayer = (text: string) =>
       sh(`cd "shared files" && echo '${text}' > app.yaml && git add . && git commit -m change`);
