@@ -30,8 +30,9 @@ export async function surveyCluster(
 
 export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {
   const { state, findings, leader } = new ClusterHealth(seedStatus, probes);
+  const hasPriorities = probes.some(({ member }) => member.priority !== undefined);
   const rows = probes.map(probe => {
-    const { id, address, role } = probe.member;
+    const { id, address, role, priority = 0 } = probe.member;
     const status = statusOf(probe);
     const mismatch = mismatchOf(seedStatus, probe);
     // A standalone node has no term or log indexes, and those of another cluster are not comparable.
@@ -48,10 +49,12 @@ export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberP
       ...indexes,
       lag,
       isReachable ? 'yes' : 'NO',
+      ...(hasPriorities ? [priority] : []),
     ];
     return { cells: cells.map(String), isReachable };
   });
-  return { state, heading: formatHeading(seedStatus), columns: COLUMNS, rows, findings };
+  const columns = hasPriorities ? [...COLUMNS, 'PRIORITY'] : COLUMNS;
+  return { state, heading: formatHeading(seedStatus), columns, rows, findings };
 }
 
 function formatHeading(seedStatus: StatusReply): string {

@@ -176,14 +176,21 @@ function parseFlags(command: Command, flagArgs: string[]): FlagValues<Flags> {
   return flags;
 }
 
-function parseFlagValue(command: Command, name: string, { type, min }: Flag, text: string): string | number {
+function parseFlagValue(
+  command: Command,
+  name: string,
+  { type, min, max }: Flag,
+  text: string,
+): string | number {
   const invalid = (rule: string) =>
     usageError(command, `--${name} must be ${rule}, not ${JSON.stringify(escapeInvisible(text))}`);
   switch (type) {
     case 'integer': {
       const number = /^[+-]?\d+$/.test(text) ? Number(text) : Number.NaN;
-      if (Number.isSafeInteger(number) && number >= (min ?? 0)) return number;
-      throw invalid(`an integer of at least ${min ?? 0}`);
+      if (Number.isSafeInteger(number) && number >= (min ?? 0) && number <= (max ?? number)) return number;
+      throw invalid(
+        max === undefined ? `an integer of at least ${min ?? 0}` : `an integer from ${min ?? 0} to ${max}`,
+      );
     }
     case 'seconds': {
       const seconds = parseSeconds(text);

@@ -23,6 +23,8 @@ export interface Flag {
   readonly about: string;
   /** The minimum value. Default: 0 for `integer` and `seconds`, and 1 (ms) for `duration` and `milliseconds`. */
   readonly min?: number;
+  /** The maximum value of an `integer`. */
+  readonly max?: number;
   /** For a comma-separated list: `--name a --name b` means `--name a,b`. */
   readonly isRepeatable?: true;
 }

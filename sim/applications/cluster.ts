@@ -67,6 +67,8 @@ export class Cluster {
     if (this.#isChangingMembers || this.#machines.some(({ isFaulty }) => isFaulty)) return undefined;
     const { options, term } = machine;
     if (fault === 'dropped packets') return () => this.#checkLargeWrite();
+    // With priorities, a leader also hands over on purpose.
+    if (this.#run.priorities !== undefined) return undefined;
     if (fault !== 'slow link' || this.#hasBeenDisturbed || !machine.isLeader) return undefined;
     return async () => {
       const error = await this.#write(machine, SLOW_WRITE_BYTES, SLOW_WRITE_TIMEOUT_MS);

@@ -72,6 +72,7 @@ export class Machine {
     this.#node = await startHostedNode(run.simulation, PRODUCTION_STAGE, {
       ...this.options,
       disk: this.#disk,
+      leaderPriority: run.priorities?.[this.options.id],
       ledger: new Ledger(new SimHeap(this.#heapBytes)),
       preemption: run.tuning.preemption,
       clockRate: run.randomClockRate(),

@@ -4,6 +4,7 @@ import { Violation, violationFromError } from '../checks/violation.ts';
 import type { Rng } from '../core/rng.ts';
 import { Simulation } from '../system/simulation.ts';
 import { MS } from '../world/event-loop.ts';
+import { choosePriorities, type Priorities } from '../world/priorities.ts';
 import { chooseTuning, type Tuning } from '../world/tuning.ts';
 
 export const ROOT_LOGIN = { user: 'root', password: 'the password of root' };
@@ -22,6 +23,7 @@ export class Run {
   readonly simulation: Simulation;
   readonly rng: Rng;
   readonly tuning: Tuning;
+  readonly priorities: Priorities | undefined;
   /** Whether the applications use a cluster that was restored from a backup. */
   readonly startsFromBackup: boolean;
   hasAccessControl = false;
@@ -42,6 +44,7 @@ export class Run {
     const choices = this.rng.fork();
     this.tuning = chooseTuning(choices);
     this.startsFromBackup = choices.chance(0.25);
+    this.priorities = choosePriorities(seed);
     this.#trace = trace;
   }
 

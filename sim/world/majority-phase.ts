@@ -3,21 +3,13 @@
  * hide whatever is stuck behind a node that is half broken.
  */
 import { quorumOf } from '../../src/raft/configuration.ts';
-import type { Request } from '../../src/wire/ops.ts';
-import { AVAILABILITY, GapMeter } from '../checks/availability.ts';
-import { Violation } from '../checks/violation.ts';
 import type { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
 import type { FaultSchedule } from './fault-schedule.ts';
 import { injectLastingFaults } from './lasting-faults.ts';
+import { ServiceProbes } from './service-probes.ts';
 import type { SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
-
-const PROBE_INTERVAL_MS = 250;
-const PROBES: readonly Request[] = [
-  { op: 'set', key: '/probe', value: '' },
-  { op: 'get', key: '/probe' },
-];
 
 export class MajorityPhase {
   readonly #world: World;
@@ -42,9 +34,10 @@ export class MajorityPhase {
       if (!healthy.includes(node)) injectLastingFaults(world, node, rng, this.#every);
     if (rng.chance(0.4)) this.#repairOneLate();
     world.report(`the majority ${healthy.map(({ id }) => id).join(', ')} is healthy`);
-    const gapMs = this.#observe(maxGapMs);
+    const probes = new ServiceProbes(world, healthy, maxGapMs);
+    probes.runUntil(() => probes.isSteady || !this.#isMajority(healthy));
     this.#isOver = true;
-    return gapMs;
+    return probes.isSteady ? probes.longestGapMs : undefined;
   }
 
   /** The smallest one, often without the leader. */
@@ -84,30 +77,6 @@ export class MajorityPhase {
     }
     world.run(rng.between(1_000, 20_000));
     world.start(late);
-  }
-
-  #observe(maxGapMs: number): number | undefined {
-    const world = this.#world;
-    const probes = PROBES.map(request => ({ request, meter: this.#startProbing(request, maxGapMs) }));
-    while (!probes.every(({ meter }) => meter.isSteady)) {
-      if (!world.run(PROBE_INTERVAL_MS) || !this.#isMajority(this.#healthy)) return undefined;
-      const op = probes.find(({ meter }) => meter.longestMs > maxGapMs)?.request.op;
-      if (op !== undefined)
-        world.fail(new Violation(AVAILABILITY, `no ${op} for ${maxGapMs} ms, ${world.description}`));
-    }
-    return Math.max(...probes.map(({ meter }) => meter.longestMs));
-  }
-
-  #startProbing(request: Request, timeout: number): GapMeter {
-    const world = this.#world;
-    const meter = new GapMeter(() => world.timeline.now / MS);
-    this.#every(PROBE_INTERVAL_MS, () => {
-      for (const node of this.#healthy)
-        world.request(node, { ...request, timeout }, ({ ok }) => {
-          if (ok) meter.recordSuccess();
-        });
-    });
-    return meter;
   }
 
   readonly #every = (intervalMs: number, action: () => void): void => {

@@ -70,6 +70,8 @@ export interface NodeSettings {
   readonly timing?: Timing | undefined;
   /** Where time slices end; after a fixed number of steps by default. */
   readonly preemption?: Preemption | undefined;
+  /** The `--leader-priority` of each node. */
+  readonly priorities?: Readonly<Record<string, number>> | undefined;
   readonly heapBytes?: number | undefined;
   /** How long an fsync takes on a healthy disk. */
   readonly syncLatencyUs?: number;
@@ -244,6 +246,7 @@ export class SimNode implements LinkEnd {
         ledger: new Ledger(this.heap),
         server: () => STUB_SERVER,
         timing: this.#options.timing,
+        leaderPriority: this.#options.priorities?.[id],
       },
       this.address,
     );

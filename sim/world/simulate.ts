@@ -12,6 +12,7 @@ import { type Fault, type FaultMix, FaultSchedule } from './fault-schedule.ts';
 import { chooseSlowHardware, replicationRoundMs } from './hardware.ts';
 import { MajorityPhase } from './majority-phase.ts';
 import { Operator, type OperatorAction } from './operator.ts';
+import { checkPreferredLeader, choosePriorities } from './priorities.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
 import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
 import { World } from './world.ts';
@@ -95,8 +96,11 @@ function play(
 ): SeedResult {
   const hardware = chooseSlowHardware(seed);
   if (hardware !== undefined) trace?.(`slow hardware: ${JSON.stringify(hardware)}`);
+  const priorities = choosePriorities(seed);
+  if (priorities !== undefined) trace?.(`priorities: ${JSON.stringify(priorities)}`);
   const world = new World({
     seed,
+    priorities,
     hardware,
     size: rng.pick([3, 3, 3, 5, 5, 4, 2]),
     drift: rng.pick([0, 0.01, 0.1, 0.3]),
@@ -152,6 +156,7 @@ function play(
   const timeoutMs = RECOVERY_TIMEOUT_MS + allowanceMs;
   if (world.violation === undefined) recover(world, faultSchedule, timeoutMs);
   if (world.violation === undefined && hardware !== undefined) checkFailover(world, timeoutMs);
+  else if (world.violation === undefined && priorities !== undefined) checkPreferredLeader(world, priorities);
   return {
     seed,
     violation: world.violation,

@@ -38,6 +38,7 @@ export async function handOver(node: StoppingNode): Promise<void> {
   const { clock } = server;
   const startedAt = clock.now();
   server.isStopping = true;
+  replica.declineLeadership();
   const transferWaitMs = TRANSFER_WAIT_ELECTION_TIMEOUTS * electionTimeoutOf(timing);
   if (hasElections) await resign(replica, clock, startedAt + Math.max(MIN_TRANSFER_WAIT_MS, transferWaitMs));
   await drainForwardedRequests(replica, clock, clock.now() + DRAIN_TIMEOUT_MS);

@@ -30,6 +30,8 @@ export interface NodeOptions extends ServerOptions {
   readonly data?: string;
   /** From stage 5. By default heartbeats come every 100 ms, and elections start after 500 to 1,000 ms. */
   readonly timing?: Timing;
+  /** From stage 6: a leader hands over to a voter with a higher priority (see `LeaderPreference`). 0 by default. */
+  readonly leaderPriority?: number | undefined;
   /** From stage 7: when the log is compacted. */
   readonly limits?: CompactionLimits;
   /** From stage 4: the size in bytes at which a log segment is rotated. */

@@ -74,6 +74,7 @@ export interface RaftNodeOptions
   readonly holdsLevel?: boolean | undefined;
   /** See `NodeOptions`. */
   readonly bootstrapDelayMs?: number | undefined;
+  readonly leaderPriority?: number | undefined;
 }
 
 /** Defaults for the `MembershipView` of a node that has no cluster yet. */
@@ -399,7 +400,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   }
 
   #joinCluster(recovered: RecoveredState, storedCluster: string | null): void {
-    const { id, stage, journal, dial, codec, clock } = this.#options;
+    const { id, stage, journal, dial, codec, clock, leaderPriority: priority = 0 } = this.#options;
     const replica = new Replica({
       newTokenKey: () => generateTokenKey(clock.date()),
       ...this.#options,
@@ -412,6 +413,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       },
       directoryIdOf: peer => this.#metadata.directoryIds.get(peer),
       levelOf: peer => peers.featureLevelOf(peer),
+      priorityOf: node => (node === id ? priority : peers.priorityOf(node)),
       isAbsent: peer => this.#metadata.isAbsent(peer),
       holds: {
         latest: () => this.#stored.hold,
@@ -450,7 +452,11 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     const passwords = new PasswordSharing(verifiedPasswords, this.#options.security?.secret);
     const reachability: PeerReachability = new PeerReachability(id, clock, () => peers);
     const listener = reachability.observe<NodeMessage>(replica);
-    const peers = new Peers({ id, cluster, level, passwords, ...links, ...membership }, codec, listener);
+    const peers = new Peers(
+      { id, cluster, level, priority, passwords, ...links, ...membership },
+      codec,
+      listener,
+    );
     verifiedPasswords.onVerified = entry => peers.sharePassword(entry);
     peers.onSend = this.#onSend;
     const syncPeers = () => {

@@ -175,6 +175,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       security,
       peerProxy,
       ...bounds,
+      leaderPriority: options.leaderPriority,
       holdsLevel: options.holdsLevel,
       bootstrapDelayMs: options.bootstrapDelayMs,
       server: () => server,

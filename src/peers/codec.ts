@@ -50,6 +50,7 @@ export const MESSAGE_FIELDS: {
       refused: 'string',
       sent: 'number',
       loading: 'boolean',
+      unfit: 'boolean',
     },
   },
   'read-index': { numbers: ['term', 'number'] },

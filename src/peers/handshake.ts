@@ -18,6 +18,8 @@ export interface Handshake {
   /** From stage 8: the feature level to which an operator has pinned the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
+  /** The caller's `--leader-priority`; 0 if absent. */
+  readonly priority?: number;
   /** Set on the caller's second connection, which carries only control traffic (see `Link`). */
   readonly control?: true;
   /** Before stage 8: the called node's data-directory id, as the caller recorded it at bootstrap. */
@@ -73,14 +75,9 @@ export function memberHandshake(
   membershipView: () => MembershipView,
   lastSeenInstance: () => string | undefined,
 ): Handshake {
-  const { op, protocol, cluster, from, to, level } = base;
+  const { founder: _, ...fields } = base;
   return {
-    op,
-    protocol,
-    cluster,
-    from,
-    to,
-    level,
+    ...fields,
     get address() {
       return membershipView().address;
     },
@@ -88,7 +85,7 @@ export function memberHandshake(
       return membershipView().member;
     },
     get expects() {
-      return lastSeenInstance() ?? getOwn(membershipView().instances, to);
+      return lastSeenInstance() ?? getOwn(membershipView().instances, base.to);
     },
     get instance() {
       return membershipView().instance;
@@ -194,6 +191,10 @@ export function dialableCaller(handshake: RawFields): NodeAddress | undefined {
 
 export function featureLevelOf({ level = 1 }: RawFields): number {
   return isNonNegativeInteger(level) ? level : 1;
+}
+
+export function priorityOf({ priority }: RawFields): number {
+  return isNonNegativeInteger(priority) ? priority : 0;
 }
 
 /** Validated, because this URL is handed to etcd clients, which connect to it. */

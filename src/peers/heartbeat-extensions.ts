@@ -43,6 +43,8 @@ export interface ExtendedHeartbeatResponse
   readonly failedLogins?: FailedLogins;
   /** The follower is loading a snapshot, and takes no entries until it has finished. */
   readonly loading?: boolean;
+  /** The follower has a leader priority, but should not lead now (see `LeaderPreference`). */
+  readonly unfit?: boolean;
 }
 
 export interface ExtendedReadIndexResponse extends ReadIndexResponse, Pick<ExtendedHeartbeat, 'time'> {}

@@ -22,6 +22,7 @@ import {
   type MembershipView,
   memberHandshake,
   membershipMismatch,
+  priorityOf,
   storeAnnouncedHold,
   targetMismatch,
 } from './handshake.ts';
@@ -96,6 +97,8 @@ export interface PeersOptions {
   readonly electionTimeoutMs?: number;
   /** From stage 4: the cluster's feature level. Peers that do not support it are rejected. */
   readonly level?: () => number;
+  /** This node's `--leader-priority`. */
+  readonly priority?: number;
   /** From stage 4, which has users. */
   readonly passwords?: PasswordSharing;
   /** Before stage 8: the data-directory id that a peer had when it bootstrapped the cluster with this node. */
@@ -169,6 +172,8 @@ export class Peers<Message> implements Transport<Message> {
   readonly #featureLevels = new Map<string, number>();
   /** The etcd client URL of each peer, from its last handshake. */
   readonly #etcdUrls = new Map<string, string>();
+  /** The leader priority of each peer, from its last handshake. */
+  readonly #priorities = new Map<string, number>();
   /** When each node was removed from the contacts. */
   readonly #removedAt = new Map<string, number>();
 
@@ -238,6 +243,11 @@ export class Peers<Message> implements Transport<Message> {
     return this.#etcdUrls.get(id);
   }
 
+  /** A peer's last known leader priority, even if it is down. */
+  priorityOf(id: string): number {
+    return this.#priorities.get(id) ?? 0;
+  }
+
   /** Whether the log may contain entries that the peer's version cannot apply. */
   #isOutdated(id: string): boolean {
     const peerLevel = this.#featureLevels.get(id);
@@ -268,10 +278,14 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   #dial(peer: NodeAddress): void {
-    const { id: from, cluster, dial, founderOf, membershipView, onRemoved } = this.#options;
+    const { id: from, cluster, dial, founderOf, membershipView, onRemoved, priority = 0 } = this.#options;
     const founder = founderOf?.(peer.id);
     const fields = { op: 'peer', protocol: 1, cluster, from, to: peer.id, level: MAX_FEATURE_LEVEL } as const;
-    const base: Handshake = founder === undefined ? fields : { ...fields, founder };
+    const base: Handshake = {
+      ...fields,
+      ...(founder !== undefined && { founder }),
+      ...(priority > 0 && { priority }),
+    };
     const handshake =
       membershipView === undefined
         ? base
@@ -400,6 +414,7 @@ export class Peers<Message> implements Transport<Message> {
       return { outcome, session: this.#createSession(from, connection, { isReplaced, accepts }) };
     }
     storeAnnouncedHold(handshake, this.#localNode);
+    this.#priorities.set(from, priorityOf(handshake));
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);

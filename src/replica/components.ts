@@ -9,6 +9,7 @@ import { ClusterFeatureLevel } from './cluster/cluster-level.ts';
 import { ClusterStatus } from './cluster/cluster-status.ts';
 import { ConsistencyChecker } from './cluster/consistency.ts';
 import { Health } from './cluster/health.ts';
+import { LeaderPreference } from './cluster/leader-preference.ts';
 import { LeadershipTransfers } from './cluster/leadership-transfers.ts';
 import { type AdmissionOptions, MembershipChanges } from './cluster/membership.ts';
 import { ClusterOrigin } from './cluster/origin.ts';
@@ -45,17 +46,18 @@ export type Components = Readonly<ReturnType<typeof createComponents>>;
 
 export function createComponents(context: ReplicaContext, options: ComponentOptions) {
   const { store, transport, clock, leaderTimeout, scheduleReadyCycle } = context;
-  const { stage, random, newTokenKey, limits = {}, onOutvoted = () => {} } = options;
+  const { stage, random, newTokenKey, timing = DEFAULT_TIMING, limits = {}, onOutvoted = () => {} } = options;
   const { cluster = '', queryStatus = unsupportedStatusQuery, directoryIdOf = () => undefined } = options;
   const firstRequestId = Math.floor(random() * 2 ** 47);
 
   // ---- The cluster ----
   const clusterStatus = new ClusterStatus(context);
   const storeMemory = new StoreMemory(context);
-  const health = new Health(context, options.timing);
-  const stallPoll = new StallPoll(context, health, options.timing ?? DEFAULT_TIMING, random);
+  const health = new Health(context, timing);
+  const stallPoll = new StallPoll(context, health, timing, random);
   const featureLevel = new ClusterFeatureLevel(context);
-  const transfers = new LeadershipTransfers(context);
+  const preference = new LeaderPreference(context, health, timing);
+  const transfers = new LeadershipTransfers(context, preference);
   const origin = new ClusterOrigin(context, random);
   const admission = { cluster, queryStatus, directoryIdOf };
   const membership = new MembershipChanges(context, origin, clusterStatus, admission);
@@ -69,7 +71,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   // ---- Reads, watches and leases ----
   const reads = new Reads(context, firstRequestId);
   const watches = new Watches(context, reads, clusterStatus);
-  const time = new ClusterTime(context, options.timing);
+  const time = new ClusterTime(context, timing);
   const renewals = new Renewals(context, time, reads);
 
   // ---- Writes ----
@@ -138,6 +140,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     storeMemory,
     health,
     stallPoll,
+    preference,
     featureLevel,
     consistency,
     advanceMembership,

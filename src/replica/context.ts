@@ -38,6 +38,8 @@ export interface ReplicaContext {
   readonly hasHeartbeats: boolean;
   /** The highest feature level that a peer supports; undefined while it is not connected. */
   readonly levelOf: (node: string) => number | undefined;
+  /** The leader priority of this node or a peer; 0 if it is not known. */
+  readonly priorityOf: (node: string) => number;
   /** Whether a node is a founding member that was unreachable during `init --force`, and has not connected since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;

@@ -11,7 +11,7 @@ const MAX_STORED_ENTRIES = 8_192;
 type Context = Pick<ReplicaContext, 'state' | 'storage' | 'transport' | 'scheduleReadyCycle'>;
 type Dependencies = Pick<
   Components,
-  'compaction' | 'consistency' | 'failedLogins' | 'health' | 'renewals' | 'time'
+  'compaction' | 'consistency' | 'failedLogins' | 'health' | 'preference' | 'renewals' | 'time'
 >;
 
 export function isHeartbeat(message: Message): message is ExtendedHeartbeat | ExtendedHeartbeatResponse {
@@ -74,22 +74,23 @@ export class Messenger {
     if (message.type === 'vote') return this.#dependencies.time.annotateVote(message);
     if (message.type === 'read-index-answer') return this.#dependencies.time.annotateReadIndex(message);
     if (!isHeartbeat(message)) return message;
-    const { consistency, failedLogins, health, renewals } = this.#dependencies;
+    const { consistency, failedLogins, health, preference, renewals } = this.#dependencies;
     const annotated = consistency.annotate(to, message);
     return annotated.type === 'heartbeat-answer'
-      ? health.annotateResponse(failedLogins.annotate(annotated))
+      ? preference.annotate(health.annotateResponse(failedLogins.annotate(annotated)))
       : health.annotate(to, renewals.annotate(annotated));
   }
 
   /** Passes the fields that `#annotate` added at another node to their components. */
   onHeartbeat(from: string, message: ExtendedHeartbeat | ExtendedHeartbeatResponse): void {
-    const { consistency, failedLogins, health, renewals } = this.#dependencies;
+    const { consistency, failedLogins, health, preference, renewals } = this.#dependencies;
     consistency.onHashCheck(from, message);
     if (message.type === 'heartbeat') {
       health.onHeartbeat(message);
       renewals.onHeartbeat(message);
     } else {
       health.onResponse(from, message);
+      preference.onResponse(from, message);
       if (message.failedLogins !== undefined) failedLogins.receive(message.failedLogins);
     }
   }

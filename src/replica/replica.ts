@@ -46,6 +46,7 @@ export interface ReplicaOptions extends ComponentOptions {
   /** How many revisions the history keeps for watches. */
   readonly history?: HistoryBounds | undefined;
   readonly levelOf?: ReplicaContext['levelOf'];
+  readonly priorityOf?: ReplicaContext['priorityOf'];
   readonly isAbsent?: ReplicaContext['isAbsent'];
   readonly holds?: LevelHoldStore;
   /** By default, memory is unlimited. */
@@ -112,6 +113,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       leaderTimeout: leaderTimeoutOf(timing),
       hasHeartbeats: stage.number >= FIRST_STAGE_WITH_HEARTBEATS,
       levelOf: options.levelOf ?? (() => undefined),
+      priorityOf: options.priorityOf ?? (() => 0),
       isAbsent,
       holds: options.holds ?? NO_HOLDS,
       scheduleReadyCycle: this.#scheduleReadyCycle,
@@ -163,6 +165,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
 
   onLinkUp(to: string): void {
     this.core.onLinkUp(to);
+    this.#components.preference.restartWait(to);
     this.#components.time.onPeerConnected();
     this.#components.renewals.onPeerConnected();
     this.#scheduleReadyCycle();
@@ -196,6 +199,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   #onTick(): void {
     this.core.tick();
     this.#components.stallPoll.tick();
+    this.#components.preference.tick();
     this.#afterRoutineInput();
   }
 
@@ -377,6 +381,11 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** A peer reports that this node was removed. A leader ignores that, since its own configuration is authoritative. */
   onReportedRemoved(): void {
     if (this.#state.role !== 'leader') this.core.membership.markRemoved();
+  }
+
+  /** Keeps the leader from choosing this node for its priority, since it is about to stop. */
+  declineLeadership(): void {
+    this.#components.preference.isStopping = true;
   }
 
   /** Starts a leadership transfer before shutdown. Returns false if this node does not lead, or has no successor. */

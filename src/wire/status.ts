@@ -26,6 +26,8 @@ export interface MemberStatus extends NodeAddress {
   readonly level?: number;
   /** The URL of its etcd API, such as `http://10.0.0.1:2379`, if it has one and this node knows it. */
   readonly etcd?: string;
+  /** Its `--leader-priority`, if that is above 0 and this node knows it. */
+  readonly priority?: number;
 }
 
 /**

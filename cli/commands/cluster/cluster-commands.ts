@@ -5,7 +5,7 @@ import { readInput } from '../../program/arguments.ts';
 import { monotonicNow } from '../../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../../program/command-context.ts';
 import { type Flag, type Invocation, UsageError } from '../../program/command-spec.ts';
-import { print, printTable } from '../../program/output.ts';
+import { print, printError, printTable } from '../../program/output.ts';
 
 export const members = clientCommand({
   name: 'members',
@@ -62,8 +62,8 @@ export const transferLeader = clientCommand({
   name: 'transfer-leader',
   about: 'transfers leadership to another node',
   usage: 'transfer-leader [ID]',
-  details: `Without an ID, the node with the longest log is chosen. The leader accepts no writes until the target has caught up and taken
-over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.
+  details: `Without an ID, the node with the highest --leader-priority is chosen, or else that with the longest log. The leader accepts no
+writes until the target has caught up and taken over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.
 
   raftline transfer-leader n2`,
   arity: [0, 1],
@@ -71,9 +71,22 @@ over. If that takes longer than an election timeout, the transfer is aborted and
     const [to] = invocation.args;
     const { leader } = await sendRequest(context, 'transfer-leader', { to });
     if (!invocation.flags.json) await print(`${leader.id} at ${leader.address} leads`);
+    await warnOfHigherPriority(context, leader.id);
     return 0;
   },
 });
+
+async function warnOfHigherPriority({ client }: CommandContext, leader: string): Promise<void> {
+  // The transfer has succeeded, so a failure here must not change the exit status.
+  const { members = [] } = (await client.status().catch(() => undefined)) ?? {};
+  const voters = members.filter(({ role }) => role === 'voter');
+  const highest = Math.max(...voters.map(({ priority = 0 }) => priority));
+  const preferred = voters.filter(({ priority }) => priority === highest).map(({ id }) => id);
+  if (preferred.length > 0 && !preferred.includes(leader))
+    printError(
+      `transfer-leader: warning: the leadership will return to ${preferred.join(' or ')}, whose --leader-priority is higher`,
+    );
+}
 
 /** This timeout is long because a new voter must catch up with the log first. */
 const MEMBERSHIP_CHANGE_TIMEOUT_MS = 60_000;

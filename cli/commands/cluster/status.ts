@@ -11,7 +11,7 @@ import { alignColumns } from '../../program/layout.ts';
 import { colourise, print } from '../../program/output.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
-const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6]);
+const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6, 8]);
 
 export const status = clientCommand({
   name: 'status',

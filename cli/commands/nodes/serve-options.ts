@@ -224,6 +224,13 @@ export const SERVE_FLAGS = {
   'grpc-listen': { type: 'string', value: 'ADDRESS', about: 'a separate address for gRPC clients' },
   ...SECURITY_FLAGS,
   ...TIMING_FLAGS,
+  'leader-priority': {
+    type: 'integer',
+    value: 'N',
+    about:
+      'from 0 to 100: the leader hands over to the healthy voter with the highest priority above its own, from stage 6 (default: 0)',
+    max: 100,
+  },
   ...COMPACTION_FLAGS,
   ...HISTORY_FLAGS,
   http: {
@@ -336,6 +343,7 @@ export function readOptions(invocation: ServeInvocation, stage: Stage): NodeOpti
     ...(etcd && { etcd }),
     ...(peerProxy && { peerProxy }),
     ...(timing && { timing }),
+    ...(flags['leader-priority'] !== undefined && { leaderPriority: flags['leader-priority'] }),
     ...(limits && { limits }),
     ...(flags['segment-bytes'] !== undefined && { segmentBytes: flags['segment-bytes'] }),
     ...(history && { history }),

@@ -8,12 +8,14 @@ import type { ReplicaContext } from '../context.ts';
 export class ClusterStatus {
   readonly #state: State;
   readonly #levelOf: ReplicaContext['levelOf'];
+  readonly #priorityOf: ReplicaContext['priorityOf'];
   /** The state as of the last `takeChanges`. */
   #previous: Pick<State, 'term' | 'leader' | 'configuration'>;
 
-  constructor({ state, levelOf }: Pick<ReplicaContext, 'state' | 'levelOf'>) {
+  constructor({ state, levelOf, priorityOf }: Pick<ReplicaContext, 'state' | 'levelOf' | 'priorityOf'>) {
     this.#state = state;
     this.#levelOf = levelOf;
+    this.#priorityOf = priorityOf;
     this.#previous = { term: state.term, leader: state.leader, configuration: state.configuration };
   }
 
@@ -22,7 +24,13 @@ export class ClusterStatus {
     const { id: selfId, role, log, progress, configuration } = this.#state;
     const { nodes, voters } = configuration;
     return Object.entries(nodes).map(([id, address]): MemberStatus => {
-      const member = { id, address, role: voters.includes(id) ? 'voter' : 'learner' } as const;
+      const priority = this.#priorityOf(id);
+      const member = {
+        id,
+        address,
+        role: voters.includes(id) ? 'voter' : 'learner',
+        ...(priority > 0 && { priority }),
+      } as const;
       if (role !== 'leader') return member;
       const lastIndex = log.last.index;
       if (id === selfId)

@@ -5,6 +5,7 @@ import { failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
+import type { LeaderPreference } from './leader-preference.ts';
 import { leaderOf, leaderWaitDeadline, notLeader } from './leadership.ts';
 
 /** How often a leader whose disk or memory is full retries a transfer. */
@@ -29,10 +30,12 @@ interface PendingTransfer {
 /** Transfers leadership: on request, before this node stops, and when its disk or memory is full. */
 export class LeadershipTransfers {
   readonly #context: Context;
+  readonly #preference: LeaderPreference;
   #pending: PendingTransfer | undefined;
   #nextAttemptAt = 0;
 
-  constructor(context: Context) {
+  constructor(context: Context, preference: LeaderPreference) {
+    this.#preference = preference;
     this.#context = context;
   }
 
@@ -83,7 +86,13 @@ export class LeadershipTransfers {
 
   #pickSuccessor(isEligible: (id: string) => boolean): string | undefined {
     const { progress, quorum } = this.#context.state;
-    return bestSuccessor(progress, id => quorum.has(id) && isEligible(id));
+    const mayLead = (id: string) => quorum.has(id) && isEligible(id);
+    const isFit = (id: string) => mayLead(id) && !this.#preference.isUnfit(id);
+    return (
+      this.#preference.preferredVoter(isFit) ??
+      bestSuccessor(progress, isFit) ??
+      bestSuccessor(progress, mayLead)
+    );
   }
 
   #successOutcome(id: string): Outcome {

@@ -1,4 +1,7 @@
 import { expect } from 'chai';
+import { DEFAULT_TIMING } from '../../../../src/raft/core.ts';
+import { Health } from '../../../../src/replica/cluster/health.ts';
+import { LeaderPreference } from '../../../../src/replica/cluster/leader-preference.ts';
 import { LeadershipTransfers } from '../../../../src/replica/cluster/leadership-transfers.ts';
 import { Call, FakeNode } from '../fake-node.ts';
 
@@ -8,7 +11,8 @@ describe('leadership transfers of a replica', () => {
 
   beforeEach(() => {
     node = new FakeNode();
-    transfers = new LeadershipTransfers(node.context);
+    const preference = new LeaderPreference(node.context, new Health(node.context), DEFAULT_TIMING);
+    transfers = new LeadershipTransfers(node.context, preference);
   });
 
   function transfer(to?: string): Call {

@@ -1,0 +1,141 @@
+import type { ExtendedHeartbeatResponse } from '../../peers/heartbeat-extensions.ts';
+import type { Timing } from '../../raft/core.ts';
+import type { Progress } from '../../raft/progress.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { Health } from './health.ts';
+import { electionTimeoutOf } from './leadership.ts';
+import { LatencyTimer } from './stall-timers.ts';
+
+/** How long a voter must be ready without a break. Each setback doubles that, up to the maximum. */
+const FIRST_WAIT_MS = 10_000;
+export const MAX_PREFERENCE_WAIT_MS = 160_000;
+/** A shorter leadership is a setback, and a longer one cancels the earlier setbacks. */
+const LASTING_LEADERSHIP_MS = 60_000;
+
+type Context = Pick<
+  ReplicaContext,
+  'core' | 'state' | 'storage' | 'transport' | 'priorityOf' | 'scheduleReadyCycle'
+>;
+
+/** What a leader knows about a member with a priority. */
+interface Candidate {
+  /** Stalls if the member takes longer than an election timeout to store a committed entry. */
+  readonly lag: LatencyTimer;
+  isUnfit: boolean;
+  readyMs: number;
+}
+
+/**
+ * `--leader-priority`: a leader hands over to the voter with the highest priority above its own, once that voter has been
+ * connected, healthy and caught up for a while. Elections know nothing of priorities, so any voter can still lead.
+ */
+export class LeaderPreference {
+  isStopping = false;
+  readonly #context: Context;
+  readonly #health: Health;
+  readonly #timing: Timing;
+  /** Keyed by `Progress`, so that each term starts afresh. */
+  readonly #candidates = new WeakMap<Progress, Candidate>();
+  /** Every node counts the setbacks, since any of them may lead next. */
+  readonly #setbacks = new Map<string, number>();
+  #leadership: { readonly id: string; lastedMs: number } | undefined;
+  /** The target of this node's last attempt, until the outcome is known. */
+  #target: string | undefined;
+
+  constructor(context: Context, health: Health, timing: Timing) {
+    this.#context = context;
+    this.#health = health;
+    this.#timing = timing;
+  }
+
+  tick(): void {
+    const { core, state, priorityOf, scheduleReadyCycle } = this.#context;
+    this.#countSetbacks();
+    for (const [id, progress] of state.progress) if (priorityOf(id) > 0) this.#sample(id, progress);
+    const best = this.preferredVoter();
+    if (best === undefined || priorityOf(best) <= priorityOf(state.id) || this.#remainingWaitMs(best) > 0)
+      return;
+    if (state.transfer !== undefined || core.membership.changeBlocker !== undefined) return;
+    this.#target = best;
+    this.restartWait(best);
+    core.election.transferLeadership(best);
+    scheduleReadyCycle();
+  }
+
+  #countSetbacks(): void {
+    const { leader, transfer } = this.#context.state;
+    if (leader === null || transfer !== undefined) return;
+    const addSetback = (id: string) => this.#setbacks.set(id, (this.#setbacks.get(id) ?? 0) + 1);
+    if (this.#target !== undefined && this.#target !== leader) addSetback(this.#target);
+    this.#target = undefined;
+    if (this.#leadership?.id !== leader) {
+      const last = this.#leadership;
+      if (last !== undefined && last.lastedMs < LASTING_LEADERSHIP_MS) addSetback(last.id);
+      else if (last !== undefined) this.#setbacks.delete(last.id);
+      this.#leadership = { id: leader, lastedMs: 0 };
+    }
+    this.#leadership.lastedMs += this.#timing.tick;
+  }
+
+  #sample(id: string, progress: Progress): void {
+    const { state, transport } = this.#context;
+    const { tick } = this.#timing;
+    const candidate = this.#candidates.get(progress) ?? {
+      lag: new LatencyTimer(electionTimeoutOf(this.#timing)),
+      isUnfit: false,
+      readyMs: 0,
+    };
+    this.#candidates.set(progress, candidate);
+    candidate.lag.sample(tick, progress.matchIndex, state.commitIndex);
+    const isConnected = transport.isUp(id) && (progress.isActive || progress.wasActive);
+    const isCaughtUp = progress.mode === 'stream' && !candidate.lag.isStalled;
+    candidate.readyMs = isConnected && isCaughtUp && !candidate.isUnfit ? candidate.readyMs + tick : 0;
+  }
+
+  #candidate(id: string): Candidate | undefined {
+    const progress = this.#context.state.progress.get(id);
+    return progress && this.#candidates.get(progress);
+  }
+
+  #remainingWaitMs(id: string): number {
+    const waitMs = Math.min(MAX_PREFERENCE_WAIT_MS, FIRST_WAIT_MS * 2 ** (this.#setbacks.get(id) ?? 0));
+    return waitMs - (this.#candidate(id)?.readyMs ?? 0);
+  }
+
+  /** Leader only: of the voters that are ready now, the one with the highest priority above 0. */
+  preferredVoter(isEligible: (id: string) => boolean = () => true): string | undefined {
+    const { state, priorityOf } = this.#context;
+    return state.quorum.voters
+      .filter(id => priorityOf(id) > 0 && (this.#candidate(id)?.readyMs ?? 0) > 0 && isEligible(id))
+      .sort(
+        (a, b) => priorityOf(b) - priorityOf(a) || this.#remainingWaitMs(a) - this.#remainingWaitMs(b),
+      )[0];
+  }
+
+  isUnfit(id: string): boolean {
+    return this.#candidate(id)?.isUnfit === true;
+  }
+
+  /** Also called for each new connection, since a break may be shorter than a tick. */
+  restartWait(id: string): void {
+    const candidate = this.#candidate(id);
+    if (candidate !== undefined) candidate.readyMs = 0;
+  }
+
+  /** A follower with a priority tells its leader when it should not be chosen. */
+  annotate(response: ExtendedHeartbeatResponse): ExtendedHeartbeatResponse {
+    const { state, storage, transport, priorityOf } = this.#context;
+    if (priorityOf(state.id) === 0) return response;
+    const couldWin = state.quorum.hasMajority(voter => voter === state.id || transport.isUp(voter));
+    const unfit = this.isStopping || storage.isFull || this.#health.stalls !== undefined || !couldWin;
+    return unfit ? { ...response, unfit } : response;
+  }
+
+  onResponse(
+    from: string,
+    { unfit = false, full = false, loading = false }: ExtendedHeartbeatResponse,
+  ): void {
+    const candidate = this.#candidate(from);
+    if (candidate !== undefined) candidate.isUnfit = unfit || full || loading;
+  }
+}
