@@ -188,14 +188,13 @@ export class Bootstrap {
 
   #classifyPeer({ id, address }: NodeAddress, status: Outcome): PeerObservation {
     if (!status.ok) {
-      const { code, message, rejected } = status.error;
+      const { code, message, rejected, unresolved } = status.error;
       // Only a node that has users, and therefore data, requires authentication.
       if (code === 'UNAUTHENTICATED')
         return { is: 'member', cluster: undefined, hasData: true, hasLeader: false, members: undefined };
       if (rejected === true) return { is: 'rejected', reason: message };
-      const [lookupError] = /getaddrinfo \w+|not resolved within \d+ ms/.exec(message) ?? [];
-      if (lookupError === undefined) return { is: 'away' };
-      return { is: 'away', notice: unresolvedNotice(this.#options.id, { id, address, reason: lookupError }) };
+      if (typeof unresolved !== 'string') return { is: 'away' };
+      return { is: 'away', notice: unresolvedNotice(this.#options.id, { id, address, reason: unresolved }) };
     }
     const { node, role, cluster, instance, lost, leader } = status;
     const members = Array.isArray(status.members) ? (status.members as readonly NodeAddress[]) : [];

@@ -44,10 +44,13 @@ export interface QueryOptions {
 /** The node is reachable, but one side rejects the other. The message is appended to the node's name. */
 class PeerRejectedError extends Error {}
 
+/** The lookup of the node's host name has failed, or has not ended in time. */
+class UnresolvedError extends Error {}
+
 /**
  * Sends one request to another node as a client would, but authenticates as a node if this one has certificates or a
- * secret. Throws NODE_UNREACHABLE on timeout, or with the detail `rejected` if one side rejects the other. The
- * timeout is shared among all addresses of the host name.
+ * secret. Throws NODE_UNREACHABLE on timeout, or with the detail `rejected` if one side rejects the other, or
+ * `unresolved` with the reason why its name has no address. The timeout is shared among all addresses of the host name.
  */
 export async function queryNode(
   node: TargetNode,
@@ -80,7 +83,8 @@ export async function queryNode(
     if (lastError instanceof PeerRejectedError)
       rejectRequest('NODE_UNREACHABLE', `${name} ${lastError.message}`, { ...details, rejected: true });
     const message = `${name} does not respond (${lastError?.message}); start it, or correct its address`;
-    rejectRequest('NODE_UNREACHABLE', message, details);
+    const cause = lastError instanceof UnresolvedError && { unresolved: lastError.message };
+    rejectRequest('NODE_UNREACHABLE', message, { ...details, ...cause });
   }
 }
 
@@ -123,10 +127,10 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
   let isOver = false;
   try {
     return await new Promise<Outcome>((resolve, reject) => {
-      const startTimer = (problem: string) => {
+      const startTimer = (errorAfter: (timeoutMs: number) => Error) => {
         timer?.stop();
         const timeoutMs = Math.ceil(timeBudgetMs());
-        timer = platform.clock.after(timeoutMs, () => reject(new Error(`${problem} within ${timeoutMs} ms`)));
+        timer = platform.clock.after(timeoutMs, () => reject(errorAfter(timeoutMs)));
       };
       abort = () => reject(new Error('aborted'));
       signal?.addEventListener('abort', abort);
@@ -147,12 +151,16 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
         }
       };
       // A lookup that outlasts this query goes on, and the next query uses its answer.
-      startTimer('its name was not resolved');
-      addresses.resolve(address => {
-        if (isOver) return;
-        startTimer('no response'); // the lookup has found the address count, which determines the time budget
-        socketOrTunnel = connectToNode(address, { platform, proxy }, onOpen, reject);
-      }, reject);
+      startTimer(timeoutMs => new UnresolvedError(`not resolved within ${timeoutMs} ms`));
+      addresses.resolve(
+        address => {
+          if (isOver) return;
+          // The lookup has found the address count, which determines the time budget.
+          startTimer(timeoutMs => new Error(`no response within ${timeoutMs} ms`));
+          socketOrTunnel = connectToNode(address, { platform, proxy }, onOpen, reject);
+        },
+        error => reject(new UnresolvedError(error.message)),
+      );
     });
   } finally {
     isOver = true;
