@@ -124,12 +124,13 @@ describe('the health of a replica', () => {
     expect(health.isStuck('n3'), 'after a long silence').to.equal(false);
   });
 
-  it('the heartbeats to a member that has been silent for five seconds report it as stuck', () => {
+  it('the heartbeats to a silent member report it as unheard, and after five seconds as stuck', () => {
+    expect(health.annotate('n3', HEARTBEAT)).to.equal(HEARTBEAT);
     node.setProgress('n3', { isActive: false, wasActive: false });
     run(4_750);
-    expect(health.annotate('n3', HEARTBEAT)).to.equal(HEARTBEAT);
+    expect(health.annotate('n3', HEARTBEAT)).to.deep.equal({ ...HEARTBEAT, unheard: true });
     run(250);
-    expect(health.annotate('n3', HEARTBEAT)).to.deep.equal({ ...HEARTBEAT, stuck: true });
+    expect(health.annotate('n3', HEARTBEAT)).to.deep.equal({ ...HEARTBEAT, unheard: true, stuck: true });
   });
 
   it('without heartbeats no member is reported as stuck', () => {
