@@ -1,4 +1,5 @@
 import { APPLICATION_MUTANTS } from './applications.ts';
+import { AVAILABILITY_MUTANTS } from './availability.ts';
 import { COMBINATION_MUTANTS } from './combinations.ts';
 import { CORE_MUTANTS } from './core.ts';
 import { DISK_MUTANTS } from './disks.ts';
@@ -18,4 +19,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...STORE_MUTANTS,
   ...COMBINATION_MUTANTS,
   ...IN_FLIGHT_MUTANTS,
+  ...AVAILABILITY_MUTANTS,
 ];

@@ -1,0 +1,55 @@
+import { AVAILABILITY } from '../checks/availability.ts';
+import type { Mutant } from './mutant.ts';
+
+const ADDRESSES_FILE = 'client/connection/addresses.js';
+const STALL_POLL_FILE = 'src/replica/cluster/stall-poll.js';
+
+/** Bugs that lose no data, but keep a healthy majority from serving. Seeds find them all. */
+export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'availability: each attempt to connect starts a lookup, and waits for it',
+    file: 'src/ports/resolver.js',
+    find: 'resolve(name) {',
+    replace: 'resolve(name) { return lookUpAll(this.#host.network, name);',
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 13 },
+  },
+  {
+    name: 'availability: a node dials the address in its own log, however old that is',
+    file: 'src/peers/peers.js',
+    find: 'inbound.member > view.latestConfigIndex',
+    replace: 'false',
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 12 },
+  },
+  {
+    name: 'availability: a client with one address doubles its timeouts after every attempt',
+    file: ADDRESSES_FILE,
+    find: 'ATTEMPTS_PER_SINGLE_ADDRESS = 3',
+    replace: 'ATTEMPTS_PER_SINGLE_ADDRESS = 1',
+    morePatches: [{ file: ADDRESSES_FILE, find: '||= wasServing', replace: '= false' }],
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 7 },
+  },
+  {
+    name: 'availability: a stopping node refuses the clients that it has released',
+    file: 'src/net/frontend.js',
+    find: 'const isOverLimit =',
+    replace: 'if (this.isStopping) return void socket.destroy(); const isOverLimit =',
+    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 3 },
+  },
+  {
+    name: 'availability: the back-off of elections outlasts a repair',
+    file: STALL_POLL_FILE,
+    find: 'this.#health.isDiskFast',
+    replace: 'false',
+    morePatches: [
+      { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
+    ],
+    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 1 },
+  },
+  {
+    name: 'availability: heartbeats keep a leader that cannot commit',
+    file: STALL_POLL_FILE,
+    find: 'hasUncommittedEntry || this.#health.isUnheard',
+    replace: 'false',
+    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 1 },
+  },
+];
