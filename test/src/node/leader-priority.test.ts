@@ -60,7 +60,7 @@ describe(
       const crash = async () => {
         cluster.node('n3').kill();
         await cluster.leader();
-        await cluster.start('n3');
+        await cluster.node('n3').start();
       };
       expect(await leaderAfter(11_000)).to.equal('n3');
       await crash();
@@ -77,7 +77,7 @@ describe(
       inspector?.onSend((_to, { type }) => type === 'timeout-now' && cluster.node('n3').kill());
       await advance(11_000);
       inspector?.onSend(undefined);
-      await cluster.start('n3');
+      await cluster.node('n3').start();
       expect(await leaderAfter(19_000)).to.equal('n1');
       expect(await leaderAfter(2_000)).to.equal('n3');
     });

@@ -550,7 +550,11 @@ describe(ourChoice('stage 6: the status of members at a new leader'), () => {
     const log = diskWith([1, 1, 1, 1], { term: 1 });
     const cluster = clusterOf({ n1: log, n2: log, n3: log });
     cluster.isolate('n3');
-    const status = new ClusterStatus({ state: cluster.core('n1').state, levelOf: () => undefined });
+    const status = new ClusterStatus({
+      state: cluster.core('n1').state,
+      levelOf: () => undefined,
+      priorityOf: () => 0,
+    });
     const lags = () => status.members.map(({ lag }) => lag);
     cluster.timeOut('n1');
     cluster.deliverUntil('n1 is elected', () => cluster.leaders.length > 0);

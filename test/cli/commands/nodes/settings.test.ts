@@ -42,6 +42,12 @@ describe('the settings of serve', () => {
       .and.not.have.any.keys('nodes');
   });
 
+  it('the leader priority is an integer from 0 to 100', () => {
+    expect(flags([], { RAFTLINE_LEADER_PRIORITY: '100' })).to.include({ 'leader-priority': 100 });
+    for (const value of ['101', '-1', '1.5', 'high'])
+      expect(() => flags([`--leader-priority=${value}`])).to.throw(UsageError, 'an integer from 0 to 100');
+  });
+
   it('variables that Kubernetes creates for a service are ignored', () => {
     expect(
       flags([], { RAFTLINE_PORT: 'tcp://10.0.0.1:7001', RAFTLINE_SERVICE_HOST: '10.0.0.1' }),
