@@ -21,7 +21,8 @@ Object.assign(fs, { fsyncSync: onSync, fdatasyncSync: onSync, fsync: onAsyncSync
 syncBuiltinESMExports();
 
 /** The line is printed after the Ready cycle that the tick has scheduled. */
-function tickOnSignal(tick: () => void): void {
+function tickOnSignal(tick: () => void, intervalMs: number): void {
+  process.stdout.write(`would tick every ${intervalMs} ms\n`);
   process.on('SIGUSR2', () => {
     tick();
     setImmediate(() => process.stdout.write('has ticked\n'));

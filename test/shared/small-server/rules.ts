@@ -2,7 +2,10 @@
  * What a stage's server.ts has to do around the chapters. Each stage has its own copy of that file, so each stage's quick
  * tests check the rules of the earlier stages too.
  */
+
 import { expect } from 'chai';
+import { ourChoice } from '../../../lab/exercises/choices.ts';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { AppendEntries, RequestVote } from '../../../src/raft/messages.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../cluster.ts';
@@ -15,6 +18,7 @@ export function smallServerRules(stage: number): void {
     const start = SmallServers.forEachTest(stage);
     if (stage < 4) naiveRules(start);
     if (stage >= 4) logRules(start, stage);
+    if (stage >= 5) clockRules(start);
     if (stage >= 5) readRules(start);
     if (stage >= 6) voteRules(start);
     if (stage >= 7) snapshotRules(start);
@@ -67,9 +71,15 @@ async function expectSilenceUntilCrash(peer: ScriptedPeer): Promise<void> {
 }
 
 /** Sends a request, and returns its reply only if the server does not wait for another node. */
-async function promptReplyTo(cluster: SmallServers, id: string, request: object): Promise<Reply | undefined> {
+async function promptReplyTo(
+  cluster: SmallServers,
+  id: string,
+  request: object,
+  meanwhile?: () => Promise<void>,
+): Promise<Reply | undefined> {
   const client = await LineClient.connect(cluster.addressOf(id));
   client.send(request);
+  await meanwhile?.();
   // Each of these takes the server at least one iteration of its event loop.
   for (let count = 0; count < 5; count += 1) await cluster.request(id, { op: 'ping' });
   const line = await client.nextLine(0);
@@ -93,6 +103,17 @@ function naiveRules(start: Start): void {
     cluster.pause('n2');
     const write = { op: 'set', key: '/a', value: '2' };
     expect((await cluster.request('n1', write)).error).to.include({ code: 'NO_QUORUM', definite: false });
+  });
+
+  slow.it('a waiting write fails as soon as the connection to its follower closes', async () => {
+    const cluster = await start(2);
+    await cluster.set('/a', '1', ['n1']);
+    cluster.pause('n2');
+    const reply = await promptReplyTo(cluster, 'n1', { op: 'set', key: '/a', value: '2' }, async () => {
+      await cluster.request('n1', { op: 'ping' });
+      await cluster.kill('n2');
+    });
+    expect(reply?.error?.code, 'the reply before the timeout').to.equal('NO_QUORUM');
   });
 
   slow.it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
@@ -147,6 +168,47 @@ function logRules(start: Start, stage: number): void {
       await cluster.start(follower);
       await cluster.set('/b', '3');
       await cluster.waitForValue(follower, '/b', '3');
+    },
+  );
+}
+
+/** Starts n1 without a clock, and ticks it until it leads. The test plays n2, which grants its vote and nothing else. */
+async function startLeader(start: Start) {
+  const cluster = await start(2, { running: ['n1'], isClockStopped: true });
+  const n2 = cluster.script('n2');
+  n2.onMessage = message => {
+    if (message.type === 'request-vote')
+      n2.send({ type: 'vote', term: message.term, pre: message.pre, granted: true });
+    else n2.received.push(message);
+  };
+  await n2.link(cluster.addressOf('n2'), cluster.addressOf('n1'));
+  for (let ticks = 0; (await cluster.request('n1', { op: 'status' })).role !== 'leader'; ticks += 1) {
+    expect(ticks, 'the ticks without a leader').to.be.below(1_000);
+    await cluster.tick('n1');
+  }
+  /** The types of the messages since the last call. The pings let the server finish what it can do without a tick. */
+  const takeSent = async () => {
+    for (let count = 0; count < 5; count += 1) await cluster.request('n1', { op: 'ping' });
+    return n2.received.splice(0).map(({ type }) => type);
+  };
+  await takeSent();
+  return { cluster, n2, takeSent };
+}
+
+function clockRules(start: Start): void {
+  slow.it('an idle leader sends a heartbeat in every interval (§5.2)', async () => {
+    const { cluster, takeSent } = await startLeader(start);
+    expect(cluster.output).to.include(`n1 would tick every ${DEFAULT_TIMING.tick} ms`);
+    for (let ticks = 0; ticks < DEFAULT_TIMING.heartbeatTicks; ticks += 1) await cluster.tick('n1');
+    expect(await takeSent(), 'the messages of one interval').to.include('heartbeat');
+  });
+
+  slow.it(
+    ourChoice('a leader repeats its AppendEntries without a timeout when a follower connects again'),
+    async () => {
+      const { cluster, n2, takeSent } = await startLeader(start);
+      await n2.dial(cluster.addressOf('n1'));
+      expect(await takeSent(), 'the messages after the new connection').to.include('append');
     },
   );
 }

@@ -1,4 +1,4 @@
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
@@ -82,6 +82,8 @@ describe('the small client', () => {
       expect((await errorOf(client.set('/a', 'x'.repeat(LIMITS.line)))).message).to.contain(
         'the line exceeds',
       );
+      expect(await client.list('/', '/a'), 'the page after /a').to.deep.include({ keys: [] });
+      expect(await errorOf(client.remove('/a', { mod: 9 }))).to.include({ code: 'CONFLICT' });
       expect(await client.remove('/a', { mod: 1 })).to.include({ removed: 1 });
     },
   );
@@ -131,8 +133,20 @@ describe('the small client', () => {
   });
 });
 
-long.describe('the command line of the small client', () => {
+slow.describe('the command line of the small client', () => {
   const program = fileURLToPath(new URL('../../../stages/1-client/client.js', import.meta.url));
+
+  it('the client exits after its last reply, with status 1 if a request has failed', async () => {
+    const server = await listenOnLoopback(createKvServer());
+    const args = [program, String(portOf(server)), '{"op":"get"}', '{"op":"ping"}'];
+    const result = await new Promise(resolve =>
+      execFile(process.execPath, args, { timeout: 45_000 }, (error, output) =>
+        resolve({ status: error?.code, replies: output.match(/"ok":\w+/g) }),
+      ),
+    );
+    await server.close();
+    expect(result).to.deep.equal({ status: 1, replies: ['"ok":false', '"ok":true'] });
+  });
 
   for (const [mistake, args, status] of [
     ['no arguments', [], 2],
@@ -140,7 +154,7 @@ long.describe('the command line of the small client', () => {
     ['a port above 65535', ['70000', '{"op":"ping"}'], 2],
     ['a request that is not JSON', ['0', 'get', '/app/db'], 1],
   ] as const)
-    it(`the client prints its usage for ${mistake}`, () => {
+    long.it(`the client prints its usage for ${mistake}`, () => {
       const result = spawnSync(process.execPath, [program, ...args], { encoding: 'utf8' });
       expect(result).to.include({ status, stdout: '' });
       expect(result.stderr).to.match(/^(?:.*\n)?usage: client\.js PORT REQUEST.*\n$/);

@@ -61,6 +61,14 @@ describe('the small server of stage 4', () => {
 });
 
 describe('the Ready loop of the small servers', () => {
+  it('a sole voter applies its log after a restart, without waiting for any input', async () => {
+    const applied: number[] = [];
+    const raft = new Raft(initialState([1, 1], { voters: ['n1'] }), 'n1');
+    new ReadyLoop(raft, { send: () => {}, persist: () => {}, apply: ({ index }) => applied.push(index) });
+    await new Promise(setImmediate);
+    expect(applied).to.deep.equal([1, 2]);
+  });
+
   it('a follower persists an entry, then acknowledges it, and then applies it', async () => {
     const raft = new Raft(initialState(), 'n2');
     const effects: string[] = [];

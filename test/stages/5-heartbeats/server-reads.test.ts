@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import { REQUEST_TIMEOUT_MS } from '../../../stages/2-naive-replication/clients.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 import { Reads } from '../../../stages/5-heartbeats/reads.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -41,6 +42,17 @@ describe('a read at a small follower', () => {
       await grant(numbers[0]);
     }
     expect(after.numbers[0]).not.to.equal(before.numbers[0]);
+  });
+
+  it('a read without a leader fails after one request timeout, however often it has asked', async () => {
+    const { raft, loop } = new HostedNode(new Raft(initialState(), DEFAULT_TIMING, 'n2'));
+    let waitedMs = 0;
+    loop.runUntil = async (_condition, timeoutMs = REQUEST_TIMEOUT_MS) => {
+      waitedMs += timeoutMs;
+      expect(waitedMs, 'the milliseconds that the read has waited').to.be.at.most(REQUEST_TIMEOUT_MS);
+    };
+    const error = await new Reads(raft, loop).catchUp().catch(({ code, message }) => code ?? message);
+    expect({ error, waitedMs }).to.deep.equal({ error: 'NO_QUORUM', waitedMs: REQUEST_TIMEOUT_MS });
   });
 
   slow.it('a read repeats a lost request, and fails if the read index is not applied in time', async () => {

@@ -26,6 +26,16 @@ describe('the small server of stage 5', () => {
     expect(await cluster.localValue('n1', '/a')).to.equal('1');
   });
 
+  slow.it('a follower names its leader until that has been silent for an election timeout', async () => {
+    const cluster = await start(2, { running: ['n2'], isClockStopped: true });
+    const leaderAfter = async (ticks: number) => {
+      for (let count = 0; count < ticks; count += 1) await cluster.tick('n2');
+      return (await cluster.request('n2', { op: 'status' })).leader?.id;
+    };
+    expect(await leaderAfter(DEFAULT_TIMING.electionTicks - 1)).to.equal('n1');
+    expect(await leaderAfter(2)).to.equal(undefined);
+  });
+
   slow.it('a follower notices that its leader is dead, but nobody replaces the leader', async () => {
     const cluster = await start(2);
     const leaderAtN2 = async () => (await cluster.request('n2', { op: 'status' })).leader?.id;
