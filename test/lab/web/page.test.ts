@@ -418,7 +418,6 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
 
     it('the card of the rule appears only with its rule', async () => {
       const other = await openExtraPage();
-      await other.goto('about:blank');
       const stalled = await stallRequest(other, '**/rule-*.js');
       await other.goto(`${address}#tour-8`, { waitUntil: 'commit' });
       const request = await stalled();

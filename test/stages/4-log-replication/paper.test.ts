@@ -88,6 +88,12 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
     expect(server.terms).to.deep.equal([1, 1, 2]);
   });
 
+  it('the hint of a rejection never lies beyond the rejected entry', () => {
+    expect(new Server([1, 1, 2, 2], { term: 3 }).receive(3, 3, [3]))
+      .to.have.property('hint')
+      .within(0, 3);
+  });
+
   it('an empty log accepts the first entry (§5.3)', () => {
     const server = new Server([], { term: 1 });
     expect(server.receive(0, 0, [1])).to.include({ type: 'appended', match: 1 });
@@ -208,6 +214,12 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     const server = new Server([1, 1], { term: 4 }).lead();
     server.propose(2);
     expect(server.terms).to.deep.equal([1, 1, 4, 4]);
+  });
+
+  it('a proposal returns the index of its first entry, by which the host finds its result', () => {
+    const { replication } = new Server([1, 1]).lead();
+    const proposal = { command: 'x', size: 64 };
+    expect(replication.propose([proposal, proposal])).to.equal(3);
   });
 
   it('a leader sends each follower the entries that it lacks, with prevLogIndex and prevLogTerm (Figure 2, leaders)', () => {

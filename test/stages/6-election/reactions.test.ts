@@ -119,6 +119,50 @@ describe('stage 6: the election timeout (exercise 6/election-timeout)', () => {
   }
 });
 
+describe('stage 6: changes of role', () => {
+  const describeNode = ({ state }: Node) =>
+    `is a ${state.role}, with votedFor ${state.votedFor} and leader ${state.leader}`;
+
+  itReacts(
+    'a candidate restarts its election timer (Figure 2, candidates)',
+    {
+      state: 'n1 has waited for almost an election timeout',
+      message: 'none: n1 becomes a candidate',
+      expected: 'has a timer at 0 ticks',
+    },
+    () => {
+      const node = nodeWith().timeOut();
+      if (node.state.role === 'pre-candidate') node.tick(electionTicks - 1);
+      node.campaign();
+      return `has a timer at ${node.raft.election.timer.elapsed} ticks`;
+    },
+  );
+
+  itReacts(
+    'an elected node names itself as the leader',
+    {
+      state: 'n1 is a candidate',
+      message: 'the votes of a majority',
+      expected: 'is a leader, with votedFor n1 and leader n1',
+    },
+    () => describeNode(nodeWith().elect()),
+  );
+
+  itReacts(
+    'a leader that steps down in its own term keeps its vote, and names no leader',
+    {
+      state: 'n1 leads term 1',
+      message: 'none: n1 steps down',
+      expected: 'is a follower, with votedFor n1 and leader null',
+    },
+    () => {
+      const node = nodeWith().lead();
+      node.raft.election.stepDown();
+      return describeNode(node);
+    },
+  );
+});
+
 describe('stage 6: one vote in a term (exercise 6/one-vote)', () => {
   for (const [title, vote, isGranted] of [
     ['the first candidate gets the vote', null, true],
@@ -259,7 +303,7 @@ describe('stage 6: counting votes (exercise 6/old-votes)', () => {
   for (const [title, state, voters, role] of [
     ['votes of an earlier term do not count', SECOND, ['n5'], 'candidate'],
     ['pre-votes do not count as votes', FIRST, ['n4'], 'candidate'],
-    ['votes do not count as pre-votes of the next campaign', TIMED_OUT, ['n4'], 'pre-candidate'],
+    [ourChoice('votes do not count as pre-votes of the next campaign'), TIMED_OUT, ['n4'], 'pre-candidate'],
     ['a majority of one term elects a leader', SECOND, ['n4', 'n5'], 'leader'],
   ] as const) {
     const pre = state === TIMED_OUT;
@@ -284,7 +328,7 @@ describe('stage 6: the responses that count in a campaign', () => {
     ['a denied vote does not count', 'candidate', false, false, 1, 'candidate'],
     ['a late pre-vote does not count as a vote', 'candidate', true, true, 1, 'candidate'],
     ['a granted pre-vote counts', 'pre-candidate', true, true, 2, 'candidate'],
-    ['a late vote does not count as a pre-vote', 'pre-candidate', false, true, 1, 'pre-candidate'],
+    [ourChoice('a late vote does not count as a pre-vote'), 'pre-candidate', false, true, 1, 'pre-candidate'],
   ] as const) {
     const state = `n1 is a ${role} of three nodes in term 1`;
     const message = `a ${granted ? 'granted' : 'denied'} ${pre ? 'pre-vote' : 'vote'} of term ${term} from n2`;

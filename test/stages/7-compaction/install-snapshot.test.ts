@@ -242,6 +242,14 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   });
 
   describe(`stage ${stage}: receiving a snapshot`, () => {
+    it('a follower tells its leader how much of a snapshot it has (Figure 13, step 4)', () => {
+      const node = start().depose();
+      node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
+      expect(node.sent('installed', 'n2')).to.deep.equal([
+        { type: 'installed', term: 2, lastIndex: 9, lastTerm: 1, offset: 100 },
+      ]);
+    });
+
     it('a node without a leader acknowledges no snapshot', () => {
       const node = start();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
