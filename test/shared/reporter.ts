@@ -93,7 +93,7 @@ class PerFileReporter extends Base {
           .slice(0, MAX_DETAILED_FAILURES)
           .map(({ test }) => test);
       this.epilogue();
-      const { RAFTLINE_ONLY_CHOICES_FILE: file } = process.env; // see tools/build/stage-tests.mjs
+      const { ONLY_CHOICES_FILE: file } = process.env; // see tools/build/stage-tests.mjs
       if (file && failures.length > 0 && !failures.some(breaksRule)) writeFileSync(file, '');
       if (isOneStage && failures.length > 0)
         for (const line of [...describeBrokenRule(failures), '']) print(`  ${line}`.trimEnd());

@@ -40,7 +40,7 @@ async function runPhase(specs, runMocha) {
   const directory = mkdtempSync(join(tmpdir(), 'raftline-stage-'));
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, 'only-choices');
-  process.env.RAFTLINE_ONLY_CHOICES_FILE = file;
+  process.env.ONLY_CHOICES_FILE = file;
   const status = await runMocha(specs);
   return { status, keepsRules: status === 0 || existsSync(file) };
 }
