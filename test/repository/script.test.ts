@@ -317,13 +317,11 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(stderr).to.contain('installing packages').and.match(BUILD_MESSAGE);
     });
 
-    it('an edit is built under npx, and not for a linked command', async () => {
-      await run('bin/launcher.cjs');
+    it('an edit is built under npx, and not for a linked command @newest', async () => {
+      expect((await npx()).stderr).to.match(BUILD_MESSAGE);
       write('bin/raftline.ts', "console.log('second');\n");
       expect(await run('bin/launcher.cjs')).to.deep.equal({ stdout: 'first\n', stderr: '' });
-      const { stdout, stderr } = await npx();
-      expect(stdout).to.equal('second\n');
-      expect(stderr).to.match(BUILD_MESSAGE);
+      expect(await npx()).to.include({ stdout: 'second\n' });
     });
 
     it('waits while another process writes the program', async () => {

@@ -174,10 +174,12 @@ const FLAGS_CONSUMED_BY_NPM = [
   'product',
 ];
 
-/** npm runs this after an install in the clone, before it packs, and for each `npx raftline`. */
+/** npm runs this after an install in the clone, before it packs, and for `npx raftline` (newer versions only once). */
 async function prepare() {
-  // npx would hide the output of a build, so that is left to bin/launcher.cjs.
-  if (process.env.npm_command === 'exec' && process.env.npm_config_local_prefix === root) return;
+  // npx would hide the output of the first build, so that is left to bin/launcher.cjs. Later ones cannot be: the cache of
+  // npx may still link to dist/raftline.cjs, the `bin` of earlier releases.
+  const isNpxInClone = process.env.npm_command === 'exec' && process.env.npm_config_local_prefix === root;
+  if (isNpxInClone && !existsSync(at('dist', 'raftline.cjs'))) return;
   // An install without dev dependencies cannot build.
   if (!isInstalled()) return rejectInstallWithoutProgram();
   await build(process.env.npm_command === 'exec' ? PRODUCT : PACKAGE);
