@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import { ClientError, connect } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
-import { hasCode } from '../../client/errors.ts';
+import { describeCloseReason, hasCode, socketErrorReason } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
 import { Resolver } from '../../src/ports/resolver.ts';
 import { parseAddress } from '../../src/wire/address.ts';
@@ -30,19 +30,19 @@ export type MemberProbe = { readonly member: MemberStatus } & (
 
 /** Queries all members concurrently, except the seed node, which has already replied. */
 export function probeMembers(seed: StatusReply, signal?: AbortSignal): Promise<MemberProbe[]> {
-  const self: MemberStatus = { id: seed.node, address: seed.address, role: 'voter' };
-  const members = seed.members.some(({ id }) => id === seed.node) ? seed.members : [self, ...seed.members];
+  const listed = seed.members.find(({ id }) => id === seed.node);
+  const self: MemberStatus = listed ?? { id: seed.node, address: seed.address, role: 'voter' };
+  const members = listed ? seed.members : [self, ...seed.members];
   return Promise.all(
     members.map(async (member): Promise<MemberProbe> => {
       return member.id === seed.node
         ? { member, is: 'responding', status: seed }
-        : probeMember(member, signal);
+        : ((await probeName(member, self)) ?? probeMember(member, signal));
     }),
   );
 }
 
 async function probeMember(member: MemberStatus, signal: AbortSignal | undefined): Promise<MemberProbe> {
-  const lookup = startLookup(member);
   try {
     return { member, is: 'responding', status: await fetchStatus(member, signal, {}) };
   } catch (error) {
@@ -66,19 +66,29 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
       return { member, is: 'denied', reason: message };
     if (hasCode(anonymous, 'UNAUTHENTICATED'))
       return { member, is: 'denied', reason: `the login takes over ${MEMBER_TIMEOUT_MS / 1_000} s` };
-    return { member, is: 'unreachable', reason, isRefused: false, isUnresolved: !lookup.hasSucceeded };
+    return { member, is: 'unreachable', reason, isRefused: false };
   }
 }
 
-/** Looks up a member's host name beside its probe, whose timeout does not show whether the lookup or the node hangs. */
-function startLookup({ address }: MemberStatus): { readonly hasSucceeded: boolean } {
+/** Waits for the lookup of a member's host name, which may take longer than its probe. Undefined if it succeeds. */
+async function probeName(member: MemberStatus, seed: MemberStatus): Promise<MemberProbe | undefined> {
+  const error = await lookupErrorOf(member);
+  if (error === undefined) return undefined;
+  // Docker and Kubernetes withdraw the name of a node that is down. DNS is at fault only if the seed has none either.
+  const isUnresolved = error.code !== 'ENOTFOUND' || (await lookupErrorOf(seed)) !== undefined;
+  const reason = `${member.address} ${describeCloseReason(socketErrorReason(error))}`;
+  return { member, is: 'unreachable', reason, isRefused: false, isUnresolved };
+}
+
+async function lookupErrorOf({ address }: MemberStatus): Promise<NodeJS.ErrnoException | undefined> {
   const { host } = parseAddress(address);
-  const lookup = { hasSucceeded: isIP(host) !== 0 };
-  if (!lookup.hasSucceeded)
-    Resolver.of(currentPlatform()).lookup(host, { all: true }, error => {
-      lookup.hasSucceeded = error === null;
-    });
-  return lookup;
+  if (isIP(host) !== 0) return undefined;
+  return Resolver.of(currentPlatform())
+    .resolve(host)
+    .then(
+      () => undefined,
+      error => error,
+    );
 }
 
 async function fetchStatus(

@@ -76,6 +76,15 @@ long.describe(
         expect((await statusAt('n3')).out).to.include('raftline recover');
       });
 
+      it('status advises recover if the names of a lost majority were withdrawn with it', async () => {
+        for (const id of ['n1', 'n2']) cluster.node(id).kill();
+        publishNames(['n3']);
+        await advance(2_000);
+        expect((await statusAt('n3')).out)
+          .to.include('is not a known host')
+          .and.include('raftline recover');
+      });
+
       it('a peer that runs elsewhere than at its advertised address is reported once', async () => {
         await cluster.stop('n3');
         cluster.node('n3').address = '';

@@ -55,5 +55,10 @@ slow.describe(
         expect(result.err).to.include(message);
       });
     }
+
+    it('status waits for the slow lookup of a member', async () => {
+      impair(['n3'], 5_000);
+      expect((await cluster.run('status', '--address', cluster.address('n1'))).out).to.include('All is well');
+    });
   }),
 );
