@@ -102,11 +102,15 @@ export class LeaderPreference {
     return waitMs - (this.#candidate(id)?.readyMs ?? 0);
   }
 
-  /** Leader only: of the voters that are ready now, the one with the highest priority above 0. */
+  /**
+   * Leader only: of the voters that are ready, the one with the highest priority above 0. A leader needs up to two
+   * election timeouts to notice that one is silent, so a shorter readiness proves nothing.
+   */
   preferredVoter(isEligible: (id: string) => boolean = () => true): string | undefined {
     const { state, priorityOf } = this.#context;
+    const minReadyMs = 2 * electionTimeoutOf(this.#timing);
     return state.quorum.voters
-      .filter(id => priorityOf(id) > 0 && (this.#candidate(id)?.readyMs ?? 0) > 0 && isEligible(id))
+      .filter(id => priorityOf(id) > 0 && (this.#candidate(id)?.readyMs ?? 0) > minReadyMs && isEligible(id))
       .sort(
         (a, b) => priorityOf(b) - priorityOf(a) || this.#remainingWaitMs(a) - this.#remainingWaitMs(b),
       )[0];

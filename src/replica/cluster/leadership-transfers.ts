@@ -79,6 +79,7 @@ export class LeadershipTransfers {
     if (state.role !== 'leader') return false;
     const to = this.#pickSuccessor(id => transport.isUp(id) && isEligible(id));
     if (to === undefined) return false;
+    this.#preference.restartWait(to);
     core.election.transferLeadership(to);
     scheduleReadyCycle();
     return true;

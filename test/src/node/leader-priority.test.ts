@@ -101,7 +101,7 @@ describe(
         `a leader that stops prefers ${successor} with the priorities ${priorities.join(', ')}`,
         async () => {
           await start(...priorities);
-          await advance(200);
+          await advance(1_500);
           await cluster.stop('n1');
           expect(await cluster.leader()).to.equal(successor);
         },
