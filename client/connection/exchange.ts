@@ -707,7 +707,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   /** How many milliseconds the node may stay silent before the request is resent. */
   #silenceTimeoutFor({ timeout }: Call): number {
     const baseTimeoutMs = Math.max(MIN_SILENCE_TIMEOUT_MS, Math.min(SILENCE_TIMEOUT_MS, timeout / 2));
-    return Math.ceil(baseTimeoutMs * this.#addresses.silenceTimeoutFactor);
+    return Math.max(MIN_SILENCE_TIMEOUT_MS, Math.ceil(baseTimeoutMs * this.#addresses.silenceTimeoutFactor));
   }
 
   /**

@@ -45,7 +45,10 @@ export class SlowLinks {
     return [...this.#admissions.keys()].find(isOpening)?.dialledAt;
   }
 
+  /** Of the connections to one address, only the first and the latest are kept, since each costs a busy node a login. */
   add(link: Link, probe: Call | undefined): void {
+    const [, ...later] = [...this.#admissions.keys()].filter(({ name }) => name === link.name);
+    for (const other of later) this.delete(other);
     this.#admissions.set(link, { deadline: this.#clock.now() + ADMISSION_TIMEOUT_MS, probe });
   }
 

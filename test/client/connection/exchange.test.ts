@@ -231,6 +231,14 @@ long.describe(
       }
     });
 
+    it('of the slow connections to one address, only the first and the latest stay open', async () => {
+      start([A]);
+      await send('get', { timeout: 10_000 });
+      await advance(6_000);
+      const open = links.flatMap(({ closeReason }, index) => (closeReason === undefined ? [index] : []));
+      expect(open, 'the last one is the current connection').to.deep.equal([0, 3, 4]);
+    });
+
     it('a slow connection is closed after 10 s more', async () => {
       start([A]);
       await send('get', { timeout: 500 });
