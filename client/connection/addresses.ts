@@ -83,7 +83,7 @@ const MAX_TIMEOUT_FACTOR = 8;
 const ATTEMPTS_PER_SINGLE_ADDRESS = 3;
 /**
  * A balancer may choose a node that has just fallen silent again and again, while the leases of the client run out. So
- * the timeouts start at this factor then. A slow node loses nothing, since its connection is kept (see `SlowLinks`).
+ * the timeouts start at this factor then. A node that is merely slow can still answer the first connection (see `SlowLinks`).
  */
 const TIMEOUT_FACTOR_AFTER_SILENCE = 1 / 4;
 
@@ -137,6 +137,7 @@ export class AddressList {
   #needsLookup: boolean;
   #targets: readonly DialTarget[];
   #currentIndex = 0;
+  #hasHadReply = false;
   /** The leader's address from a redirect, if it is not in the list. It is dialled next. */
   #leaderHint: Address | undefined;
   /** Consecutive failures since the last reply. */
@@ -188,7 +189,8 @@ export class AddressList {
    * the connection error reports the DNS failure.
    */
   async #resolveTargets(configured: Address): Promise<readonly DialTarget[]> {
-    const resolved = await resolveAddress(configured, this.#lookup, this.#platform);
+    // A new client could not tell that the answer of an earlier one leads to another cluster by now.
+    const resolved = await resolveAddress(configured, this.#lookup, this.#platform, !this.#hasHadReply);
     const ordered = this.#shuffle ? shuffleWithinIpFamilies(resolved, this.#platform.random) : resolved;
     if (ordered.length > 0) return ordered.map(address => toDialTarget(address, configured));
     return this.#targets.filter(target => target.configuredName === formatAddress(configured));
@@ -280,6 +282,7 @@ export class AddressList {
   }
 
   recordReply(): void {
+    this.#hasHadReply = true;
     this.#failures = 0;
     this.#silentConnections = 0;
     this.#hasNodeFallenSilent = false;
@@ -340,10 +343,6 @@ const LOOKUP_TIMEOUT_MS = 1_000;
 /** Resolves a host name to all of its IPv4 and IPv6 addresses. */
 export type Lookup = (name: string) => Promise<readonly string[]>;
 
-async function lookUpAll(platform: Platform, name: string): Promise<readonly string[]> {
-  return (await Resolver.of(platform).resolve(name)).map(({ address }) => address);
-}
-
 /**
  * Resolves an address to the addresses to dial. A host name may have one per node (as with a headless service in
  * Kubernetes) or one per IP family. A name with a single address is kept unresolved. Empty if the lookup fails.
@@ -352,10 +351,15 @@ export async function resolveAddress(
   address: Address,
   find?: Lookup,
   platform: Platform = currentPlatform(),
+  waitsForLookup = false,
 ): Promise<readonly Address[]> {
   const { host, port } = address;
   if (isIP(host) !== 0) return [address];
-  const lookup = find === undefined ? lookUpAll(platform, host) : find(host);
+  const lookup =
+    find?.(host) ??
+    Resolver.of(platform)
+      .resolve(host, waitsForLookup)
+      .then(found => found.map(({ address: ip }) => ip));
   const timerController = new AbortController();
   const timedOut = sleep(platform.clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);
   const resolved = await Promise.race([lookup.catch(() => []), timedOut]);

@@ -1,5 +1,6 @@
 import type { LookupAddress } from 'node:dns';
 import type { LookupFunction } from 'node:net';
+import type { Timer } from './clock.ts';
 import type { Network, Platform } from './platform.ts';
 
 /** After this long, the last good answer stands in for a lookup. */
@@ -14,21 +15,26 @@ interface Answer {
   readonly freshUntil: number;
 }
 
+interface PendingLookup {
+  readonly result: Promise<Addresses>;
+  /** The same, or the last good answer once the lookup has proved slow. */
+  readonly promptResult: Promise<Addresses>;
+}
+
 /**
  * Resolves the host names of a process, for peers, gRPC and clients alike. It uses the system's lookup, so that hosts
  * files and search domains work.
  *
  * libuv runs two lookups at once, and cannot cancel one. If each attempt to connect started its own, one slow name would
  * soon delay all others without limit. So a name has one lookup in flight, which outlives the attempts that wait for it.
- * While that is slow, or if it fails for a temporary reason, the last good answer is used. That may be outdated, which is
- * safe, because nodes and clients check who has answered.
+ * While that is slow, or if it fails for a temporary reason, the last good answer is used. That may be outdated, but a
+ * node or a client that knows its cluster checks who has answered.
  */
 export class Resolver {
   static readonly #byNetwork = new WeakMap<Network, Resolver>();
   readonly #host: Host;
   readonly #answers = new Map<string, Answer>();
-  /** The results of the lookups in flight. Those of slow ones may have settled with the last good answer. */
-  readonly #results = new Map<string, Promise<Addresses>>();
+  readonly #lookups = new Map<string, PendingLookup>();
 
   private constructor(host: Host) {
     this.#host = host;
@@ -40,22 +46,29 @@ export class Resolver {
     return resolver;
   }
 
-  resolve(name: string): Promise<Addresses> {
-    const { clock } = this.#host;
+  /** With `waitsForLookup`, the last good answer stands in only for a lookup that has failed. */
+  resolve(name: string, waitsForLookup = false): Promise<Addresses> {
     const last = this.#answers.get(name);
-    if (last !== undefined && clock.now() < last.freshUntil) return Promise.resolve(last.addresses);
-    const result =
-      this.#results.get(name) ??
-      new Promise<Addresses>((resolve, reject) => {
-        const timer = last && clock.after(SLOW_LOOKUP_MS, () => resolve(last.addresses));
-        const onEnd = (): void => {
-          timer?.stop();
-          this.#results.delete(name);
-        };
-        this.#refresh(name).finally(onEnd).then(resolve, reject);
-      });
-    this.#results.set(name, result);
-    return result;
+    if (last !== undefined && this.#host.clock.now() < last.freshUntil)
+      return Promise.resolve(last.addresses);
+    const { result, promptResult } = this.#lookups.get(name) ?? this.#startLookup(name, last);
+    return waitsForLookup ? result : promptResult;
+  }
+
+  #startLookup(name: string, last: Answer | undefined): PendingLookup {
+    let timer: Timer | undefined;
+    const result = this.#refresh(name).finally(() => {
+      timer?.stop();
+      this.#lookups.delete(name);
+    });
+    const promptResult = new Promise<Addresses>((resolve, reject) => {
+      timer = last && this.#host.clock.after(SLOW_LOOKUP_MS, () => resolve(last.addresses));
+      result.then(resolve, reject);
+    });
+    promptResult.catch(() => {}); // all callers may be waiting for `result`
+    const lookup = { result, promptResult };
+    this.#lookups.set(name, lookup);
+    return lookup;
   }
 
   /** The `lookup` option of a socket. */
@@ -87,8 +100,11 @@ export class Resolver {
 }
 
 function lookUpAll(network: Network, name: string): Promise<Addresses> {
+  // Like `net.connect`, skip an IP family that this machine lacks. But a node may listen on either address of localhost.
+  const wantsAllFamilies = process.platform === 'win32' || name === 'localhost';
+  const hints = wantsAllFamilies ? 0 : process.getBuiltinModule('node:dns').ADDRCONFIG;
   return new Promise((resolve, reject) =>
-    network.lookup(name, { all: true }, (error, found) => {
+    network.lookup(name, { all: true, hints }, (error, found) => {
       const [first, ...others] = error ? [] : found;
       if (first !== undefined) resolve([first, ...others]);
       else reject(error ?? Object.assign(new Error(`${name} has no address`), { code: 'ENOTFOUND' }));

@@ -25,6 +25,7 @@ const LOOKUP_ROUNDS = 3;
 const MAX_UNLUCKY_CONNECTIONS = 3;
 const WARM_UP_MS = 1_000;
 const CHECK_INTERVAL_MS = 250;
+const NEW_APPLICATION = 'new';
 const BALANCER = 'balancer';
 
 export class Outage {
@@ -60,7 +61,7 @@ export class Outage {
     else if (hasNewProcesses)
       await rng.pick(this.#healthy).suffer('node kill', () => run.sleep(rng.pick(FAULT_DURATIONS_MS)), []);
     else if (rng.chance(0.5)) await this.#resetConnections();
-    if (hasNewProcesses) probes.push(new Probe(run, 'new', this.#cluster.addresses));
+    if (hasNewProcesses) probes.push(new Probe(run, NEW_APPLICATION, this.#cluster.addresses));
 
     const allowanceMs = hasNewProcesses ? LOOKUP_ROUNDS * lookupDelayMs : 0;
     const gapMs = await this.#observe(probes, MAX_GAP_MS + allowanceMs);
@@ -117,6 +118,7 @@ export class Outage {
     const others = [
       ...this.#healthy.map(({ options }) => options.id),
       ...probes.map(({ name }) => name),
+      NEW_APPLICATION,
       BALANCER,
     ];
     const forever = (): Promise<void> => new Promise(() => {});

@@ -48,6 +48,17 @@ describe(
       expect((await client.get('/a')).value).to.equal(null);
     });
 
+    it('a new client waits for a fresh answer, although its process knows an earlier one', async () => {
+      await nodeAt(FIRST_HOST);
+      await nodeAt(SECOND_HOST);
+      const { names, lookupFaults } = simulation().network;
+      names.set('moved.test', [FIRST_HOST]);
+      await closeLater(connect(`moved.test:${port}`)).set('/a', 'at the old node');
+      names.set('moved.test', [SECOND_HOST]);
+      lookupFaults.set('moved.test', { delayMs: 800, fails: false });
+      expect(await closeLater(connect(`moved.test:${port}`)).get('/a')).to.include({ value: null });
+    });
+
     it('the host name is resolved again on each retry round, and the error lists all its addresses', async () => {
       publish(FIRST_HOST, SECOND_HOST);
       const client = connectByName();
