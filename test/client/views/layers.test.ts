@@ -16,7 +16,7 @@ const AT_MOST_100: Validator<number> = {
 describe(
   'settings in layers',
   simulated(() => {
-    collectProcessWarnings(/ hides /);
+    collectProcessWarnings(/ hides |all keys under/);
     const cluster = TestCluster.forSuite({ nodes: 1 });
     let client: Client;
     let tests = 0;
