@@ -1,23 +1,7 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-
-const root = fileURLToPath(new URL('../../../', import.meta.url));
-
-/** `test` is excluded because it holds the frozen documentation of past releases. */
-const DIRECTORIES = ['client', 'docs', 'examples', 'lab', 'sim', 'src', 'stages', 'tools'];
-
-function listPages(): string[] {
-  const nested = DIRECTORIES.flatMap(directory =>
-    readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' }).map(path =>
-      join(directory, path),
-    ),
-  );
-  return [...readdirSync(root), ...nested].filter(path => path.endsWith('.md'));
-}
-
-const readPage = (page: string): string => readFileSync(join(root, page), 'utf8');
+import { listPages, readPage, root } from './pages.ts';
 
 const stripCodeBlocks = (markdown: string): string => markdown.replace(/^ *```.*\n[\s\S]*?^ *```$/gm, '');
 
