@@ -20,12 +20,16 @@ export function protectJson(text: string, { isTyped }: { readonly isTyped: boole
   if (line === undefined) return { line: text, warning: undefined };
   let rest = text.slice(line.length);
   let warning: string | undefined;
+  // Unprotected JSON with spaces spans several words, and its first quote may be in any of them.
+  let openBrackets = 0;
   for (let match = WORD.exec(rest); match !== null; match = WORD.exec(rest)) {
     const [, space = '', word = ''] = match;
     const json = isTyped ? leadingJson(rest.slice(space.length)) : undefined;
-    if (json === undefined && /^[[{].*['"]/s.test(word)) {
+    if (json === undefined && (openBrackets > 0 || /^[[{]/.test(word))) {
+      openBrackets += word.split(/[[{]/).length - word.split(/[\]}]/).length;
       const subject = isTyped ? 'an argument that is not valid JSON' : 'JSON in piped input';
-      warning = `warning: ${subject} loses its quotes; to keep them, enclose it in '…'`;
+      if (/['"]/.test(word))
+        warning = `warning: ${subject} loses its quotes; to keep them, enclose it in '…'`;
     }
     line += space + (json === undefined ? word : `'${json.replaceAll("'", `'"'"'`)}'`);
     rest = rest.slice(space.length + (json ?? word).length);

@@ -22,14 +22,23 @@ describe('JSON as an argument at a prompt', () => {
       `set /c '{"a": ["b"] }'`,
       'set /c "a [1, 2] b"',
       'get /c --address [::1]:7001',
+      'set /c [a, b] --message "two names"',
       'set /c "open',
     ])
       for (const isTyped of [true, false])
         expect(protectJson(line, { isTyped })).to.deep.equal({ line, warning: undefined });
   });
 
+  it('piped JSON stays as it is, and gets a warning wherever its first quote is', () => {
+    for (const value of ['{"host":"db"}', '{ "host": "db" }', '[1, "a"]']) {
+      const { line, warning } = protectJson(`set /c ${value}`, { isTyped: false });
+      expect(line).to.equal(`set /c ${value}`);
+      expect(warning, value).to.include('piped input');
+    }
+  });
+
   it('mistyped JSON gets a warning, since it loses its quotes', () => {
-    for (const value of ['{"a":b}', "{'a':1}", '{"a":1', '["a"]x'])
+    for (const value of ['{"a":b}', "{'a':1}", '{"a":1', '["a"]x', '{host: "db"}', '{ a: [1], b: "c" }'])
       expect(protectJson(`set /c ${value}`, { isTyped: true }).warning, value).to.include('not valid JSON');
   });
 });
