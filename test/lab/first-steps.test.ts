@@ -29,7 +29,8 @@ function readFirstScreen() {
 
 async function pasteBanner(lab: RunningLab): Promise<void> {
   const [, block = ''] = /^from another terminal, in the clone:\n((?: {2}.*\n)+)/m.exec(lab.output) ?? [];
-  const output = await lab.runInShell(block);
+  // `npm run cluster` leaves the console to the launcher, unless an older npx has built it in silence.
+  const output = (await lab.runInShell(block)).replace('raftline: building the console\n', '');
   expect(output, block + output).to.match(
     /^\{"ok":true,.*\n\{"ok":true,.*"value":"pg".*\n(?:\{"ok":true.*\n)?pg\n$/,
   );
