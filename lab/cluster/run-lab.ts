@@ -103,7 +103,8 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     // The console starts at the prefixes that `whoami` reports.
     const hasConsole = kind.isProduction && stage.number >= OPS.whoami.stage;
     const labConsole = hasConsole ? new LabConsole(cluster) : undefined;
-    const site = await serveSiteIfFree();
+    // The links are for a person. A script may go on to start a node with `--http` on the same port.
+    const site = prompt.isInteractive ? await serveSiteIfFree() : undefined;
     try {
       const onCommand = (line: string, reply: string) => {
         addressFile.update();

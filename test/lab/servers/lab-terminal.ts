@@ -36,7 +36,8 @@ export class RunningLab extends ProgramRun {
     const [command = '', ...rest] = isTerminal
       ? ['script', '-qefc', `exec ${words.map(word => `'${word}'`).join(' ')}`, '/dev/null']
       : words;
-    const child = spawn(command, rest, { cwd, env: { ...process.env, DEBUG: '', ...env } });
+    const labEnv = { ...process.env, DEBUG: '', RAFTLINE_SITE_PORT: '0', ...env };
+    const child = spawn(command, rest, { cwd, env: labEnv });
     super(
       child,
       once(child, 'close').then(([status, signal]) => ({ status, signal })),

@@ -12,7 +12,8 @@ import { eventually } from '../../shared/cluster.ts';
 import { listenOnLoopback, portOf } from '../../shared/kv-conformance.ts';
 import { long, slow } from '../../shared/long.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
-import { RunningLab } from '../servers/lab-terminal.ts';
+import { skip } from '../../shared/skip.ts';
+import { hasTerminal, NO_TERMINAL, RunningLab } from '../servers/lab-terminal.ts';
 
 const SITE_SERVER = new URL('../../../lab/cluster/site-server.js', import.meta.url);
 
@@ -46,12 +47,21 @@ describe("the page at the lessons' address", () => {
     }
   });
 
+  long.it('a lab that a script runs leaves the port free', async () => {
+    const [port] = await freePorts(1);
+    await startLab(['0'], { env: { RAFTLINE_SITE_PORT: String(port) } });
+    const other = createServer().listen(port, '127.0.0.1');
+    await once(other, 'listening');
+    await once(other.close(), 'close');
+  });
+
   long.it(
-    'a lab serves the page without its controls, and the site takes over when the lab ends',
-    async () => {
+    'a lab at a terminal serves the page without its controls, and the site takes over when the lab ends',
+    async function () {
+      if (!hasTerminal()) skip(this, NO_TERMINAL);
       const [port] = await freePorts(1);
       const address = `http://127.0.0.1:${port}/`;
-      const lab = await startLab(['0'], { env: { RAFTLINE_SITE_PORT: String(port) } });
+      const lab = await startLab(['0'], { isTerminal: true, env: { RAFTLINE_SITE_PORT: String(port) } });
       expect(await textAt(address)).to.include('<title>');
       const [token] = /\?token=\w+/.exec(lab.output) ?? [];
       for (const path of ['live', 'command'])
