@@ -16,6 +16,7 @@ import {
   countReferences,
   type Workload,
 } from './application.ts';
+import { checkMove } from './availability/move.ts';
 import { Outage } from './availability/outage.ts';
 import { checkGracefulRestart } from './availability/restart.ts';
 import { Cluster } from './cluster.ts';
@@ -150,8 +151,10 @@ class Deployment {
     const administrator = run.connect(cluster.addresses);
     if (run.rng.chance(0.35)) await cluster.grow(administrator);
     if (run.rng.chance(0.5)) await cluster.useHostNames(administrator);
+    if (cluster.members.length > 3 && run.rng.chance(0.5)) await checkMove(run, cluster, administrator);
+    await administrator.close();
     if (run.rng.chance(0.2)) await checkGracefulRestart(run, cluster);
-    if (run.violation === undefined) run.recoveryMs = await new Outage(run, cluster).play(administrator);
+    if (run.violation === undefined) run.recoveryMs = await new Outage(run, cluster).play();
   }
 
   /** Starts the cluster, with or without access control, a schema and a restore. Returns a client with all permissions. */

@@ -11,14 +11,18 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     file: 'src/ports/resolver.js',
     find: 'waitsForLookup = false) {',
     replace: 'waitsForLookup) { return lookUpAll(this.#host.network, name);',
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 13 },
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 14 },
   },
   {
     name: 'availability: a node dials the address in its own log, however old that is',
     file: 'src/peers/peers.js',
     find: 'inbound.member > view.latestConfigIndex',
     replace: 'false',
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 12 },
+    caughtBy: {
+      run: 'applications',
+      property: 'a member that can reach the leader catches up',
+      fromSeed: 16,
+    },
   },
   {
     name: 'availability: a client with one address doubles its timeouts after every attempt',
@@ -26,7 +30,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     find: 'ATTEMPTS_PER_SINGLE_ADDRESS = 3',
     replace: 'ATTEMPTS_PER_SINGLE_ADDRESS = 1',
     morePatches: [{ file: ADDRESSES_FILE, find: '||= wasServing', replace: '= false' }],
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 7 },
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 9 },
   },
   {
     name: 'availability: a stopping node refuses the clients that it has released',

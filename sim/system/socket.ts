@@ -147,6 +147,10 @@ export class SimSocket extends Duplex {
     if (this.#link !== undefined) this.#link.peer.#isSilent = true;
   }
 
+  get isSilent(): boolean {
+    return this.#isSilent;
+  }
+
   /** What the kernel does when the socket is closed, or its process ends. */
   closeDescriptor(): void {
     if (this.#inbound === 'closed') return;

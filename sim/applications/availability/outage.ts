@@ -1,5 +1,4 @@
 /* A minority of the nodes breaks for good, perhaps together with the DNS. The others must serve every application. */
-import type { Client } from '../../../client/client.ts';
 import type { Address } from '../../../src/wire/address.ts';
 import { AVAILABILITY, MAX_GAP_MS } from '../../checks/availability.ts';
 import { startBalancer } from '../../system/balancer.ts';
@@ -46,19 +45,16 @@ export class Outage {
   }
 
   /** Returns the longest time for which an application was not served; undefined if it had to wait for slow lookups. */
-  async play(administrator: Client): Promise<number | undefined> {
+  async play(): Promise<number | undefined> {
     const run = this.#run;
     const { rng } = run;
-    const late = this.#healthy.length > 2 && rng.chance(0.5) ? await this.#move(administrator) : undefined;
-    await administrator.close();
     const probes = this.#startProbes();
     await run.sleep(WARM_UP_MS);
 
-    const hasNewProcesses = late !== undefined || rng.chance(0.5);
+    const hasNewProcesses = rng.chance(0.5);
     const lookupDelayMs = this.#breakLookups(hasNewProcesses);
     this.#breakMinority(probes);
-    if (late !== undefined) await late.start();
-    else if (hasNewProcesses)
+    if (hasNewProcesses)
       await rng.pick(this.#healthy).suffer('node kill', () => run.sleep(rng.pick(FAULT_DURATIONS_MS)), []);
     else if (rng.chance(0.5)) await this.#resetConnections();
     if (hasNewProcesses) probes.push(new Probe(run, NEW_APPLICATION, this.#cluster.addresses));
@@ -66,15 +62,6 @@ export class Outage {
     const allowanceMs = hasNewProcesses ? LOOKUP_ROUNDS * lookupDelayMs : 0;
     const gapMs = await this.#observe(probes, MAX_GAP_MS + allowanceMs);
     return allowanceMs === 0 ? gapMs : undefined;
-  }
-
-  /** Moves a node to another port and makes it the leader, while another is down. Returns the one that is down. */
-  async #move(administrator: Client): Promise<Machine> {
-    const [moving, late] = this.#healthy.slice(-2) as [Machine, Machine];
-    await late.stop();
-    await this.#cluster.move(administrator, moving);
-    await this.#cluster.insist(administrator, 'transfer-leader', { to: moving.options.id });
-    return late;
   }
 
   #startProbes(): Probe[] {

@@ -35,6 +35,9 @@ export async function checkGracefulRestart(run: Run, cluster: Cluster): Promise<
   const roundRobin = () => (members[connections++ % members.length] as Machine).options.listen;
   const balancer = startBalancer(simulation.createHost('balancer'), roundRobin);
 
+  // A closing node waits up to 3 s for a client that does not respond. So end the connections that earlier faults
+  // have silenced, as TCP keep-alive does in time.
+  for (const socket of simulation.network.socketsOf(machine.options.id)) if (socket.isSilent) socket.reset();
   // The order of the connections is that of their release.
   for (let count = rng.pick([0, 30]); count > 0; count -= 1) await connect().get('/started');
   for (let count = rng.pick([0, 20]); count > 0; count -= 1) await addWatcher();
