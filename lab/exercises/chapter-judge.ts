@@ -22,7 +22,10 @@ export async function judgeChapter(
   if (!isPassed(rules)) return false;
   return withAttempt(exercise, attempt, async tree => {
     for (const [activity, tests] of [
-      ['Checking safety in scenarios, under random faults and in every short history', exercise.safetyTests],
+      [
+        'Checking safety in scenarios, random faults and all short histories (can take minutes)',
+        exercise.safetyTests,
+      ],
       ['Running real servers with your chapter', exercise.serverTests],
     ] as const) {
       print(`${activity} …`);
@@ -45,12 +48,14 @@ export function describeProgress({ tasks }: ChapterExercise, attempt: Attempt, v
   const mistakes = failures.filter(({ message }) => !message?.includes(NOT_WRITTEN));
   const open = openTasks(attempt.text, tasks);
   const [next] = open;
+  // A test of our choices is reported only if it finds a violation, and must not change the total.
+  const rules = tests - failures.filter(({ isChoice }) => isChoice).length;
   const lines = [
-    `${tests - failures.length} of ${tests} rules hold, with ${tasks.length - open.length} of ${tasks.length} methods written.`,
+    `${tests - failures.length} of ${rules} rules hold, with ${tasks.length - open.length} of ${tasks.length} methods written.`,
   ];
   const shown = next === undefined ? failures : mistakes;
   if (shown.length > 0)
-    lines.push(colourise('bad', `Your code breaks ${shown.length}:`), ...describeFailures(shown));
+    lines.push(colourise('bad', `Your code fails ${shown.length} of the tests:`), ...describeFailures(shown));
   if (next !== undefined)
     lines.push(
       '',

@@ -29,7 +29,7 @@ const RULES: readonly (readonly [rule: string, ...properties: string[]])[] = [
   ],
   ['A node votes for at most one candidate in a term (§5.2).', 'one vote a term'],
   [
-    'A node persists its term, its vote and its entries before it responds (Figure 2).',
+    'A node persists its term, its vote and its entries before it responds (Figure 2). Here, RequestVote waits for them too.',
     'durable answers',
     'durable votes',
     'durable entries',

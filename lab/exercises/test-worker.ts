@@ -34,6 +34,8 @@ export interface TestResult {
   readonly message: string | undefined;
   /** The property that the simulator found violated, if any. */
   readonly property?: string | undefined;
+  /** Whether it is a test of our own choices, or of an exact trace. */
+  readonly isChoice?: boolean;
   /** The line of the learner's file where an exception came from. */
   readonly location: string | undefined;
   /** Set by the failure of a reaction test. */
@@ -85,6 +87,7 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
       file,
       message: error && messageOf(error),
       property,
+      isChoice: !countsAsRule(test.fullTitle()),
       location: locationOf(error),
       reaction: error?.reaction,
       history: error?.history,

@@ -123,7 +123,7 @@ const ELECTION: ChapterExercise = {
   tasks: [
     {
       method: '#restartTimer',
-      rule: 'restart `#electionElapsed`, and draw `#electionTimeout` with `#random`, between one and two times `electionTicks`.',
+      rule: 'restart `#electionElapsed`, and draw `#electionTimeout` with `#random`, between one and two times `#timing.electionTicks`.',
     },
     {
       method: 'checkTerm',
@@ -152,11 +152,11 @@ const ELECTION: ChapterExercise = {
     },
     {
       method: '#requestVotes',
-      rule: 'begin a new count in `#votes`, and send RequestVote with these fields. `state.quorum` has the voters.',
+      rule: 'begin a new count in `#votes`, and send RequestVote with these fields. `state.quorum` has the voters. A request vouches for the term, the vote and the log, so it waits for the disk as a response does.',
     },
     {
       method: '#recordVote',
-      rule: 'count the response in `#votes`, and call `#onMajority` if this node has won. `state.quorum` knows what a majority is.',
+      rule: 'count the response in `#votes`, and call `#onMajority` if this node has won. `state.quorum` knows what a majority is. A pre-candidate counts its pre-votes here too.',
     },
     {
       method: '#campaign',

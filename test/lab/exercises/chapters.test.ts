@@ -10,6 +10,7 @@ import { full, long } from '../../shared/long.ts';
 import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
 
 const REPLICATION = CHAPTER_EXERCISES[0] as ChapterExercise;
+const ELECTION = CHAPTER_EXERCISES[2] as ChapterExercise;
 
 function attemptWith(exercise: ChapterExercise, bodies = PLAIN_SOLUTIONS[exercise.name] ?? {}) {
   return { text: chapterWith(exercise, bodies), directory: directoryOf(exercise), path: exercise.file };
@@ -64,6 +65,18 @@ describe('a whole chapter as an exercise', function () {
       .and.include('acknowledges entry 2 before the fsync')
       .and.match(/Next, write advanceCommitIndex at \S+replication\.ts:\d+/)
       .and.not.match(/not written|Checking safety/);
+  });
+
+  long.it('the number of rules stays the same when tests of our choices find a violation', async () => {
+    const tests = [{ file: 'stages/6-election/paper' }];
+    const exercise = { ...ELECTION, tests };
+    const attempt = attemptWith(exercise);
+    const { tests: rules } = await judge(exercise, attempt);
+    const text = attempt.text.replace('sendWhenDurable(to,', 'send(to,');
+    const { output } = await grade(exercise, { ...attempt, text });
+    expect(output)
+      .to.include(` of ${rules} rules hold`)
+      .and.match(/RequestVote\s+waits/);
   });
 
   long.it('a violation of safety fails a chapter, even in the test of an exact trace', async () => {
