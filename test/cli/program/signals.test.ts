@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
@@ -134,6 +135,21 @@ long.describe('the signals of a wrapper', function () {
     wrapper.kill('SIGHUP');
     expect(await wrapper.exit).to.include({ status: 129 });
     expect(await entriesUnder('/services/')).to.deep.equal([]);
+  });
+
+  it('SIGUSR1 opens no debugger in a command that is no wrapper either', async () => {
+    const file = cluster.write('app.yaml', '');
+    const render = new Program(['render', '/app/', '--out', file, '--watch'], 'pipe', {
+      RAFTLINE_ADDRESS: cluster.addresses.join(),
+      NODE_OPTIONS: '--inspect-port=0',
+    });
+    running.push(render);
+    await eventually('the file is written', () => readFileSync(file, 'utf8').includes('size: 1'));
+    render.kill('SIGUSR1');
+    await cluster.client().set('/app/size', '2');
+    await eventually('the file is updated', () => readFileSync(file, 'utf8').includes('size: 2'));
+    await render.terminate();
+    expect(render.errors).not.to.include('Debugger');
   });
 
   it('a wrapper that waits for its lock ignores those for the command alone', async () => {
