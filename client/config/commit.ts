@@ -12,7 +12,7 @@ import type { CallOptions, Txn, TxnOp } from '../options.ts';
 /** The capacity of a full transaction of full nested transactions. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
 /** Leaves room in the request line for the conditions, the message and the envelope. */
-const RESERVED_BYTES = 32_768;
+export const RESERVED_BYTES = 32_768;
 
 export interface ApplyOptions extends CallOptions {
   /** The reason for the change, which the history records. */

@@ -1,6 +1,8 @@
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
+import { RESERVED_BYTES } from '../../../../client/config/commit.ts';
+import { LIMITS } from '../../../../src/wire/limits.ts';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -382,6 +384,20 @@ describe(
         git('checkout', 'HEAD~');
         writeSize(2);
         await repo.expectNoWrite(1, MISSING);
+      });
+
+      long.it('is recorded without the files if the data needs their room', async () => {
+        const layers = Array.from({ length: 20 }, (_, index) => `  /${index}/: { file: app.yaml }\n`);
+        // This leaves room for the keys and the commit of each layer, but not for two blobs with their commits.
+        const length = Math.floor((LIMITS.line - RESERVED_BYTES) / layers.length) - 650;
+        repo.write({
+          'raftline.yaml': `layers:\n${layers.join('')}`,
+          'app.yaml': `text: ${'x'.repeat(length)}\n`,
+        });
+        git('commit', '--all', '-m', 'grow');
+        await repo.apply();
+        const { value } = await cluster.client().get('/.raftline-apply/0/record.from');
+        expect(JSON.parse(value ?? '').commit).to.have.all.keys('id', 'time');
       });
 
       long.it('is required by --strict', async () => {
