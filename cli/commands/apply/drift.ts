@@ -22,6 +22,7 @@ const REMEDIES = {
   'other-name':
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
   unseen: 'pull or merge those changes, and update any submodules, to keep them',
+  uncommitted: 'commit that edit where it was applied, and pull or merge it, to keep it',
   drift: 'put these changes into the files to keep them',
 };
 
@@ -45,7 +46,8 @@ export async function reviewDrift(
     const { layer, conflict, drift } = plan;
     if (conflict !== undefined) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
-      const remedy = REMEDIES[conflict.code];
+      const isUncommitted = conflict.code === 'unseen' && conflict.file?.editId !== undefined;
+      const remedy = REMEDIES[isUncommitted ? 'uncommitted' : conflict.code];
       if (!stopsRun(conflict, flags, name)) warn(`${finding}; ${remedy}`);
       else {
         printError(`apply: ${finding}`);

@@ -273,7 +273,8 @@ describe(
         writeSize(2);
         await repo.apply('--strict');
         commit(1);
-        await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`, '--strict');
+        const err = await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`, '--strict');
+        expect(err).to.include('commit that edit where it was applied');
         await repo.expectNoWrite(0, `warning: ${UNSEEN}`, '--strict', '--dry-run');
         await expectWarning(UNSEEN);
       });
