@@ -70,7 +70,11 @@ long.describe('the first steps in a fresh clone', function () {
 
   function start(command: string, ...flags: string[]): Promise<RunningLab> {
     // npx records the clone in npm's cache, and must find the program without the registry.
-    const env = { npm_config_cache: join(scratch, 'npm'), npm_config_offline: 'true' };
+    const env = {
+      npm_config_cache: join(scratch, 'npm'),
+      npm_config_offline: 'true',
+      npm_config_loglevel: 'error', // npm 12 announces each command that it runs
+    };
     return startLab(['--', ...flags], { program: command.split(' '), isTerminal: true, cwd, env });
   }
 
