@@ -19,20 +19,28 @@ import { splitWords } from '../program/split-words.ts';
 
 export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
 
+interface PromptOptions {
+  /** The client's addresses, as `--address` takes them, for commands that open connections of their own. */
+  readonly address: string | undefined;
+  /** Applies to raw protocol requests, in milliseconds. */
+  readonly timeout: number;
+}
+
 /** Executes the lines of the prompt one at a time, from a terminal or a pipe. */
 export class Prompt {
   readonly client: Client;
   readonly #commands: readonly ClientCommand[];
+  readonly #defaultFlags: { readonly address?: string };
   readonly #timeout: number;
   #rawConnection: RawLineConnection | undefined;
   #currentLineController: AbortController | undefined;
   /** The exit status of the last line. */
   status = 0;
 
-  /** `timeout` applies to raw protocol requests, in milliseconds. */
-  constructor(client: Client, commands: readonly ClientCommand[], timeout: number) {
+  constructor(client: Client, commands: readonly ClientCommand[], { address, timeout }: PromptOptions) {
     this.client = client;
     this.#commands = commands;
+    this.#defaultFlags = address === undefined ? {} : { address };
     this.#timeout = timeout;
   }
 
@@ -65,9 +73,10 @@ export class Prompt {
       const command = this.#commandNamed(name);
       errorPrefix = name;
       if (args.includes('--help')) return await this.#printHelp([name]);
-      const invocation = parseInvocation(command, args);
+      const parsed = parseInvocation(command, args);
+      const invocation = { ...parsed, flags: { ...this.#defaultFlags, ...parsed.flags } };
       errorPrefix = errorPrefixOf(command, invocation);
-      const { address, timeout, user } = invocation.flags;
+      const { address, timeout, user } = parsed.flags;
       const needsOwnClient = address !== undefined || timeout !== undefined || user !== undefined;
       if (needsOwnClient) return await command.run(invocation);
       const isJson = invocation.flags.json === true;

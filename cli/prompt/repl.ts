@@ -28,9 +28,9 @@ needs no quotes. With piped input, it executes each line and exits with the stat
   async run(invocation) {
     exitOnOutputError();
     const client = clientFor(invocation);
-    const { timeout } = invocation.flags;
+    const { address, timeout = RAW_LINE_TIMEOUT_MS } = invocation.flags;
     const commands = await loadClientCommands();
-    const prompt = new Prompt(client, commands, timeout ?? RAW_LINE_TIMEOUT_MS);
+    const prompt = new Prompt(client, commands, { address, timeout });
     try {
       if (process.stdin.isTTY) await runInteractive(prompt, commands);
       else await runPiped(prompt);

@@ -196,7 +196,10 @@ class CliCommands implements ExternalCommands {
     if (nodes.length === 0) throw new Error('no node is running: restart or resume one');
     const addresses = nodes.map(({ address }) => address);
     const client = connect(addresses, { failFast: true });
-    this.#activePrompt = new ClientPrompt(client, await loadClientCommands(), REQUEST_TIMEOUT_MS);
+    this.#activePrompt = new ClientPrompt(client, await loadClientCommands(), {
+      address: addresses.join(),
+      timeout: REQUEST_TIMEOUT_MS,
+    });
     try {
       await this.#activePrompt.run(line);
     } finally {

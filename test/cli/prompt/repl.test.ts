@@ -147,6 +147,16 @@ describe(
       await other.close();
     });
 
+    it("a line with --timeout goes to the prompt's address, not to that of the environment", async () => {
+      const other = await startNode(0);
+      const { status, out } = await runInProcess(
+        ['repl', '--address', node.address],
+        { RAFTLINE_ADDRESS: other.address },
+        'set /a 1 --quiet --timeout 9000\nget /a\n',
+      ).finally(() => other.close());
+      expect({ status, out }).to.deep.equal({ status: 0, out: '1\n' });
+    });
+
     it('the prompt completes commands, flags, and keys one level at a time', async () => {
       const client = connect(node.address);
       const commands = await loadClientCommands();
