@@ -191,7 +191,16 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   }
 
   open(op: string, fields: Fields, timeout: number, listener: StreamListener): Stream {
-    return this.#streams.open(op, fields, timeout, listener);
+    return this.#streams.open(op, fields, timeout, {
+      onOpen: reply => listener.onOpen(reply),
+      onPush: (push, size) => listener.onPush(push, size),
+      onEnd: error => {
+        // A stopping node serves those who return, and a gRPC channel would return by itself.
+        const isReleased = error.code === 'SHUTTING_DOWN' && error.address === this.address;
+        if (isReleased) this.switchNode('answered SHUTTING_DOWN');
+        listener.onEnd(error);
+      },
+    });
   }
 
   /** Dispatches a call. A write that needs a sequence number goes through the session first. */

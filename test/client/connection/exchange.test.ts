@@ -760,6 +760,20 @@ long.describe(
       }
     });
 
+    it('a node that closes a stream is left only if it is shutting down', async () => {
+      for (const [code, nextAddress] of [
+        ['SLOW_CONSUMER', A],
+        ['SHUTTING_DOWN', B],
+      ] as const) {
+        const link = await connected([A, B]);
+        const errors = await openStream(link);
+        for (const [watch, stream] of link.streams)
+          stream.handlePush({ watch, closed: { code, message: code } }, 0, A);
+        expect({ code: errors[0]?.code, nextAddress: exchange.address }).to.deep.equal({ code, nextAddress });
+        await exchange.close();
+      }
+    });
+
     it('a node with streams is left after two consecutive checks without a leader', async () => {
       const link = await connected([A, B]);
       const errors = await openStream(link);
