@@ -10,7 +10,7 @@ import { roleOf } from '../replica/cluster/leadership.ts';
 import { MORE_MEMORY_HINT } from '../replica/memory/full-memory.ts';
 import type { Replica } from '../replica/replica.ts';
 import { featuresAboveLevel, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
-import { isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
+import { isLoopback, isWildcardHost, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Notice, notice } from '../wire/notice.ts';
 import { EMPTY_LOG } from '../wire/status.ts';
 import { addLearnerCommand } from './address-advice.ts';
@@ -114,6 +114,7 @@ function* memberNotices(
   const { id } = self;
   const { isFallingBehind, fullMemoryCause } = replica.report;
   yield* reachability.notices;
+  yield* loopbackNotices(id, replica, peers);
   yield* peers.notices;
   if (replica.core.state.leader === null) yield* addressNotices(self, replica);
   if (replica.store.access.isOn && !authenticatesPeers) {
@@ -133,6 +134,18 @@ function* memberNotices(
     yield notice('memory-full', `${problem}, and ${fullMemoryCause}`);
   }
   yield* replica.report.notices;
+}
+
+/** A cluster that began on one machine may still know this node by an address that is useless on any other. */
+function loopbackNotices(id: string, { core }: Replica, peers: Peers<NodeMessage>): readonly Notice[] {
+  const { [id]: advertised, ...others } = core.state.configuration.nodes;
+  if (typeof advertised !== 'string' || !isLoopback(parseAddress(advertised).host)) return [];
+  const hint = `run raftline add-learner --node ${id}=HOST:${parseAddress(advertised).port}`;
+  return Object.entries(others)
+    .filter(([peer, address]) => peers.isOneWay(peer) && !isLoopback(parseAddress(address).host))
+    .map(([peer]) =>
+      notice('peer-unreachable', `${peer} cannot reach ${id} at the loopback address ${advertised}: ${hint}`),
+    );
 }
 
 /** A backup is streamed from memory, so it works without the directory. */

@@ -123,7 +123,8 @@ export function targetMismatch(handshake: RawFields, local: LocalNode): Failure 
     return mismatch(`${local.id} speaks version 1 of the peer protocol, not ${quoted(protocol)}`);
   if (cluster !== local.cluster)
     return mismatch(`${local.id} belongs to cluster ${local.cluster}, not ${quoted(cluster)}`);
-  if (to !== local.id) return mismatch(`this is ${local.id}, not ${quoted(to)}`);
+  if (to !== local.id)
+    return mismatch(`this is ${local.id}, not ${quoted(to)}: the cluster has a wrong address for that node`);
   const localOrigin = local.membershipView?.origin;
   if (origin !== undefined && localOrigin !== undefined && origin !== localOrigin)
     return mismatch(otherOriginMessage(quoted(from)));

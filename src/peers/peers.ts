@@ -228,7 +228,7 @@ export class Peers<Message> implements Transport<Message> {
   /** If the address of this node has changed, repeats the handshake with each peer that cannot connect to it. */
   #announceMove(): void {
     for (const [id, { link, announcedAddress }] of this.#links) {
-      if (!link.isUp || this.#inbound.has(id)) continue;
+      if (!this.isOneWay(id)) continue;
       if (announcedAddress !== this.#options.membershipView?.().address) link.reset();
     }
   }
@@ -361,6 +361,11 @@ export class Peers<Message> implements Transport<Message> {
 
   isUp(to: string): boolean {
     return this.#links.get(to)?.link.isUp === true;
+  }
+
+  /** Whether this node is connected to a peer, but the peer not to this node. */
+  isOneWay(peer: string): boolean {
+    return this.isUp(peer) && !this.#inbound.has(peer);
   }
 
   /** Whether the peer is reachable, but one side rejects the other. */

@@ -28,6 +28,20 @@ slow.describe(
       expect(await read('n5')).to.include({ value: 'v' });
     });
 
+    it('is named by a leader on loopback that it cannot reach', async () => {
+      await cluster.bootstrap({ nodes: 1 });
+      await cluster.start('n2');
+      simulation().network.names.set('remote.test', ['127.0.0.1']);
+      simulation().network.refuse('n2', 'n1');
+      const node = { id: 'n2', address: `remote.test:${parseAddress(cluster.address('n2')).port}` };
+      await cluster.request('n1', { op: 'add-learner', node });
+      await advance(1_000);
+      expect((await cluster.status('n1')).notice).to.include('add-learner --node n1=HOST:');
+      cluster.heal();
+      await advance(1_000);
+      expect(await cluster.status('n1')).not.to.have.property('notice');
+    });
+
     it('catches up as soon as the address of a sole voter is corrected', async () => {
       // Like a loopback address, this name is of no use to the second node.
       simulation().network.names.delete('local.test');
