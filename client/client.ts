@@ -25,7 +25,7 @@ import {
 import type { Fields, ReplyTo } from './connection/call.ts';
 import type { ClientEvents } from './connection/monitor.ts';
 import { contextsByClient, type UntypedContext } from './context/context.ts';
-import { Namespace } from './context/namespace.ts';
+import { NAMESPACE, Namespace } from './context/namespace.ts';
 import { lead, type Turn } from './coordination/lead.ts';
 import { Lease, setWithTtl } from './coordination/lease.ts';
 import {
@@ -147,9 +147,6 @@ type WithoutMethod =
   | 'remove-policy'
   | 'users'
   | 'roles';
-
-/** The private option with which `namespace` makes a client that shares a connection. */
-const NAMESPACE = Symbol('namespace');
 
 interface InternalOptions extends ClientOptions {
   readonly [NAMESPACE]?: { readonly root: RootContext; readonly context: Namespace };

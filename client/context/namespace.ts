@@ -9,6 +9,9 @@ import type { CallOptions } from '../options.ts';
 import type { ClientContext, ClientIdentity, UntypedContext } from './context.ts';
 import { anchorOf } from './guards.ts';
 
+/** The private option with which `Client.namespace` makes a client that shares a connection. */
+export const NAMESPACE: unique symbol = Symbol('namespace');
+
 const NAMESPACED_OPS: ReadonlyMap<unknown, Op> = new Map(
   Object.entries<Op>(OPS).filter(([, row]) => 'isNamespaced' in row && row.isNamespaced),
 );

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Client, connect } from '../../client/client.ts';
-import { Namespace } from '../../client/context/namespace.ts';
+import { NAMESPACE, Namespace } from '../../client/context/namespace.ts';
 import { RootContext } from '../../client/root.ts';
 import { long } from '../shared/long.ts';
 import { collect, startScriptedServer } from '../shared/scripted-server.ts';
@@ -19,7 +19,7 @@ long.describe(
     });
 
     const closeLater = closeAfterEach();
-    const scriptedClient = () => new Client({ root: context, context } as never);
+    const scriptedClient = () => new Client([], { [NAMESPACE]: { root: context, context } } as never);
 
     it('each method rejects an unknown option before it sends anything', async () => {
       const client = scriptedClient();
