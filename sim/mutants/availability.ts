@@ -4,7 +4,7 @@ import type { Mutant } from './mutant.ts';
 const ADDRESSES_FILE = 'client/connection/addresses.js';
 const STALL_POLL_FILE = 'src/replica/cluster/stall-poll.js';
 
-/** Bugs that lose no data, but keep a healthy majority from serving. Seeds find them all. */
+/** Bugs that lose no data, but keep a healthy majority from serving. */
 export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'availability: each attempt to connect starts a lookup, and waits for it',
@@ -47,13 +47,16 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     morePatches: [
       { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
     ],
-    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 1 },
+    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 43 },
   },
   {
     name: 'availability: heartbeats keep a leader that cannot commit',
     file: STALL_POLL_FILE,
     find: 'hasUncommittedEntry || this.#health.isUnheard',
     replace: 'false',
-    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 1 },
+    caughtBy: {
+      file: 'test/sim/stall-poll.test.js',
+      title: 'replaces a leader whose disk hangs while the path from n1 to n3 is cut',
+    },
   },
 ];
