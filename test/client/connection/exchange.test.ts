@@ -231,7 +231,7 @@ long.describe(
       }
     });
 
-    it('of the slow connections to one address, only the first and the latest stay open', async () => {
+    it('only the first and the latest of the slow connections to one address stay open', async () => {
       start([A]);
       await send('get', { timeout: 10_000 });
       await advance(6_000);

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { randomFirstPort } from '../../../lab/cluster/ports.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { isInstalled } from '../../shared/netcats.ts';
 import { ProgramRun } from '../../shared/program.ts';
 
@@ -55,7 +56,16 @@ export class RunningLab extends ProgramRun {
     return async (args, options = {}) => {
       const lab = new RunningLab(args, options);
       labs.push(lab);
-      await lab.waitForOutput(options.isTerminal ? /lab> / : /quit ends it all\n/);
+      const prompt = options.isTerminal ? /lab> / : /quit ends it all\n/;
+      // A fresh clone builds first, which a busy machine prolongs. Each step announces itself, and is awaited on its own.
+      while (!prompt.test(lab.output)) {
+        const { output } = lab;
+        await eventually(
+          () => `the lab goes on after ${JSON.stringify(output)} ${lab.errors}`,
+          () => lab.output !== output,
+        );
+      }
+      await lab.waitForOutput(prompt); // later waits begin after it
       return lab;
     };
   }
