@@ -115,8 +115,9 @@ long.describe('a small follower that has lost data stops, and says why in one li
 
   async function lastWordsOf({ output }: SmallServers): Promise<string> {
     await eventually('n2 has stopped', () => output.includes('n2 exited with status 1'));
-    expect(output, 'the address, the reason and the exit').to.have.length(3);
-    return output[1] ?? '';
+    const lines = output.filter(line => !line.includes('would tick')); // the fixture prints that
+    expect(lines, 'the address, the reason and the exit').to.have.length(3);
+    return lines[1] ?? '';
   }
 
   for (const [what, name] of [
