@@ -30,8 +30,9 @@ describe(
 
     async function send(path: string, body: string, headers = {}): Promise<{ status: number; body: string }> {
       const stream = open(path, headers).end(body);
-      const [response] = await once(stream, 'response');
-      return { status: response[':status'], body: await text(stream) };
+      // Read from the start: on Node.js 24, a short reply is closed before a reader that follows `response` attaches.
+      const [[response], reply] = await Promise.all([once(stream, 'response'), text(stream)]);
+      return { status: response[':status'], body: reply };
     }
 
     it('a JSON put is stored, whatever its content type', async () => {
@@ -112,8 +113,8 @@ describe(
           const bytes = mutate(random, valid);
           const stream = open('/v3/kv/range');
           for (const chunk of split(random, bytes, 40)) stream.write(chunk);
-          const [response] = await once(stream.end(), 'response');
-          const body = JSON.parse(await text(stream));
+          const [[response], reply] = await Promise.all([once(stream.end(), 'response'), text(stream)]);
+          const body = JSON.parse(reply);
           expect([response[':status'], body.code], bytes.toString('hex')).to.be.deep.oneOf([
             [200, undefined],
             [400, 3],
