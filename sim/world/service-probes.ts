@@ -6,10 +6,17 @@ import type { SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
 const PROBE_INTERVAL_MS = 250;
+const PROBE_KEY = '/probe';
 const REQUESTS: readonly Request[] = [
-  { op: 'set', key: '/probe', value: '' },
-  { op: 'get', key: '/probe' },
+  { op: 'set', key: PROBE_KEY, value: '' },
+  { op: 'get', key: PROBE_KEY },
 ];
+
+/** On slow disks, a tiny forwarding window passes fewer writes than the probes send, so those may outlast their phase. */
+export function hasPendingProbes({ members }: World): boolean {
+  const pending = members.flatMap(({ process }) => [...(process?.pending ?? [])]);
+  return pending.some(({ request }) => request.op === 'set' && request.key === PROBE_KEY);
+}
 
 /** Checks that writes and reads each succeed at one of the given nodes, without too long a gap. */
 export class ServiceProbes {

@@ -13,6 +13,7 @@ import { chooseSlowHardware, replicationRoundMs } from './hardware.ts';
 import { MajorityPhase } from './majority-phase.ts';
 import { Operator, type OperatorAction } from './operator.ts';
 import { checkPreferredLeader, choosePriorities } from './priorities.ts';
+import { hasPendingProbes } from './service-probes.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
 import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
 import { World } from './world.ts';
@@ -234,6 +235,7 @@ function recover(world: World, faultSchedule: FaultSchedule, timeoutMs: number):
   world.run(500);
   world.finishClients();
   world.runFinalChecks();
+  world.runUntil(() => !hasPendingProbes(world), timeoutMs);
   checkNothingIsLeft(world, timeoutMs);
 }
 
