@@ -8,6 +8,7 @@ import { openSocket } from '../../client/connection/tls.ts';
 import { describeCloseReason, isTruncatedLine, localError, socketErrorReason } from '../../client/errors.ts';
 import type { Address } from '../../src/wire/address.ts';
 import { parseJson } from '../../src/wire/json.ts';
+import type { SentRequest } from '../../src/wire/request-fields.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
 import { resolveAlias, UsageError } from '../program/command-spec.ts';
@@ -109,7 +110,11 @@ export class Prompt {
           );
         this.#rawConnection = new RawLineConnection(this.client.address, pushLine => void print(pushLine));
         const login = resolveLogin(undefined, undefined);
-        const request = login && { op: 'auth', user: login.user, password: login.password() };
+        const request: SentRequest<'auth'> | undefined = login && {
+          op: 'auth',
+          user: login.user,
+          password: login.password(),
+        };
         if (request !== undefined)
           await this.#rawConnection.send(JSON.stringify(request), this.#timeout, signal);
       }

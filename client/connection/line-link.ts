@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Failure } from '../../src/wire/errors.ts';
+import type { SentRequest } from '../../src/wire/request-fields.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { type CloseReason, protocolMismatchReason, socketErrorReason } from '../errors.ts';
 import {
@@ -189,7 +190,7 @@ export class LineLink implements Link {
     this.#sentPassword = this.#login.password();
     this.#isLoggingIn = true;
     this.#idsBeforeLogin = new Set([...this.inFlight].map(([id]) => id));
-    const request = {
+    const request: SentRequest<'auth'> = {
       id: LOGIN_REQUEST_ID,
       op: 'auth',
       user,

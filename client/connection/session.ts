@@ -2,6 +2,7 @@ import { IndexedQueue } from '../../src/collections/indexed-queue.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Success } from '../../src/wire/reply.ts';
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import { Call } from './call.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
@@ -162,7 +163,7 @@ export class Session {
     };
     const request = new Call(
       this.#clock,
-      { op: 'session', fields: { ttl: this.#ttl }, timeout, isInternal: true },
+      { op: 'session', fields: { ttl: this.#ttl } satisfies FieldsOf<'session'>, timeout, isInternal: true },
       reply => finishOpen(() => this.#handleOpened(reply as Success, sentAt)),
       error => finishOpen(() => this.#handleOpenError(error)),
     );

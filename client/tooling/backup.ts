@@ -4,6 +4,7 @@ import { type Address, formatAddress } from '../../src/wire/address.ts';
 import type { Failure } from '../../src/wire/errors.ts';
 import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
+import type { SentRequest } from '../../src/wire/request-fields.ts';
 import type { Targets } from '../connection/addresses.ts';
 import type { Login } from '../connection/login.ts';
 import { currentPlatform } from '../connection/platform.ts';
@@ -58,8 +59,12 @@ export async function* streamBackup(
   socket.on('error', error => {
     streamError = error;
   });
-  const loginRequest = login && { op: 'auth', user: login.user, password: login.password() };
-  for (const request of [loginRequest, { op: 'backup', timeout }])
+  const loginRequest: SentRequest<'auth'> | undefined = login && {
+    op: 'auth',
+    user: login.user,
+    password: login.password(),
+  };
+  for (const request of [loginRequest, { op: 'backup', timeout } satisfies SentRequest<'backup'>])
     if (request !== undefined) socket.write(`${JSON.stringify(request)}\n`);
   const lines = socket.pipe(split2('\n', { maxLength: MAX_LINE_CHARS }));
   destroyWhenSilent(socket);
@@ -139,7 +144,10 @@ async function* streamBackupOverGrpc(
   const calls = new GrpcCalls(address, { opened: () => {}, lost: () => {} }, login, tls);
   let hasStarted = false;
   try {
-    for await (const message of calls.iterateStream({ op: 'backup', timeout })) {
+    for await (const message of calls.iterateStream({
+      op: 'backup',
+      timeout,
+    } satisfies SentRequest<'backup'>)) {
       if ('failure' in message) throw replyError(message.failure, 'backup', name, '');
       if (message.hash !== undefined) return { ok: true, ...message } as BackupReply;
       hasStarted = true;

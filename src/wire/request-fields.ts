@@ -1,7 +1,7 @@
 /** The fields of requests as a client writes them. `ops.ts` has their types once a node has checked them. */
 import type { Fields, FieldValue } from './fields.ts';
 import type { Condition, KEY_OPS } from './key-ops.ts';
-import type { OPS, OpName } from './ops.ts';
+import type { OPS, OpName, RequestOf } from './ops.ts';
 
 /** The fields that a node converts when it checks them, in the forms that it accepts. */
 interface ConvertedFields {
@@ -27,6 +27,9 @@ type TxnStep = {
 export type FieldsOf<Op extends OpName> = {
   [Name in OpName]: SentFields<(typeof OPS)[Name]> & { readonly forward?: boolean | undefined };
 }[Op];
+
+/** A whole request, for code that writes its own line. */
+export type SentRequest<Op extends OpName> = FieldsOf<Op> & Pick<RequestOf<Op>, 'op' | 'id' | 'timeout'>;
 
 type FieldNameOf<Op> = Op extends OpName ? keyof FieldsOf<Op> : never;
 

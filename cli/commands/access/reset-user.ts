@@ -7,6 +7,7 @@ import { describeSystemError, isSystemError } from '../../../src/files/system-er
 import { hashPassword } from '../../../src/net/logins.ts';
 import { resetFilePath } from '../../../src/node/user-reset.ts';
 import { accountName } from '../../../src/wire/fields.ts';
+import type { SentRequest } from '../../../src/wire/request-fields.ts';
 import { AtomicFile } from '../../files/atomic-file.ts';
 import { defineCommand, UsageError } from '../../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../../program/output.ts';
@@ -34,7 +35,7 @@ not affected.
         throw new UsageError(`reset-user: ${data} is not the data directory of a node`);
       const password = await readNewPassword(user);
       if (password === '') throw new UsageError('reset-user: the password is empty: nothing was changed');
-      const request = {
+      const request: SentRequest<'set-user'> = {
         op: 'set-user',
         user,
         hash: await hashPassword(currentPlatform(), password),

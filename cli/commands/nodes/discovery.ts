@@ -6,6 +6,7 @@ import { queryNode } from '../../../src/peers/query-node.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../../src/wire/address.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { parseJson } from '../../../src/wire/json.ts';
+import type { SentRequest } from '../../../src/wire/request-fields.ts';
 import { sleep } from '../../program/clock.ts';
 import { CONNECTION_FLAGS, defineCommand } from '../../program/command-spec.ts';
 import { exitOnOutputError, print, printError } from '../../program/output.ts';
@@ -92,7 +93,7 @@ async function bootstrapCluster(
   const nodes = Object.fromEntries(founders.map(({ id, address }) => [id, address]));
   const instances = Object.fromEntries(founders.map(({ id, instance }) => [id, instance]));
   await retry(options, async () => {
-    const request = { op: 'init', nodes, instances, forward: false };
+    const request: SentRequest<'init'> = { op: 'init', nodes, instances, forward: false };
     const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, {
       platform: currentPlatform(),
       signal,

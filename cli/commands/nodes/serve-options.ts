@@ -30,6 +30,7 @@ import {
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../../src/wire/limits.ts';
 import { OPS } from '../../../src/wire/ops.ts';
+import type { SentRequest } from '../../../src/wire/request-fields.ts';
 import {
   FIRST_STAGE_WITH_DATA,
   STAGE_CHOICES,
@@ -410,7 +411,7 @@ const INIT_TIMEOUT_MS = 5_000;
 
 /** Runs after listening, because the address is not known earlier if the system chooses the port. */
 async function bootstrapSingleNode(self: NodeAddress, security: NodeOptions['security']): Promise<void> {
-  const request = { op: 'init', nodes: { [self.id]: self.address } };
+  const request: SentRequest<'init'> = { op: 'init', nodes: { [self.id]: self.address } };
   const outcome = await queryNode(self, request, INIT_TIMEOUT_MS, { platform: currentPlatform(), security });
   if (!outcome.ok) throw new RaftlineError(outcome.error);
 }
