@@ -1,5 +1,5 @@
 import { add, get, list, remove, set, txn } from '../cli/commands/keys/keys.ts';
-import { runSingleCommand } from '../cli/main.ts';
+import { runSingleCommand } from '../cli/program/run-command.ts';
 import { printLibraryWarnings } from '../cli/program/warnings.ts';
 
 const COMMANDS = { get, set, add, remove, list, txn };

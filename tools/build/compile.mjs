@@ -10,7 +10,7 @@ export const outputOf = (/** @type {string} */ file) => `dist/${file.replace(/ts
 /**
  * Runs esbuild, and writes its output with the code passed through `finish`.
  * @param {import('esbuild').BuildOptions} options
- * @param {(code: string, path: string) => string} finish
+ * @param {(code: string) => string} finish
  */
 async function emit(options, finish) {
   // Loaded lazily, because this file is imported before packages are installed.
@@ -27,7 +27,7 @@ async function emit(options, finish) {
   });
   for (const file of outputFiles) {
     mkdirSync(dirname(file.path), { recursive: true });
-    writeFileSync(file.path, file.path.endsWith('.map') ? file.contents : finish(file.text, file.path));
+    writeFileSync(file.path, file.path.endsWith('.map') ? file.contents : finish(file.text));
   }
   return Object.keys(metafile.inputs);
 }
@@ -81,30 +81,6 @@ const toAscii = code =>
     character => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 
-/**
- * esbuild wraps each module in a method, as in `__esm({"file"(){…}})`. V8 compiles a method at its first call, which is
- * too late for the compile cache of Node.js. A function in parentheses is compiled at once, and so is cached. That pays
- * only in a bundle that runs most of its modules.
- * @param {string} code
- */
-function withEagerModules(code) {
-  /** @type {typeof import('acorn')} */
-  const { parse } = createRequire(import.meta.url)('acorn');
-  const wrappers = parse(code, { ecmaVersion: 'latest' })
-    .body.flatMap(statement => (statement.type === 'VariableDeclaration' ? statement.declarations : []))
-    .flatMap(({ init }) => (init && code.startsWith('__esm(', init.start) ? [init] : []));
-  let result = '';
-  let copied = 0;
-  for (const { start, end } of wrappers) {
-    const wrapper = code
-      .slice(start, end)
-      .replace(/^(__esm\(\s*\{\s*"[^"]+")(.*)\}\)$/s, '$1:(function$2)})');
-    result += code.slice(copied, start) + wrapper;
-    copied = end;
-  }
-  return result + code.slice(copied);
-}
-
 /** @type {import('esbuild').BuildOptions} */
 const BUNDLE = {
   bundle: true,
@@ -125,7 +101,7 @@ export async function bundleProgram() {
   // An escape moves the rest of its line away from its place in the source map, so lines stay short.
   const inputs = await emit(
     { ...BUNDLE, entryPoints: PROGRAM, plugins: [separateParts], sourcemap: true, lineLimit: 200 },
-    (code, path) => toAscii(path.endsWith('keys.cjs') ? withEagerModules(code) : code),
+    toAscii,
   );
   chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm sets the mode only when it first links the binary
   return inputs;

@@ -1,6 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname } from 'node:path';
 import { expect } from 'chai';
 import { slow } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
@@ -26,10 +25,5 @@ slow.describe('the start of the program', () => {
       get: { bundles: ['raftline.cjs', 'keys.cjs'], hasChildProcess: false },
       lock: { bundles: ['raftline.cjs', 'client.cjs'], hasChildProcess: true },
     });
-  });
-
-  it('the modules of that bundle are in parentheses, so that the compile cache has them', () => {
-    const code = readFileSync(join(dirname(PROGRAM), 'keys.cjs'), 'utf8');
-    expect(code.includes('.ts":(function')).to.equal(true);
   });
 });
