@@ -3,8 +3,6 @@ import { printLibraryWarnings } from '../cli/program/warnings.ts';
 
 /** Runs the CLI. Client commands start quickly, because they load neither the server nor the lab. */
 export async function run(args: readonly string[]): Promise<number> {
-  // Without a listener, this signal opens Node's debugger, through which any local user could read decrypted values.
-  process.on('SIGUSR1', () => {});
   if (!isClientCommand(args)) return (await import('./commands.ts')).run(args);
   printLibraryWarnings();
   return runProgram(args, {});

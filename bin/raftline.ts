@@ -26,6 +26,8 @@ function loadBundle(first: string | undefined): Promise<{ run(args: readonly str
 }
 
 const args = process.argv.slice(2);
+// Without a listener, this signal opens Node's debugger, through which any local user could read decrypted values.
+if (args[0] !== 'serve') process.on('SIGUSR1', () => {});
 void loadBundle(args[0])
   .then(({ run }) => run(args))
   .then(status => {

@@ -152,6 +152,23 @@ long.describe('the signals of a wrapper', function () {
     expect(render.errors).not.to.include('Debugger');
   });
 
+  it('SIGUSR1 opens no debugger in a command that waits for its input', async () => {
+    const set = new Program(['set', '/large', '-'], 'pipe', {
+      RAFTLINE_ADDRESS: cluster.addresses.join(),
+      NODE_OPTIONS: '--inspect-port=0',
+    });
+    running.push(set);
+    // This is more than the pipe holds, so the write ends only once the command reads.
+    await new Promise(resolve => set.stdin?.write('v'.repeat(900_000), resolve));
+    set.kill('SIGUSR1');
+    set.stdin?.end();
+    expect({ ...(await set.exit), errors: set.errors }).to.deep.equal({
+      status: 0,
+      signal: null,
+      errors: '',
+    });
+  });
+
   it('a wrapper that waits for its lock ignores those for the command alone', async () => {
     const lock = await cluster.client().lock('web', { ttl: 600 });
     const wrapper = start(WRAPPERS.lock.args, 'true');
