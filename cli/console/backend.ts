@@ -1,4 +1,4 @@
-import type { Client, HistoryEvent } from '../../client/client.ts';
+import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
 import { describeKey } from '../../client/tooling/reader.ts';
 import { reviewRequest } from '../../client/tooling/secret-keys.ts';
@@ -211,8 +211,9 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 }
 
 /** Every write is conditional, so it cannot overwrite a change that the user has not seen. */
-function writeOptions(mod: number, message: string) {
-  return { if: mod === 0 ? { absent: true as const } : { mod }, ...(message !== '' && { message }) };
+function writeOptions(mod: number, message: string): { if: Condition; message?: string } {
+  const condition: Condition = mod === 0 ? { absent: true } : { mod };
+  return message === '' ? { if: condition } : { if: condition, message };
 }
 
 function changeOf(event: HistoryEvent): ValueChange {

@@ -45,10 +45,14 @@ export function isRangeConflict(error: unknown): boolean {
   return hasCode(error, 'CONFLICT') && error.failure.key === undefined;
 }
 
+type SetOp = Extract<TxnOp, { op: 'set' }>;
+
 export function operationOf({ key, after, guard, lease }: Write): Extract<TxnOp, { op: 'set' | 'remove' }> {
-  const condition = guard !== undefined && { if: [guard === 0 ? { absent: true as const } : { mod: guard }] };
+  const condition: Pick<SetOp, 'if'> =
+    guard === undefined ? {} : { if: [guard === 0 ? { absent: true } : { mod: guard }] };
   if (after === undefined) return { op: 'remove', key, ...condition };
-  const expiry = lease === 'kept' ? { keep: 'lease' as const } : lease !== undefined && { lease };
+  const expiry: Pick<SetOp, 'keep' | 'lease'> =
+    lease === 'kept' ? { keep: 'lease' } : lease === undefined ? {} : { lease };
   return { op: 'set', key, value: after.value ?? '', ...condition, ...expiry };
 }
 
@@ -57,7 +61,8 @@ export function transactionOf(writes: readonly TxnOp[]): Txn {
   const nested: TxnOp[] = [];
   for (let start = 0; start < writes.length; start += LIMITS.operations)
     nested.push({ op: 'txn', then: writes.slice(start, start + LIMITS.operations) });
-  return { ...(hasLargeValue(writes) && { large: true }), then: nested.length > 1 ? nested : writes };
+  const then = nested.length > 1 ? nested : writes;
+  return hasLargeValue(writes) ? { large: true, then } : { then };
 }
 
 /** Rejects if the cluster would refuse these changes now. Older clusters have no dry runs, so nothing is checked there. */

@@ -283,10 +283,13 @@ export class LockQueue {
     const lease = await Lease.grant(this.#context, ttl, signal && { signal });
     // The random key is unique even across clusters, so a guard that names it is valid only for this entry.
     const key = `${this.#directory}${Math.floor(this.#context.random() * 2 ** 47)}`;
-    const fields = { key, value, lease: lease.id, if: { absent: true } } as const;
     try {
       const { mod } = await withAnySignal([signal, lease.lost], stopSignal =>
-        this.#context.request('set', fields, { signal: stopSignal }),
+        this.#context.request(
+          'set',
+          { key, value, lease: lease.id, if: { absent: true } },
+          { signal: stopSignal },
+        ),
       );
       return new QueueEntry(this.#context, lease, key, mod);
     } catch (error) {

@@ -1,3 +1,4 @@
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { withAnySignal } from '../connection/signals.ts';
 import { backOff, type ClientContext, startWithRetry } from '../context/context.ts';
@@ -267,7 +268,7 @@ export class Registration {
   }
 
   /** Writes the key with a valid lease, if a condition holds. */
-  async #writeKey(condition: object, signal: AbortSignal): Promise<void> {
+  async #writeKey(condition: Pick<FieldsOf<'set'>, 'if'>, signal: AbortSignal): Promise<void> {
     const lease = this.#lease?.isHeld === true ? this.#lease : await this.#grantLease(signal);
     const { address, meta } = this.instance;
     const value = JSON.stringify({ address, meta });

@@ -188,6 +188,8 @@ type KeyWrite = Extract<
   { readonly op: 'set' | 'add' } | { readonly op: 'remove'; readonly key: string }
 >;
 
+type AddOp = Extract<TxnOp, { readonly op: 'add' }>;
+
 /** One run of `work`: the keys that it has read, and its writes. */
 class Attempt implements Transaction {
   readonly #context: ClientContext;
@@ -271,7 +273,9 @@ class Attempt implements Transaction {
 
   set(rawKey: string, value: string, { lease }: { readonly lease?: number } = {}): void {
     const key = this.#context.canonicalKey(rawKey);
-    this.#writes.set(key, [{ op: 'set', key, value, ...(lease !== undefined && { lease }) }]);
+    this.#writes.set(key, [
+      lease === undefined ? { op: 'set', key, value } : { op: 'set', key, value, lease },
+    ]);
   }
 
   add(rawKey: string, by = 1, { ttl, window }: Pick<AddOptions, 'ttl' | 'window'> = {}): void {
@@ -281,11 +285,11 @@ class Attempt implements Transaction {
     // Only the first `add` can create the key, so only its `ttl` counts. Likewise, only the first `window` counts.
     if (last?.op === 'add' && (window === undefined || last.window !== undefined))
       this.#writes.set(key, [...writes.slice(0, -1), { ...last, by: last.by + by }]);
-    else
-      this.#writes.set(key, [
-        ...writes,
-        { op: 'add', key, by, ...(ttl !== undefined && { ttl }), ...(window !== undefined && { window }) },
-      ]);
+    else {
+      const expiry: Partial<AddOp> = ttl === undefined ? {} : { ttl };
+      const reset: Partial<AddOp> = window === undefined ? {} : { window };
+      this.#writes.set(key, [...writes, { op: 'add', key, by, ...expiry, ...reset }]);
+    }
   }
 
   remove(target: string | { readonly prefix: string }): void {
@@ -319,17 +323,16 @@ class Attempt implements Transaction {
   #buildRequest(guards: readonly Condition[]): FieldsOf<'txn'> {
     const reads = [...this.#readSet.values()].map(({ condition }) => condition);
     const conditions = [...guards, ...reads];
-    const removals = [...this.#removedPrefixes].map(prefix => ({ op: 'remove', prefix }) as const);
+    const removals = [...this.#removedPrefixes].map((prefix): TxnOp => ({ op: 'remove', prefix }));
     const writes = [...removals, ...[...this.#writes.values()].flat()];
     checkCount('reads and conditions', conditions.length, LIMITS.conditions);
     checkCount('changes', writes.length, MAX_TXN_WRITES);
-    const fields = { if: conditions, then: writes };
     // The `else` branch probes the guards, to distinguish a failed guard from a conflict, which is retried.
     const guardProbes = guards.map(guardProbe);
     return {
-      ...fields,
-      ...(conditions.length === 0 && { if: undefined }),
-      ...(guardProbes.length > 0 && { else: guardProbes }),
+      if: conditions.length > 0 ? conditions : undefined,
+      then: writes,
+      else: guardProbes.length > 0 ? guardProbes : undefined,
     };
   }
 }
@@ -354,7 +357,7 @@ function checkCount(label: string, count: number, limit: number): void {
 
 /** An operation whose result shows whether a guard holds. Basic guards use `get`, which works below feature level 5. */
 function guardProbe(guard: Condition): TxnOp {
-  if (!isBasicCondition(guard)) return { op: 'txn', if: [guard], then: [] } as TxnOp;
+  if (!isBasicCondition(guard)) return { op: 'txn', if: [guard], then: [] };
   return anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard));
 }
 

@@ -9,11 +9,11 @@ import { isLineWithNewline, leavesOf, looksSecret, mayHoldCiphertext } from '../
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { mayHoldToken } from '../../src/document/token.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
+import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { generateKeyPair } from '../age/age.ts';
 import { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import { contextOfClient, type IdentityOption, isStoredAlready } from '../config/target.ts';
-import type { Fields } from '../connection/call.ts';
 import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
 import { PolicyLoader } from '../encryption/policy-loader.ts';
 import { valueFieldsOf } from '../encryption/value-fields.ts';
@@ -84,10 +84,10 @@ export async function mayHoldSecrets(
  * The findings about the values of a `set` or a `txn`. None if the policies cannot be read. `stored` is the value that
  * a `set` replaces, whose ciphertext is not new.
  */
-export async function reviewRequest(
+export async function reviewRequest<Op extends 'set' | 'txn'>(
   client: Client,
-  op: string,
-  fields: Fields,
+  op: Op,
+  fields: FieldsOf<Op>,
   stored: string | null = null,
 ): Promise<Finding[]> {
   const suspects = valueFieldsOf(op, fields).filter(

@@ -35,7 +35,8 @@ type FieldNameOf<Op> = Op extends OpName ? keyof FieldsOf<Op> : never;
 
 /**
  * `FieldsOf` for a parameter. TypeScript reports an unknown field only in a literal argument. Here it infers `Given`,
- * the names in the argument, and so also finds one that comes from a variable or a spread.
+ * the names in the argument, and so also finds one that comes from a variable or a spread. That does not reach into a
+ * condition or a step, so one that is built apart from the call needs a type annotation.
  */
 export type ExactFieldsOf<Op extends OpName, Given extends string> = FieldsOf<Op> & {
   readonly [Name in Given]?: Name extends FieldNameOf<Op> ? unknown : never;

@@ -1,4 +1,4 @@
-import type { Client } from '../../../client/client.ts';
+import type { Client, Condition } from '../../../client/client.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { loadValue } from '../../../client/tooling/edit.ts';
 import { isArmoured } from '../../../src/config/secrets.ts';
@@ -95,7 +95,7 @@ async function editKey(invocation: EditInvocation, client: Client): Promise<numb
   return editFile({ name: key, bytes: initialBytes, isDecrypted }, async (bytes, file) => {
     const edited = isBinary ? encodeBinaryValue(bytes) : editedText(bytes, file, original);
     const isUnchanged = edited === original || bytes.equals(initialBytes);
-    const condition = mod === 0 ? { absent: true as const } : { mod };
+    const condition: Condition = mod === 0 ? { absent: true } : { mod };
     const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
     if (!isUnchanged) findingPrinter('edit')(review(edited));
     try {

@@ -206,7 +206,8 @@ With --ttl, the key expires after that time unless it is set again.
         return 0;
       }
     }
-    const condition = mod !== undefined ? { mod } : absent ? { absent: true as const } : undefined;
+    const condition: FieldsOf<'set'>['if'] =
+      mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const write = (expiry: Pick<FieldsOf<'set'>, 'ttl' | 'lease'>) =>
       sendRequest(context, 'set', {
         key,

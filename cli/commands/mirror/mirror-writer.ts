@@ -1,4 +1,4 @@
-import type { Client, EventsUpdate } from '../../../client/client.ts';
+import type { Client, Condition, EventsUpdate } from '../../../client/client.ts';
 import { transactionOf } from '../../../client/config/commit.ts';
 import { batchesOf } from '../../../client/keys/batches.ts';
 import { KEY_OPS } from '../../../src/wire/key-ops.ts';
@@ -121,7 +121,8 @@ export class MirrorWriter {
     const { from, to } = mapping;
     const position: MirrorPosition = { from, to, ...source, ...offset, at: currentDate().toISOString() };
     const txn = transactionOf([...writes, { op: 'set', key, value: JSON.stringify(position) }]);
-    const reply = await target.txn({ ...txn, if: { key, mod: this.#positionMod } });
+    const guard: Condition = { key, mod: this.#positionMod };
+    const reply = await target.txn({ ...txn, if: guard });
     if (!reply.succeeded) throw new TransientMirrorError('another mirror has written to the copy');
     this.#positionMod = reply.rev;
     progress.rev = offset.rev;
