@@ -2,6 +2,7 @@ import { appendFileSync, mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
 import { isSecretValue, mayHoldSecrets } from '../../client/tooling/secret-keys.ts';
+import { opsWhere, valueFieldOf } from '../../src/wire/ops.ts';
 import { parseInvocation } from '../program/arguments.ts';
 import { type ClientCommand, clientFor } from '../program/command-context.ts';
 import { resolveAlias } from '../program/command-spec.ts';
@@ -12,6 +13,8 @@ import { protectJson } from '../program/unquoted-json.ts';
 
 const MAX_HISTORY_LINES = 1_000;
 const POLICY_TIMEOUT_MS = 5_000;
+/** The commands whose line can have a value to store. Each is named after its operation. */
+const VALUE_COMMANDS = opsWhere((_row, name) => name === 'txn' || valueFieldOf(name) !== undefined);
 
 /**
  * The lines that were typed at the prompt, kept in a file between sessions. If the file cannot be used, there is no
@@ -69,7 +72,7 @@ export async function hasSecret(
   if (/password|AGE-SECRET-KEY-/i.test(line)) return true;
   const [name = ''] = line.trim().split(/\s/, 1);
   const command = commands.find(candidate => candidate.name === resolveAlias(name));
-  if (command !== undefined && command.name !== 'set' && command.name !== 'txn') return false;
+  if (command !== undefined && !VALUE_COMMANDS.has(command.name)) return false;
   const invocation = command?.name === 'set' ? tryToParse(command, line) : undefined;
   // Another user may see other policies, and has not given the password yet.
   if (invocation?.flags.user !== undefined) return true;

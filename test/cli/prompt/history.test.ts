@@ -43,6 +43,7 @@ describe('the history file of the prompt', function () {
     const harmless = [
       'set /app/db/host pg',
       'get /app/db/pin',
+      'add /app/db/pin 1',
       '{"op":"set","key":"/other","value":"1"}',
       'help set',
     ];
