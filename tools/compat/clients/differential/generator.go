@@ -166,6 +166,7 @@ func (g *generator) txn() *pb.TxnRequest {
 			read.Revision = max(0, read.Revision)
 		}
 	})
+	avoidEtcdPanic(txn)
 	if g.chance(3) {
 		for range g.IntN(40) {
 			txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: txn}}}}
@@ -177,6 +178,22 @@ func (g *generator) txn() *pb.TxnRequest {
 		}
 	}
 	return txn
+}
+
+// avoidEtcdPanic keeps a put from reusing the value or lease of a key that its transaction deletes. Where the check for
+// duplicates misses that, etcd 3.7.4 panics.
+func avoidEtcdPanic(txn *pb.TxnRequest) {
+	forEachOperation(txn, func(op proto.Message) {
+		put, isPut := op.(*pb.PutRequest)
+		if !isPut {
+			return
+		}
+		forEachOperation(txn, func(other proto.Message) {
+			if deletion, ok := other.(*pb.DeleteRangeRequest); ok && deletes(deletion, put.Key) {
+				put.IgnoreValue, put.IgnoreLease = false, false
+			}
+		})
+	})
 }
 
 func (g *generator) nestedTxn(isReadOnly bool, depth int) *pb.TxnRequest {

@@ -117,20 +117,24 @@ func forEachResult(request, reply proto.Message, visit func(op, result proto.Mes
 
 // writesKeyTwice returns whether a transaction both put and deleted a key, which etcd's check for duplicates can miss.
 func writesKeyTwice(request, reply proto.Message) bool {
-	var puts []string
+	var puts [][]byte
 	var deletions []*pb.DeleteRangeRequest
 	forEachResult(request, reply, func(op, _ proto.Message) {
 		switch op := op.(type) {
 		case *pb.PutRequest:
-			puts = append(puts, string(op.Key))
+			puts = append(puts, op.Key)
 		case *pb.DeleteRangeRequest:
 			deletions = append(deletions, op)
 		}
 	})
 	return slices.ContainsFunc(deletions, func(deletion *pb.DeleteRangeRequest) bool {
-		from, end := string(deletion.Key), cmp.Or(string(deletion.RangeEnd), string(deletion.Key)+"\x00")
-		return slices.ContainsFunc(puts, func(key string) bool { return from <= key && (key < end || end == "\x00") })
+		return slices.ContainsFunc(puts, func(key []byte) bool { return deletes(deletion, key) })
 	})
+}
+
+func deletes(deletion *pb.DeleteRangeRequest, key []byte) bool {
+	from, end := string(deletion.Key), cmp.Or(string(deletion.RangeEnd), string(deletion.Key)+"\x00")
+	return from <= string(key) && (string(key) < end || end == "\x00")
 }
 
 // withoutToleratedRevisions drops the events of revision 1, and of revisions that wrote a key twice.
