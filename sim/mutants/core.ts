@@ -1,3 +1,4 @@
+import { AVAILABILITY } from '../checks/availability.ts';
 import type { Mutant } from './mutant.ts';
 
 const ELECTION_FILE = 'stages/6-election/election.js';
@@ -39,7 +40,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     file: ELECTION_FILE,
     find: '2 ** failedElections',
     replace: '1',
-    caughtBy: { run: 'world', property: 'a cluster recovers when its faults are repaired', fromSeed: 22 },
+    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 22 },
   },
   {
     name: 'entries are acknowledged before they are durable',
