@@ -137,6 +137,16 @@ export class Cluster {
     await this.#setVoters(administrator, [...this.members, ...added]);
   }
 
+  /** Adds a member that stays a learner. */
+  async addLearner(administrator: Client): Promise<Machine> {
+    const addresses = { listen: this.#newAddress(), etcd: this.#newAddress() };
+    const learner = new Machine(this.#run, { ...this.#spare.options, id: 'learner', ...addresses });
+    this.#machines = [...this.#machines, learner];
+    await learner.start();
+    await this.#announce(administrator, learner);
+    return learner;
+  }
+
   /** Replaces the IP address of each member with a host name. */
   async useHostNames(administrator: Client): Promise<void> {
     for (const machine of this.members) {

@@ -78,21 +78,22 @@ async function callKv(application: Application, key: string, action: Action): Pr
   return { kind: 'ok', mod: Number(reply.header.revision) };
 }
 
+type Caller = Pick<Application, 'host' | 'run' | 'etcdAddresses' | 'etcdToken'>;
+
+/** Resolves with a token. */
+export async function authenticate(caller: Caller): Promise<string | undefined> {
+  const { user: name, password } = APPLICATION_LOGIN;
+  return (await send(caller, 'auth/authenticate', { name, password })).token;
+}
+
 /** Logs in first, if necessary. */
 async function post(application: Application, path: string, body: object): Promise<Reply> {
-  if (application.run.hasAccessControl && application.etcdToken === undefined) {
-    const { user: name, password } = APPLICATION_LOGIN;
-    application.etcdToken = (await send(application, 'auth/authenticate', { name, password })).token;
-  }
+  if (application.run.hasAccessControl) application.etcdToken ??= await authenticate(application);
   return send(application, path, body);
 }
 
 /** The errors of etcd do not say whether a write was applied, so each rejection is indefinite. */
-function send(
-  { host, run, etcdAddresses, etcdToken }: Application,
-  path: string,
-  body: object,
-): Promise<Reply> {
+function send({ host, run, etcdAddresses, etcdToken }: Caller, path: string, body: object): Promise<Reply> {
   const address = run.rng.pick(etcdAddresses());
   const headers = etcdToken === undefined ? {} : { authorization: etcdToken };
   return new Promise((resolve, reject) => {

@@ -6,6 +6,7 @@ import { formatAddress } from '../../src/wire/address.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import { SimDisk } from '../disk/sim-disk.ts';
 import { type HostedNode, type HostedNodeOptions, startHostedNode } from '../system/node.ts';
+import { MS } from '../world/event-loop.ts';
 import { SimHeap } from '../world/sim-heap.ts';
 import type { Run } from './run.ts';
 
@@ -21,12 +22,16 @@ export const NODE_FAULTS = [
   'slow link',
   'dropped packets',
 ] as const;
-export type NodeFault = (typeof NODE_FAULTS)[number] | 'hung disk';
+/** These are only injected as lasting faults. A deaf node receives nothing, and nothing of a mute one arrives. */
+type LastingFault = 'hung disk' | 'full disk' | 'slow disk' | 'deaf' | 'mute';
+export type NodeFault = (typeof NODE_FAULTS)[number] | LastingFault;
 
 /** The limit of a path with a wrong MTU. Heartbeats and votes are smaller. */
 export const MAX_PACKET_BYTES = 1_400;
 /** A large write of the workloads then takes longer than an election timeout. */
 const SLOW_LINK_BITS_PER_SECOND = 1_000_000;
+/** The slowest that "Availability" in docs/design/guarantees.md covers. */
+export const SLOW_FSYNC_MS = 2_000;
 const DATA_DIRECTORY = '/data';
 const MIB = 1_048_576;
 
@@ -127,6 +132,10 @@ export class Machine {
     else if (fault === 'proxy outage') refuse();
     else if (fault === 'node pause') node.host.pause();
     else if (fault === 'hung disk') this.#disk.stalls = () => true;
+    else if (fault === 'full disk') this.#disk.freeBytes = 0;
+    else if (fault === 'slow disk') this.#disk.throttleUs = SLOW_FSYNC_MS * MS;
+    else if (fault === 'deaf') for (const other of others) network.cut(other, id);
+    else if (fault === 'mute') for (const other of others) network.cut(id, other);
     else if (fault === 'node restart') await node.close();
     else if (fault === 'node kill') node.kill();
     else {
@@ -137,9 +146,11 @@ export class Machine {
     await wait();
     if (fault === 'slow link') throttle(Number.POSITIVE_INFINITY);
     else if (fault === 'dropped packets') limitPackets(Number.POSITIVE_INFINITY);
-    else if (fault === 'partition' || fault === 'proxy outage') network.heal();
+    else if (['partition', 'proxy outage', 'deaf', 'mute'].includes(fault)) network.heal();
     else if (fault === 'node pause') node.host.resume();
     else if (fault === 'hung disk') this.#disk.unstall();
+    else if (fault === 'full disk') this.#disk.freeBytes = Number.POSITIVE_INFINITY;
+    else if (fault === 'slow disk') this.#disk.throttleUs = 0;
     else await this.start();
     this.isFaulty = false;
     run.trace(`${id} is repaired`);
