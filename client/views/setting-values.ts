@@ -2,6 +2,7 @@
 import type { StoredValue } from '../../src/config/read.ts';
 import { type ConfigNode, Literal } from '../../src/document/tree.ts';
 import { parseJson } from '../../src/wire/json.ts';
+import { escapeInvisible } from '../../src/wire/text.ts';
 
 /** A key whose value is invalid for its setting. */
 export interface SettingProblem {
@@ -29,7 +30,13 @@ export interface Validator<Value> {
 
 type Validated<Value> =
   | { readonly value: Value; readonly issues?: undefined }
-  | { readonly issues: readonly { readonly message: string }[] };
+  | { readonly issues: readonly Issue[] };
+
+interface Issue {
+  readonly message: string;
+  /** The member at fault, as a list of names or of objects with a `key`. A hand-written validator may have any type here. */
+  readonly path?: unknown;
+}
 
 export type ParseResult = { readonly value: unknown } | { readonly problem: string };
 
@@ -53,10 +60,17 @@ export function validate(value: unknown, validator: Validator<unknown> | undefin
       return { problem: 'cannot be checked: its validator is asynchronous, and must not be' };
     }
     if (result.issues === undefined) return { value: result.value };
-    return { problem: `is not valid (${result.issues.map(({ message }) => message).join('; ')})` };
+    return { problem: `is not valid (${result.issues.map(describeIssue).join('; ')})` };
   } catch (error) {
     return { problem: `cannot be checked: its validator has thrown ${error}` };
   }
+}
+
+/** Spells the path like a key below the setting: `pool/size`. */
+function describeIssue({ message, path }: Issue): string {
+  if (!Array.isArray(path) || path.length === 0) return message;
+  const names = Array.from(path, segment => String(segment?.key ?? segment));
+  return `${escapeInvisible(names.join('/'))}: ${message}`;
 }
 
 /** An exact null is valid only for a null default, which takes the type that the document gives. */

@@ -161,6 +161,24 @@ describe(
       await eventually('the default is back', () => settings.db === db);
     });
 
+    it('the message of a validator names the member that it rejects', async () => {
+      const client = cluster.client();
+      await client.set('/members/db/user', 'x');
+      const issues = [
+        { message: 'Too small', path: ['user'] },
+        { message: 'Not a host', path: [{ key: 'hosts' }, { key: 0 }] },
+        { message: 'Unknown', path: ['a\nb'] },
+        { message: 'Incomplete', path: [] },
+      ];
+      const db = { '~standard': { version: 1, vendor: 'test', validate: () => ({ issues }) } } as const;
+      const options = { validate: { db }, onInvalid: () => {} };
+      const settings = client.settings('/members/', { db: { user: '' } }, options);
+      await settings.$ready;
+      expect(settings.$problems.map(({ message }) => message)).to.deep.equal([
+        '"/members/db" is not valid (user: Too small; hosts/0: Not a host; a\\nb: Unknown; Incomplete): the setting uses its default',
+      ]);
+    });
+
     it('settings() rejects defaults of unsupported types and reserved setting names', () => {
       const client = cluster.client();
       for (const defaults of [{ id: 1n }, { run: () => {} }, { $ready: 1 }])
