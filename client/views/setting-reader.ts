@@ -17,15 +17,28 @@ export class SettingReader {
   readonly #name: string;
   readonly #defaultValue: unknown;
   readonly #validator: Validator<unknown> | undefined;
+  readonly #requiredIn: readonly string[] | undefined;
   /** The last successfully parsed value of each key. */
   #lastParsed: ReadonlyMap<string, unknown> = new Map();
   /** Undefined while the default applies. */
   #accepted: Result | undefined;
 
-  constructor(name: string, defaultValue: unknown, validator: Validator<unknown> | undefined) {
+  /** `requiredIn` lists the layers of a setting that must not use its default. */
+  constructor(
+    name: string,
+    defaultValue: unknown,
+    validator: Validator<unknown> | undefined,
+    requiredIn?: readonly string[],
+  ) {
     this.#name = name;
     this.#defaultValue = defaultValue;
     this.#validator = validator;
+    this.#requiredIn = requiredIn;
+  }
+
+  /** Whether the setting is required, and has never had a valid stored value. */
+  get isMissing(): boolean {
+    return this.#requiredIn !== undefined && this.#accepted === undefined;
   }
 
   /** The path of each stored part of the value, with the prefix of its layer. */
@@ -35,7 +48,8 @@ export class SettingReader {
 
   /**
    * Returns the stored value, or the default if there is none. An invalid layer keeps its last valid value. If it has had
-   * none, the earlier layers apply. For a client with an identity, ciphertext is never a last valid value.
+   * none, the earlier layers apply. For a client with an identity, ciphertext is never a last valid value. A required
+   * setting keeps its last value in place of the default.
    */
   read(reading: Reading, hasIdentity = false): unknown {
     const pass = new Pass(reading, this.#name, this.#defaultValue, this.#lastParsed);
@@ -47,9 +61,13 @@ export class SettingReader {
       else if (previous?.layer === candidate.layer) this.#accepted = previous;
       if (this.#accepted !== undefined) break;
     }
+    // An object whose stored members are all invalid or unknown consists of defaults.
+    const absence = this.#accepted?.sources.length ? undefined : this.#absenceProblem(previous);
+    if (absence !== undefined) this.#accepted = previous;
     if (hasIdentity) for (const key of pass.encryptedKeys) pass.parsed.delete(key);
     this.#lastParsed = pass.parsed;
     this.problems = pass.faultsOf(this.#accepted).map(fault => this.#problemOf(fault));
+    if (absence !== undefined) this.problems.push(absence);
     this.findings = [
       ...[...pass.hidden].map(([hiddenBy, keys]) => ({ code: 'hidden', keys, hiddenBy }) as const),
       ...findUndecrypted(pass.secretsOf(this.#accepted)),
@@ -69,9 +87,20 @@ export class SettingReader {
 
   /** The keys that a process would find invalid if it started now. */
   findInvalidKeys(reading: Reading): string[] {
-    const reader = new SettingReader(this.#name, this.#defaultValue, this.#validator);
+    const reader = new SettingReader(this.#name, this.#defaultValue, this.#validator, this.#requiredIn);
     reader.read(reading);
     return reader.problems.map(({ key }) => key);
+  }
+
+  /** The problem of having no valid stored value. Undefined unless the setting is required. */
+  #absenceProblem(last: Result | undefined): SettingProblem | undefined {
+    if (this.#requiredIn === undefined) return undefined;
+    const name = this.#name;
+    const layers = this.#requiredIn.map(prefix => excerpt(prefix)).join(' or ');
+    const consequence = last === undefined ? '' : ': the setting keeps its last value';
+    const message = `${excerpt(name)} is required, but has no valid value in ${layers}${consequence}`;
+    const key = last?.key ?? `${this.#requiredIn.at(-1)}${name}`;
+    return { name, key, message, usesDefault: last === undefined };
   }
 
   /** Says what is used instead of an invalid key. */

@@ -4,7 +4,7 @@ import { type ConfigNode, Literal } from '../../src/document/tree.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 
-/** A key whose value is invalid for its setting. */
+/** A key whose value is invalid for its setting, or that a required setting lacks. */
 export interface SettingProblem {
   readonly name: string;
   readonly key: string;

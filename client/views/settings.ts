@@ -6,7 +6,7 @@ import { parentsOf } from '../../src/document/paths.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
-import type { ClientContext } from '../context/context.ts';
+import { type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';
 import { localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
@@ -27,6 +27,11 @@ export type SettingChange<Values> = {
 export interface SettingsOptions<Values> extends CacheOptions {
   /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
   readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> };
+  /**
+   * The settings that need a valid stored value, such as a secret. `$ready` rejects if one has none. If its key is
+   * removed later, it keeps its last value, and that is reported like an invalid value.
+   */
+  readonly required?: readonly (keyof Values & string)[];
   /** Called when a key has an invalid value. Default: emit a process warning. */
   readonly onInvalid?: (problem: SettingProblem) => void;
 }
@@ -36,7 +41,10 @@ export interface SettingsOptions<Values> extends CacheOptions {
  * The other members start with `$`.
  */
 export type Settings<Values> = Readonly<Values> & {
-  /** Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults. */
+  /**
+   * Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults.
+   * Rejects with KEY_NOT_FOUND if a `required` one has no valid value. The updates then continue until `$close`.
+   */
   readonly $ready: Promise<void>;
   /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
   readonly $isCurrent: boolean;
@@ -54,7 +62,7 @@ export type Settings<Values> = Readonly<Values> & {
    * function that removes the listener.
    */
   $onChange(listener: (changes: readonly SettingChange<Values>[]) => void): () => void;
-  /** The keys whose stored values are currently invalid. */
+  /** The keys whose stored values are currently invalid, and those that are required and missing. */
   readonly $problems: readonly SettingProblem[];
   /** Stops the updates. The settings keep their values. */
   $close(): void;
@@ -64,9 +72,11 @@ export function settings<Values extends object>(
   context: ClientContext,
   prefixes: string | readonly string[],
   defaults: Values,
-  { validate = {}, onInvalid = ({ message }) => warn(message), cacheFile }: SettingsOptions<Values>,
+  options: SettingsOptions<Values>,
 ): Settings<Values> {
+  const { validate = {}, required = [], onInvalid = ({ message }) => warn(message), cacheFile } = options;
   for (const [name, value] of Object.entries(defaults)) checkDefault(name, value);
+  const requiredNames = checkRequired(required, defaults);
   const directories = directoriesOf(prefixes);
   const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
@@ -76,8 +86,10 @@ export function settings<Values extends object>(
   for (const [name, value] of Object.entries(defaults)) defineSetting(name, value);
 
   const readers = new Map<string, SettingReader>();
-  for (const [name, value] of Object.entries(defaults))
-    readers.set(name, new SettingReader(name, value, getOwn(validators, name)));
+  for (const [name, value] of Object.entries(defaults)) {
+    const requiredIn = requiredNames.includes(name) ? directories : undefined;
+    readers.set(name, new SettingReader(name, value, getOwn(validators, name), requiredIn));
+  }
 
   const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined) =>
     read(
@@ -132,7 +144,10 @@ export function settings<Values extends object>(
     const problems: SettingProblem[] = [];
     const reading = readLayers((_, index) => entries[index]);
     const findings: Finding[] = [];
-    for (const [name, reader] of readersOf([...changedKeys])) {
+    const affected = new Map(readersOf([...changedKeys]));
+    // A key that has never existed is in no change.
+    for (const [name, reader] of readers) if (reader.isMissing) affected.set(name, reader);
+    for (const [name, reader] of affected) {
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
       const value = reader.read(reading, context.ageIdentity !== undefined);
       findings.push(...reader.findings);
@@ -156,8 +171,16 @@ export function settings<Values extends object>(
   };
   view.onChange(applyChanges);
 
+  const rejectIfMissing = () => {
+    const missing = [...readers.values()].filter(({ isMissing }) => isMissing);
+    if (missing.length === 0) return;
+    const reasons = missing.flatMap(({ problems }) => problems.map(({ message }) => message));
+    const source = view.stale?.isFromFile ? 'the settings in the cache file' : 'the settings';
+    throw localError('KEY_NOT_FOUND', `${source} are incomplete: ${reasons.join('; ')}`, { op: 'watch' });
+  };
+
   return Object.defineProperties(current, {
-    $ready: { value: ready },
+    $ready: { value: ignoreUnhandled(ready.then(rejectIfMissing)) },
     $isCurrent: { get: () => view.isCurrent },
     $stale: { get: () => view.stale },
     $failure: { get: () => view.failure },
@@ -186,6 +209,18 @@ function directoriesOf(prefixes: string | readonly string[]): string[] {
     throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'prefix' });
   }
   return list.map(prefix => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`));
+}
+
+/** JavaScript has no compiler to notice a misspelt name, which would leave the setting optional. */
+function checkRequired(required: unknown, defaults: object): readonly string[] {
+  const rejectRequired = (problem: string): never => {
+    throw localError('BAD_REQUEST', `"required" ${problem}`, { op: 'watch' }, { field: 'required' });
+  };
+  if (!Array.isArray(required)) return rejectRequired('must be a list of the names of settings');
+  for (const name of required)
+    if (!Object.keys(defaults).includes(name))
+      rejectRequired(`names ${excerpt(String(name))}, which is not a property of the defaults`);
+  return required;
 }
 
 /** Rejects a default from which no type can be inferred. */
