@@ -657,7 +657,7 @@ export class Client implements StoreMethods {
    * Runs `work` once across all instances that call this with the same name and id. Resolves when it is done: with true
    * if this instance ran it, and with false if another did. If the running instance dies or its `work` throws, the next
    * one takes over. After `attempts` failures (default: 3), all of them reject. Completion is recorded for `keep`
-   * seconds (default: one day).
+   * seconds (default: one day). To stop early when its `signal` fires, `work` must throw: a return counts as done.
    *
    *     cron.schedule('0 2 * * *', ({ date }) => client.once('report', date.toISOString(), makeReport));
    */

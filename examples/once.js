@@ -4,7 +4,11 @@ import { address } from './address.js';
 
 const instances = [connect(address), connect(address), connect(address)];
 const run = new Date().toISOString();
-const makeReport = async () => console.log('the report is made here');
+async function makeReport({ signal }) {
+  // Work that must stop early has to throw. If it returned, it would count as done.
+  signal.throwIfAborted();
+  console.log('the report is made here');
+}
 const results = await Promise.all(instances.map(client => client.once('example', run, makeReport)));
 console.log('instances that have made it:', results.filter(Boolean).length);
 await Promise.all(instances.map(client => client.close()));

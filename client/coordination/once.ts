@@ -1,4 +1,5 @@
 import { excerpt } from '../../src/wire/text.ts';
+import { warn } from '../connection/notifications.ts';
 import { type ClientContext, retryUntilAborted, startWithRetry } from '../context/context.ts';
 import { type ClientError, closedError, hasCode, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
@@ -56,10 +57,18 @@ export async function once(
         );
         await work(turn);
         hasCompletedWork = true;
+        // The work may have finished all the same, so it must not run again.
+        if (turn.signal.aborted) warnOfEarlyReturn(name, id);
       }
       await retryUntilAborted(context, turn.signal, () => record.write(`done by ${processName}`, turn));
       return true;
     },
+  );
+}
+
+function warnOfEarlyReturn(name: string, id: string): void {
+  warn(
+    `the job ${excerpt(name)} (run ${excerpt(id)}) returned after its signal had fired, so it may be recorded as done; to stop a job early, call signal.throwIfAborted()`,
   );
 }
 

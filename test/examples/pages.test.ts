@@ -46,6 +46,16 @@ long.describe('the programs in the documentation', function () {
     expect(run(program)).to.equal('another instance has made the report\n');
   });
 
+  it('the example for late runs skips those that have waited for more than a minute', () => {
+    const program = programsOf('guides/coordination.md', 'Run-once jobs').at(-1);
+    const output = run(`import { connect } from 'raftline'; const client = connect('${store.address}');
+      const makeReport = async () => console.log('made');
+      ${program}
+      await Promise.all([3, 2, 1, 0].map(minutes => reportUnlessLate(new Date(Date.now() - minutes * 60_000))));
+      await client.close();`);
+    expect(output).to.equal('made\n');
+  });
+
   it('the leader-election example leads until its client is closed', () => {
     const [program = ''] = programsOf('guides/coordination.md', 'Leader election');
     const connected = `import { connect } from 'raftline'; const client = connect('${store.address}');`;

@@ -2,10 +2,12 @@ import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 long.describe(
   'once while its client closes',
   simulated(() => {
+    collectProcessWarnings(/returned after its signal/);
     const cluster = TestCluster.forSuite({ nodes: 1 });
 
     it('the call never rejects with CONFLICT, which would mean that the job has used up its attempts', async () => {

@@ -5,6 +5,7 @@ import { long, slow } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 /** Resolves when the signal is aborted. */
 const aborted = (signal: AbortSignal) =>
@@ -14,6 +15,8 @@ describe(
   'once(): running a task on only one instance',
   simulated(() => {
     const cluster = TestCluster.forSuite();
+
+    const warnings = collectProcessWarnings(/returned after its signal/);
 
     /** Begins the work in another process, which can be killed or paused. The work writes a key after `finish`. */
     async function startWorker(name: string) {
@@ -101,6 +104,33 @@ describe(
       expect(await client.once('outage', 'run', work, { ttl: 1 })).to.equal(true);
       expect(await client.once('outage', 'run', work)).to.equal(false);
       expect(runs).to.equal(1);
+    });
+
+    it('work that returns after its signal has fired counts as done, with a warning', async () => {
+      const client = cluster.client();
+      const shutdown = new AbortController();
+      warnings.length = 0;
+      await client.once('mail', 'whole', () => {}, { signal: shutdown.signal });
+      expect(await client.once('mail', 'cut', () => shutdown.abort(), { signal: shutdown.signal })).to.equal(
+        true,
+      );
+      expect(await client.once('mail', 'cut', () => {})).to.equal(false);
+      expect(warnings).to.have.length(1);
+      expect(warnings[0]).to.match(/the job "mail" \(run "cut"\) .* signal\.throwIfAborted\(\)/);
+    });
+
+    it('work that stops with throwIfAborted is left to the next caller, without a warning', async () => {
+      const client = cluster.client();
+      const shutdown = new AbortController();
+      warnings.length = 0;
+      const work = ({ signal }: Turn) => {
+        shutdown.abort();
+        signal.throwIfAborted();
+      };
+      const error = await failureOf(client.once('mail', 'thrown', work, { signal: shutdown.signal }));
+      expect(error).to.equal(shutdown.signal.reason);
+      expect(await client.once('mail', 'thrown', () => {})).to.equal(true);
+      expect(warnings).to.deep.equal([]);
     });
 
     slow.it('failed work is retried by the next instance until the attempt limit is reached', async () => {
