@@ -41,8 +41,8 @@ export class Idleness {
     const { core, state, memory } = this.#context;
     const { leader, log, lastApplied, progress, transfer } = state;
     if (leader === null || transfer !== undefined || lastApplied < log.last.index) return true;
-    for (const { matchIndex, isActive, wasActive } of progress.values())
-      if (matchIndex < lastApplied || !(isActive || wasActive)) return true;
+    for (const { matchIndex, isReachable } of progress.values())
+      if (matchIndex < lastApplied || !isReachable) return true;
     return this.#isWaiting() || memory.isFull || core.membership.isRemoved;
   }
 }

@@ -171,8 +171,7 @@ export class Membership {
   }
 
   #isCaughtUp(id: string, { isCaughtUp }: CatchUpRound): boolean {
-    const progress = this.#state.progress.get(id);
-    return isCaughtUp && progress !== undefined && (progress.isActive || progress.wasActive);
+    return isCaughtUp && this.#state.progress.get(id)?.isReachable === true;
   }
 
   #enterJointIfCaughtUp(): void {

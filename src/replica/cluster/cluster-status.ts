@@ -35,14 +35,14 @@ export class ClusterStatus {
       const lastIndex = log.last.index;
       if (id === selfId)
         return { ...member, match: lastIndex, lag: 0, active: true, level: MAX_FEATURE_LEVEL };
-      const { matchIndex = 0, mode, isActive = false, wasActive = false } = progress.get(id) ?? {};
+      const { matchIndex = 0, mode, isReachable = false } = progress.get(id) ?? {};
       // A new leader does not know the match index until the member has responded.
       const isMatchKnown = matchIndex > 0 || mode !== 'probe';
       const level = this.#levelOf(id);
       return {
         ...member,
         ...(isMatchKnown && { match: matchIndex, lag: lastIndex - matchIndex }),
-        active: isActive || wasActive,
+        active: isReachable,
         ...(level !== undefined && { level }),
       };
     });

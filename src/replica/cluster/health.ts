@@ -24,8 +24,10 @@ type Context = Pick<
  *
  * Each node times its own disk and its own state machine. The leader also times its commits and each member, and passes
  * the results on in its heartbeats, so that a follower knows when its clients' requests would fail. Only pending work
- * is timed, so an idle cluster is healthy. Indexes are sampled a few times a second, so requests pay no overhead. The
- * Raft core never sees the results.
+ * is timed, so an idle cluster is healthy. Indexes are sampled a few times a second, so requests pay no overhead.
+ *
+ * The results are reported, and also acted on: `StallPoll` starts elections, and `LeaderPreference` decides on
+ * leadership transfers. A wrong result can therefore cost availability, but never safety.
  */
 export class Health {
   readonly #context: Context;
@@ -160,8 +162,8 @@ export class Health {
 
   /** At the leader: whether a member responds to heartbeats, but does not catch up. */
   isStuck(member: string): boolean {
-    const { isActive, wasActive } = this.#context.state.progress.get(member) ?? {};
-    return (isActive === true || wasActive === true) && this.#timerOf(member)?.isStuck === true;
+    const { isReachable = false } = this.#context.state.progress.get(member) ?? {};
+    return isReachable && this.#timerOf(member)?.isStuck === true;
   }
 
   get #isCommitStalled(): boolean {

@@ -87,7 +87,7 @@ export class LeaderPreference {
     };
     this.#candidates.set(progress, candidate);
     candidate.lag.sample(tick, progress.matchIndex, state.commitIndex);
-    const isConnected = transport.isUp(id) && (progress.isActive || progress.wasActive);
+    const isConnected = transport.isUp(id) && progress.isReachable;
     const isCaughtUp = progress.mode === 'stream' && !candidate.lag.isStalled;
     candidate.readyMs = isConnected && isCaughtUp && !candidate.isUnfit ? candidate.readyMs + tick : 0;
   }

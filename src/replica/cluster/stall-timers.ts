@@ -83,11 +83,10 @@ export class MemberTimer {
   }
 
   sample(elapsedMs: number, progress: Progress, lastIndex: number): void {
-    const isActive = progress.isActive || progress.wasActive;
-    this.#silentMs = isActive ? 0 : this.#silentMs + elapsedMs;
+    this.#silentMs = progress.isReachable ? 0 : this.#silentMs + elapsedMs;
     if (this.#hasAdvanced(progress) || progress.matchIndex >= lastIndex || this.isSilent) this.#stuckMs = 0;
     // A short silence pauses the timer without resetting it: an undeliverable message may keep breaking the connection.
-    else if (isActive) this.#stuckMs += elapsedMs;
+    else if (progress.isReachable) this.#stuckMs += elapsedMs;
   }
 
   #hasAdvanced({ matchIndex, mode, pendingSnapshot }: Progress): boolean {

@@ -292,8 +292,7 @@ export class Compaction {
 
   /** The log is not retained for nodes that are unreachable. */
   #isConnected(id: string): boolean {
-    const { isActive = false, wasActive = false } = this.#state.progress.get(id) ?? {};
-    return (isActive || wasActive) && this.#context.transport.isUp(id);
+    return this.#state.progress.get(id)?.isReachable === true && this.#context.transport.isUp(id);
   }
 
   /** Compacts the log in the core, and then to the same index on disk. */
