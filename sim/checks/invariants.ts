@@ -23,6 +23,8 @@ interface TrackedNode {
   readonly terms: number[];
   /** The term in which the node is the leader; 0 while it is not. */
   leaderTerm: number;
+  /** The latest term in which the node has campaigned. */
+  campaignTerm: number;
 }
 
 /** The content of an entry: the checksum of its record, and the term of the entry before it. */
@@ -70,6 +72,7 @@ export class Invariants {
       violated('terms never decrease', `${node.id}: ${state.term} after ${tracked.term}`);
     tracked.term = state.term;
     this.#checkLog(node, raft, tracked);
+    if (state.role === 'candidate' || state.role === 'leader') this.#checkCampaign(node.id, state, tracked);
     if (state.role === 'leader') this.#checkLeader(node, raft, tracked);
     else tracked.leaderTerm = 0;
     if (state.commitIndex !== tracked.commit) this.#checkCommit(node, raft, tracked);
@@ -85,7 +88,15 @@ export class Invariants {
   #trackedStateOf({ id, incarnation }: SimNode): TrackedNode {
     const tracked = this.#tracked.get(id);
     if (tracked?.incarnation === incarnation) return tracked;
-    const initial = { incarnation, term: 0, commit: 0, applied: 0, terms: [], leaderTerm: 0 };
+    const initial = {
+      incarnation,
+      term: 0,
+      commit: 0,
+      applied: 0,
+      terms: [],
+      leaderTerm: 0,
+      campaignTerm: 0,
+    };
     this.#tracked.set(id, initial);
     return initial;
   }
@@ -182,6 +193,26 @@ export class Invariants {
   #configurationAt(index: number, terms: readonly number[]): Configuration | undefined {
     const term = terms[index - 1];
     return term === undefined ? undefined : this.#fingerprints.get(entryKey(index, term))?.configuration;
+  }
+
+  /**
+   * Only a voter campaigns, and so only a voter is elected. A node remains one until it knows that its removal is
+   * committed (thesis §4.2.2).
+   */
+  #checkCampaign(id: string, { term, commitIndex }: State, tracked: TrackedNode): void {
+    if (tracked.campaignTerm === term) return;
+    tracked.campaignTerm = term;
+    const { terms } = tracked;
+    const committedIndex = this.#latestConfigIndex(terms.slice(0, commitIndex));
+    const voters = this.#configIndexes
+      .filter(index => index >= committedIndex)
+      .flatMap(index => this.#configurationAt(index, terms) ?? [])
+      .flatMap(({ voters, old = [] }) => [...voters, ...old]);
+    if (!voters.includes(id))
+      violated(
+        'only a voter campaigns',
+        `${id} campaigns in term ${term}, and the voters are ${[...new Set(voters)]}`,
+      );
   }
 
   #checkLeader({ id }: SimNode, { state }: Raft, tracked: TrackedNode): void {

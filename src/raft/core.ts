@@ -1,7 +1,7 @@
 import type { Configuration } from './configuration.ts';
 import { BrokenInvariantError } from './invariant-error.ts';
 import type { Position, Proposal } from './log.ts';
-import type { Message, Ready } from './messages.ts';
+import type { Message, Ready, RequestVote } from './messages.ts';
 import type { LogRetention } from './progress.ts';
 import type { State } from './state.ts';
 
@@ -68,7 +68,9 @@ export interface ElectionCore {
   readonly timer: { readonly elapsed: number; readonly timeout: number } | undefined;
   /** Ignored unless this node is the leader. */
   transferLeadership(to: string): void;
-  /** Starts an election without PreVote, which leader stickiness does not prevent. */
+  /** Whether the candidate's log is at least as up to date as this node's (§5.4.1). */
+  isUpToDate(request: RequestVote): boolean;
+  /** Starts an election without PreVote, which leader stickiness does not prevent. Ignored by a learner. */
   campaignNow(): void;
 }
 
@@ -134,7 +136,12 @@ export function withDefaultChapters(raft: LogCore & Partial<Chapters>): Core {
       round: 0,
       requestReadIndex: readId => state.grantRead({ number: readId, index: state.commitIndex }),
     },
-    election: { timer: undefined, transferLeadership: () => {}, campaignNow: () => {} },
+    election: {
+      timer: undefined,
+      transferLeadership: () => {},
+      isUpToDate: () => false,
+      campaignNow: () => {},
+    },
     snapshots: {
       inFlight: [],
       compact: unsupported,

@@ -87,7 +87,7 @@ export class Election {
     const { term } = state;
     // One vote in a term (§5.2), and none when the term has a leader.
     const canVote = state.votedFor === from || (state.votedFor === null && state.leader === null);
-    const granted = canVote && this.#isUpToDate(request);
+    const granted = canVote && this.isUpToDate(request);
     if (!granted) {
       state.send(from, { type: 'vote', term, pre: false, granted: false });
       return;
@@ -98,7 +98,7 @@ export class Election {
   }
 
   /** The election restriction: whether the candidate's log is at least as up to date as this node's (§5.4.1). */
-  #isUpToDate({ lastIndex, lastTerm }: RequestVote): boolean {
+  isUpToDate({ lastIndex, lastTerm }: RequestVote): boolean {
     const { last: lastEntry } = this.#state.log;
     // The log whose last entry has the later term is more up to date. With equal terms it is the longer log.
     if (lastTerm !== lastEntry.term) return lastTerm > lastEntry.term;
@@ -262,7 +262,7 @@ export class Election {
   /** A pre-vote promises nothing, so nothing is written. */
   #onPreVoteRequest(from: string, request: RequestVote): void {
     const { term } = this.#state;
-    const granted = request.term > term && this.#isUpToDate(request);
+    const granted = request.term > term && this.isUpToDate(request);
     this.#state.send(from, { type: 'vote', term: granted ? request.term : term, pre: true, granted });
   }
 
@@ -367,13 +367,13 @@ export class Election {
   }
 
   #onTimeoutNow(from: string): void {
-    const { leader, role, quorum, id } = this.#state;
-    if (role === 'follower' && leader === from && quorum.has(id)) this.campaignNow();
+    const { leader, role } = this.#state;
+    if (role === 'follower' && leader === from) this.campaignNow();
   }
 
-  /** Starts an election without PreVote, which leader stickiness does not prevent. */
+  /** Starts an election without PreVote, which leader stickiness does not prevent. Only a voter may campaign. */
   campaignNow(): void {
-    this.#campaign(true);
+    if (this.#mayCampaign()) this.#campaign(true);
   }
 }
 

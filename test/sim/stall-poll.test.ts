@@ -70,6 +70,20 @@ slow.describe('a healthy majority', () => {
     });
   });
 
+  it('does not elect a learner, even if no voter gets to ask', () => {
+    play(3, driver => {
+      const { world } = driver;
+      const learner = driver.joinLearner(driver.node(1));
+      driver.node(1).disk.stalls = () => true;
+      world.path('n1', 'n3').cut(false);
+      world.filter = (from, _to, { type }) => type !== 'request-vote' || from === learner.id;
+      driver.elapse(5_000);
+      expect(learner.raft?.state).to.include({ role: 'follower', term: driver.node(2).raft?.state.term });
+      world.filter = () => true;
+      expectCommitWithin(driver, 3_000);
+    });
+  });
+
   for (const [situation, fsyncsMs] of [
     ['all disks are slow', [2_000, 2_000, 2_000]],
     ['the leader has the only slow disk', [2_000, 0, 0]],

@@ -135,7 +135,7 @@ const ELECTION: ChapterExercise = {
       rule: 'update the term, the vote, the role and the leader in `this.#state`. `term` may also be the current term, when a leader steps down.',
       before: ['#termsWithoutLeader', '#restartTimer', 'progress.clear', '.transfer', 'hasQuorum'],
     },
-    { method: '#isUpToDate', rule: 'compare the ends of the two logs.' },
+    { method: 'isUpToDate', rule: 'compare the ends of the two logs.' },
     {
       method: '#onRequestVote',
       rule: "grant or deny the vote, and respond with 'vote'. The request has this node's term, and `pre` is false. Mind the persistent state and the election timer.",

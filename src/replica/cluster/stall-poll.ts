@@ -109,16 +109,15 @@ export class StallPoll {
   }
 
   /** Answers only if this node agrees. A version before 0.11.0 sees an ordinary PreVote, and its answer does not count. */
-  #onPoll(from: string, { term, lastIndex, lastTerm, awaits }: ExtendedRequestVote): void {
-    const { state, transport } = this.#context;
-    const { last } = state.log;
-    const isUpToDate = lastTerm > last.term || (lastTerm === last.term && lastIndex >= last.index);
+  #onPoll(from: string, request: ExtendedRequestVote): void {
+    const { state, core, transport } = this.#context;
+    const { term, awaits } = request;
     // The back-off is there for slow disks, so only fast ones may cut it short.
     const isWaiting =
       state.leader === null
         ? awaits === 'commit' || this.#standstill !== undefined
         : this.#overdue !== undefined;
-    if (!isWaiting || !isUpToDate || term <= state.term) return;
+    if (!isWaiting || !core.election.isUpToDate(request) || term <= state.term) return;
     const vote: ExtendedVote = { type: 'vote', term, pre: true, granted: true, waiting: true };
     transport.send(from, vote);
   }

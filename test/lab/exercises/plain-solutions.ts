@@ -87,12 +87,12 @@ export const PLAIN_SOLUTIONS: Readonly<Record<string, Bodies>> = {
       if (term !== this.#state.term) this.#state.setTermAndVote(term, null);
       this.#state.role = 'follower';
       this.#state.leader = null;`,
-    '#isUpToDate': `
+    isUpToDate: `
       const { term, index } = this.#state.log.last;
       return (lastTerm - term || lastIndex - index) >= 0;`,
     '#onRequestVote': `
       const { term, votedFor } = this.#state;
-      const granted = (votedFor === null || votedFor === from) && this.#isUpToDate(request);
+      const granted = (votedFor === null || votedFor === from) && this.isUpToDate(request);
       if (granted) {
         this.#state.setTermAndVote(term, from);
         this.#restartTimer();
