@@ -507,6 +507,54 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(seen).to.include({ npm_config_https_proxy: proxy });
     });
 
+    describe('a run that is not complete fails', () => {
+      async function failedRun(...selectors: string[]): Promise<string> {
+        const script = new Script(project, ['test', ...selectors], env);
+        expect(await script.exit, script.output).to.be.within(1, 9);
+        return script.output;
+      }
+
+      it('if a test exits, and its summary has the earlier failures', async () => {
+        write(
+          'test/early.test.ts',
+          "it('is red', done => done('why'));\nit('exits', () => process.exit(0));\n",
+        );
+        expect(await failedRun('early')).to.match(/2 failing.*why.*the run ended early/s);
+      });
+
+      it('if a file exits while it is loaded', async () => {
+        write('test/early.test.ts', 'process.exit(0);\n');
+        expect(await failedRun('early')).to.contain('the run ended early');
+        expect(await failedRun('early', 'quick')).to.match(/quick\/a: 1 passed.*1 failing/s);
+      });
+
+      it('if a worker dies after its file has passed, while another file runs', async () => {
+        write(
+          'test/late/dies.test.ts',
+          `import { writeFileSync } from 'node:fs';
+          it('passes', () => {
+            const send = process.send.bind(process);
+            process.send = result => send(result, () => { writeFileSync('reported', ''); throw new Error('late'); });
+          });\n`,
+        );
+        write(
+          'test/late/waits.test.ts',
+          `import { existsSync } from 'node:fs';
+          import { setTimeout as sleep } from 'node:timers/promises';
+          it('passes later', async () => { while (!existsSync('reported')) await sleep(10); });\n`,
+        );
+        expect(await failedRun('late')).to.match(/2 passing.*failing.*a worker died with status 1/s);
+      });
+
+      it('if a worker dies while the pool closes', async () => {
+        write(
+          'test/dies.test.ts',
+          "it('passes', () => void process.prependListener('message', () => process.exit(3)));\n",
+        );
+        expect(await failedRun('quick', 'dies')).to.match(/2 passing.*failing.*a worker died with status 3/s);
+      });
+    });
+
     it('a comment that the shell passes on selects nothing', async () => {
       const script = new Script(project, ['test', 'quick', '#', 'one', 'directory'], env);
       expect(await script.exit, script.output).to.equal(0);

@@ -6,6 +6,7 @@
 import { createRequire } from 'node:module';
 import { relative, sep } from 'node:path';
 import { outputOf } from './compile.mjs';
+import { CompleteRun } from './complete-run.mjs';
 import { at, root } from './shell.mjs';
 import { settleEnvironment } from './test-environment.mjs';
 import { allSpecs, buildForTests } from './tests.mjs';
@@ -34,11 +35,21 @@ require.extensions['.ts'] = (module, file) => {
   module.exports = require(at(compiledFileOf(file)));
 };
 
+// A Mocha that a test starts inherits the variable, but has no channel to a pool.
+const isWorker = process.env.MOCHA_WORKER_ID !== undefined && process.send !== undefined;
+const run = isWorker ? undefined : new CompleteRun();
+
+/** @this {import('mocha').Runner} */
+export function mochaGlobalSetup() {
+  run?.begin(this);
+}
+
 /**
  * Fails a run without tests. Mocha's `--fail-zero` would also fail each file of a parallel run that has only long tests.
  * @this {import('mocha').Runner}
  */
 export function mochaGlobalTeardown() {
+  run?.end();
   const { tests = 0, failures = 0 } = this.stats ?? {};
   if (tests + failures > 0) return;
   console.error('raftline: no test ran. Check the pattern of -g, or add --all for the long tests');
