@@ -77,10 +77,12 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   await mocha.loadFilesAsync();
   if (selectTests(mocha.suite, selection) === 0)
     throw new Error(`no matching test in test/${selection.file}.test.ts`);
+  let hasReportedFailure = false;
   const reportResult = (test: Mocha.Runnable, error?: Error & Pick<TestResult, 'reaction' | 'history'>) => {
     const { title } = test;
     const property = (causeOf(error) as Partial<Violation> | undefined)?.property;
     if ((workerData as WorkerJob).countsOnlyRules && !countsAsRule(test.fullTitle(), property)) return;
+    hasReportedFailure ||= error !== undefined;
     const file = `test/${selection.file}.test.ts`;
     report({
       title,
@@ -93,12 +95,23 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
       history: error?.history,
     });
   };
+  const unfinished = new Set<Mocha.Runnable>();
+  mocha.suite.eachTest(test => unfinished.add(test));
+  let lastError: Error | undefined;
   await new Promise<void>(resolve => {
     const runner = mocha.run(() => resolve());
     runner.on('test', ({ title }) => report({ starting: title }));
     runner.on('pass', test => reportResult(test));
-    runner.on('fail', (test, error) => reportResult(test, error));
+    runner.on('fail', (test, error) => {
+      lastError = error;
+      reportResult(test, error);
+    });
+    runner.on('test end', test => unfinished.delete(test));
   });
+  // Mocha omits tests after a failed hook or a late exception, even if that came from a test that does not count.
+  for (const test of unfinished)
+    if (!hasReportedFailure)
+      reportResult(test, new Error(`did not run after this error: ${lastError?.message}`));
 }
 
 /** The standard reporters would stringify the values in an error. */
