@@ -23,9 +23,11 @@ const namesIn = (source: string) => instrument(source, 0).mutants.map(({ name })
 describe('mutation testing', () => {
   let directory: string;
   let leftOut: string[];
+  let failures: string[];
 
   beforeEach(() => {
     leftOut = [];
+    failures = [];
     directory = realpathSync(mkdtempSync(join(tmpdir(), 'raftline-mutation-')));
   });
 
@@ -39,8 +41,8 @@ describe('mutation testing', () => {
     writeFileSync(testFile, `${TEST_IMPORTS} describe('subject', () => { ${tests} });`);
     const thread = new TestThread({ includesSimulated: true, directory, jobs: 1 });
     try {
-      const profiles = await measureCoverage(thread, testFile, mutants.length, reason =>
-        leftOut.push(reason),
+      const profiles = await measureCoverage(thread, testFile, mutants.length, (reason, hasFailed) =>
+        (hasFailed ? failures : leftOut).push(reason),
       );
       const selection = new TestSelection(profiles, 1_000_000);
       const runner = new TestRunner(thread);
@@ -99,14 +101,20 @@ describe('mutation testing', () => {
     expect(found).to.include({ 'touch: false → true': 'killed', 'isPositive: n > 0 → n >= 0': 'survived' });
   });
 
-  long.it('a test that fails without a mutant is left out', async () => {
-    const found = await verdicts(
-      'export const f = b => !b;',
-      `it('is red', () => assert.ok(subject.f(true)));`,
-    );
-    expect(found).to.deep.equal({ 'f: !b → b': 'unreached' });
-    expect(leftOut.join()).to.include('"subject is red" fails without a mutant');
-  });
+  long.it(
+    'a test that fails or exits without a mutant is a failure of the run, and kills no mutant',
+    async () => {
+      const found = await verdicts(
+        'export const f = b => !b;',
+        `it('is red', () => assert.ok(subject.f(true)));
+       it('exits', () => { subject.f(true); process.exit(0); });`,
+      );
+      expect(found).to.deep.equal({ 'f: !b → b': 'unreached' });
+      expect(failures.join())
+        .to.include('"subject is red" fails without a mutant')
+        .and.include('"subject exits" fails without a mutant: its thread has ended');
+    },
+  );
 
   long.it('a test that passes only after another one, or only once, kills no mutant', async () => {
     const found = await verdicts(

@@ -1,6 +1,6 @@
 /** Records which mutants each test reaches, and what it costs. */
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { deserialize, serialize } from 'node:v8';
 import { NO_MUTANT } from './switches.ts';
@@ -25,7 +25,7 @@ export async function measureCoverage(
   thread: TestThread,
   file: string,
   mutantCount: number,
-  onLeftOut: (reason: string) => void,
+  onLeftOut: (reason: string, hasFailed: boolean) => void,
 ): Promise<Profile[]> {
   const profiles: Profile[] = [];
   for (const [index, title] of (await thread.list(file)).entries()) {
@@ -34,9 +34,12 @@ export async function measureCoverage(
     const before = process.cpuUsage();
     const { outcome, steps, error } = await thread.run({ mutant: NO_MUTANT, tests, reached });
     const cpuMicros = process.cpuUsage(before).user;
+    // A thread that has ended is `endless` too, but has not reached the limit.
+    const hasFailed = outcome === 'failed' || (outcome === 'endless' && steps <= MAX_TEST_STEPS);
     if (outcome === 'passed') profiles.push({ file, index, title, steps, cpuMicros, reached });
-    else if (outcome === 'failed') onLeftOut(`"${title}" fails without a mutant: ${error.split('\n')[0]}`);
-    else onLeftOut(`"${title}" ${outcome === 'endless' ? 'takes too many steps' : 'runs on real time'}`);
+    else if (hasFailed) onLeftOut(`"${title}" fails without a mutant: ${error.split('\n')[0]}`, true);
+    else
+      onLeftOut(`"${title}" ${outcome === 'endless' ? 'takes too many steps' : 'runs on real time'}`, false);
   }
   return profiles;
 }
@@ -56,7 +59,7 @@ export class CoverageCache {
   }
 
   async get(file: string, measure: () => Promise<readonly Profile[]>): Promise<readonly Profile[]> {
-    const path = join(this.#directory, `${relative(this.#testRoot, file)}.bin`);
+    const path = this.#pathOf(file);
     const hash = this.#hashOf(file);
     const cached = existsSync(path) ? deserialize(readFileSync(path)) : undefined;
     // Each run has its own copy of the compiled tests, at another path.
@@ -65,6 +68,14 @@ export class CoverageCache {
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, serialize({ hash, profiles }));
     return profiles;
+  }
+
+  forget(file: string): void {
+    rmSync(this.#pathOf(file));
+  }
+
+  #pathOf(testFile: string): string {
+    return join(this.#directory, `${relative(this.#testRoot, testFile)}.bin`);
   }
 
   #hashOf(testFile: string): string {

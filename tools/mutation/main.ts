@@ -19,7 +19,7 @@ const USAGE = `usage: npm run mutate -- [TARGET…] [FLAGS]
        npm run mutate -- judge --help
 
 Injects small bugs (mutants) into the code of each target, one at a time, and prints those that no test detects.
-Exits with 1 if a score is below its target: ${TARGETS.map(({ name, minPercent }) => `${name} ${minPercent}%`).join(', ')}.
+Exits with 1 if a test fails without a mutant, or a score is below its target: ${TARGETS.map(({ name, minPercent }) => `${name} ${minPercent}%`).join(', ')}.
 
   --sample N [--seed N]   a random sample of N mutants of each target (default: all mutants; seed 1)
   --file TEXT             only the files with this text in their path
@@ -106,18 +106,25 @@ async function profileTests(
   workspace: Workspace,
   mutantCount: number,
   options: Options,
-): Promise<Profile[]> {
+): Promise<{ profiles: Profile[]; failedFiles: Set<string> }> {
   const testRoot = join(workspace.root, 'dist', 'test');
   const cache = new CoverageCache(join(STATE_DIRECTORY, target.name), testRoot, workspace.modules.values());
   const files = workspace.testFiles.filter(file => relative(testRoot, file).includes(options.tests));
   if (files.length === 0)
     throw new UsageError(`no test file of ${target.name} has "${options.tests}" in its path`);
   const profiles = new Map<string, readonly Profile[]>();
+  const failedFiles = new Set<string>();
   await inThreads(files, workspace.threadOptions(options.jobs), thread => async file => {
-    const measure = () => measureCoverage(thread, file, mutantCount, reason => print(`left out: ${reason}`));
+    const measure = () =>
+      measureCoverage(thread, file, mutantCount, (reason, hasFailed) => {
+        print(`left out: ${reason}`);
+        if (hasFailed) failedFiles.add(file);
+      });
     profiles.set(file, await cache.get(file, measure));
+    if (failedFiles.has(file)) cache.forget(file); // so that the next run fails too
   });
-  return files.flatMap(file => profiles.get(file) ?? []).filter(({ reached }) => reached.includes(1));
+  const usable = files.flatMap(file => profiles.get(file) ?? []).filter(({ reached }) => reached.includes(1));
+  return { profiles: usable, failedFiles };
 }
 
 /** Returns whether the target is met, or undefined if the options select none of its mutants. */
@@ -128,7 +135,7 @@ async function mutate(target: Target, workspace: Workspace, options: Options): P
   for (const key of equivalents) if (!allKeys.has(key)) print(`stale entry in ${EQUIVALENTS_FILE}: ${key}`);
   const mutants = select(target, allMutants, options);
   if (mutants.length === 0) return undefined;
-  const profiles = await profileTests(target, workspace, allMutants.length, options);
+  const { profiles, failedFiles } = await profileTests(target, workspace, allMutants.length, options);
   const selection = new TestSelection(profiles, options.budget * 1_000_000);
   workspace.instrument(new Set(mutants.map(({ id }) => id)));
   print(`${target.name}: ${mutants.length} of ${allMutants.length} mutants, ${profiles.length} tests`);
@@ -168,14 +175,16 @@ async function mutate(target: Target, workspace: Workspace, options: Options): P
 
   const summary = Object.entries(counts).map(([verdict, count]) => `${count} ${verdict}`);
   print(`${target.name}: ${summary.join(', ')}`);
-  if (options.survivors) return survivors.length === 0;
+  for (const file of failedFiles)
+    print(`${target.name}: a test of ${relative(workspace.root, file)} fails without a mutant`);
+  if (options.survivors) return survivors.length === 0 && failedFiles.size === 0;
   const detected = counts.killed + counts.endless;
   const total = detected + survivors.length;
   const percent = total === 0 ? 100 : (100 * detected) / total;
   print(
     `${target.name}: score ${percent.toFixed(1)}% (${detected} of ${total}), target ${target.minPercent}%`,
   );
-  return percent >= target.minPercent && isEquivalentsListCorrect;
+  return percent >= target.minPercent && isEquivalentsListCorrect && failedFiles.size === 0;
 }
 
 function targetNamed(name: string): Target {

@@ -11,7 +11,12 @@ const MAX_HEAP_MB = 2_048;
 /** A surviving mutant runs many tests, so the randomised tests run few seeds, and fixed ones. */
 const TEST_ENV = { RAFTLINE_TEST: 'mutation', SCHEDULES: '3', SEED: '1', UPDATE_SCENARIOS: '' };
 /** The result of a test whose thread has exited, or has run out of CPU time or memory. */
-const THREAD_ENDED: TrialResult = { outcome: 'endless', steps: 0, error: '', isDirty: true };
+const THREAD_ENDED: TrialResult = {
+  outcome: 'endless',
+  steps: 0,
+  error: 'its thread has ended',
+  isDirty: true,
+};
 
 export interface ThreadOptions {
   readonly includesSimulated: boolean;
