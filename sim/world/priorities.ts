@@ -38,9 +38,26 @@ export function checkPreferredLeader(world: World, priorities: Priorities): void
   const others = voters.filter(node => node !== preferred);
   const isDispensable = quorum.hasMajority(id => others.some(node => node.id === id));
   if (preferred === undefined || equals.length > 0 || !isDispensable) return;
+  if (world.rng.chance(0.5)) checkBrokenLink(world, preferred, others);
   const end = world.timeline.now + RELAPSE_PHASE_MS * MS;
   breakWheneverChosen(world, preferred, others);
   new ServiceProbes(world, others, MAX_GAP_MS).runUntil(() => world.timeline.now >= end);
+}
+
+/** The link between the preferred node and a follower breaks, while a third node leads. That follower must go on serving. */
+function checkBrokenLink(world: World, preferred: SimNode, others: readonly SimNode[]): void {
+  const { rng, timeline } = world;
+  const [leader, follower] = rng.shuffled(others);
+  if (leader === undefined || follower === undefined) return;
+  const paths = [world.path(preferred.id, follower.id), world.path(follower.id, preferred.id)];
+  const broken = rng.shuffled(paths).slice(rng.below(paths.length));
+  world.request(leader, { op: 'transfer-leader', to: leader.id }, () => {});
+  if (!world.runUntil(() => world.leader === leader, MAX_GAP_MS)) return;
+  world.report(`${broken.length} of the paths between ${preferred.id} and ${follower.id} are cut`);
+  for (const path of broken) path.cut(rng.chance(0.5));
+  const end = timeline.now + RELAPSE_PHASE_MS * MS;
+  new ServiceProbes(world, [follower], MAX_GAP_MS).runUntil(() => timeline.now >= end);
+  for (const path of broken) path.heal();
 }
 
 /** The node crashes or is cut off during each handover or soon after it, and looks healthy in between. */

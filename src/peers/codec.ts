@@ -51,6 +51,7 @@ export const MESSAGE_FIELDS: {
       sent: 'number',
       loading: 'boolean',
       unfit: 'boolean',
+      unreached: 'string',
     },
   },
   'read-index': { numbers: ['term', 'number'] },

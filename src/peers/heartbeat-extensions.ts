@@ -45,6 +45,8 @@ export interface ExtendedHeartbeatResponse
   readonly loading?: boolean;
   /** The follower has a leader priority, but should not lead now (see `LeaderPreference`). */
   readonly unfit?: boolean;
+  /** The members that a follower with a leader priority cannot reach, separated by commas (see `MemberReach`). */
+  readonly unreached?: string;
 }
 
 export interface ExtendedReadIndexResponse extends ReadIndexResponse, Pick<ExtendedHeartbeat, 'time'> {}

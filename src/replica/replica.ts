@@ -147,7 +147,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       this.#components.forwarding.step(from, message);
     else if (!this.#isStopped && this.#hasMemoryFor(message)) {
       if (this.#components.stallPoll.step(from, message)) return;
-      if (message.type === 'vote') this.#components.time.onVote(message);
+      if (message.type === 'vote') {
+        this.#components.time.onVote(message);
+        this.#components.preference.reach.onVote(from);
+      }
       this.core.step(from, message);
       if (message.type === 'read-index-answer') this.#components.time.onReadIndex(message);
       if (isHeartbeat(message)) {

@@ -4,6 +4,7 @@ import type { Progress } from '../../raft/progress.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Health } from './health.ts';
 import { electionTimeoutOf } from './leadership.ts';
+import { MemberReach } from './member-reach.ts';
 import { LatencyTimer } from './stall-timers.ts';
 
 /** How long a voter must be ready without a break. Each setback doubles that, up to the maximum. */
@@ -27,10 +28,12 @@ interface Candidate {
 
 /**
  * `--leader-priority`: a leader hands over to the voter with the highest priority above its own, once that voter has been
- * connected, healthy and caught up for a while. Elections know nothing of priorities, so any voter can still lead.
+ * connected, healthy and caught up for a while. That voter must also reach each member that the leader reaches, or the
+ * handover would strand that member. Elections know nothing of priorities, so any voter can still lead.
  */
 export class LeaderPreference {
   isStopping = false;
+  readonly reach: MemberReach;
   readonly #context: Context;
   readonly #health: Health;
   readonly #timing: Timing;
@@ -46,10 +49,12 @@ export class LeaderPreference {
     this.#context = context;
     this.#health = health;
     this.#timing = timing;
+    this.reach = new MemberReach(context, timing);
   }
 
   tick(): void {
     const { core, state, priorityOf, scheduleReadyCycle } = this.#context;
+    this.reach.tick();
     this.#countSetbacks();
     for (const [id, progress] of state.progress) if (priorityOf(id) > 0) this.#sample(id, progress);
     const best = this.preferredVoter();
@@ -132,14 +137,19 @@ export class LeaderPreference {
     if (priorityOf(state.id) === 0) return response;
     const couldWin = state.quorum.hasMajority(voter => voter === state.id || transport.isUp(voter));
     const unfit = this.isStopping || storage.isFull || this.#health.stalls !== undefined || !couldWin;
-    return unfit ? { ...response, unfit } : response;
+    if (unfit) return { ...response, unfit };
+    const { unreached } = this.reach;
+    return unreached.length === 0 ? response : { ...response, unreached: unreached.join(',') };
   }
 
   onResponse(
     from: string,
-    { unfit = false, full = false, loading = false }: ExtendedHeartbeatResponse,
+    { unfit = false, full = false, loading = false, unreached = '' }: ExtendedHeartbeatResponse,
   ): void {
     const candidate = this.#candidate(from);
-    if (candidate !== undefined) candidate.isUnfit = unfit || full || loading;
+    if (candidate === undefined) return;
+    const { progress } = this.#context.state;
+    const wouldStrand = unreached.split(',').some(id => progress.get(id)?.isReachable);
+    candidate.isUnfit = unfit || full || loading || wouldStrand;
   }
 }

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { THRESHOLDS } from '../../../src/tuning/thresholds.ts';
 import { slow } from '../../shared/long.ts';
-import { advance, simulated } from '../../shared/simulated.ts';
+import { advance, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 describe(
@@ -45,6 +45,30 @@ describe(
       expect(await leaderAfter(12_000)).to.equal('n1');
       await cluster.setVoters(cluster.ids, 'n1');
       expect(await leaderAfter(1_000)).to.equal('n4');
+    });
+
+    const BROKEN_LINKS = {
+      'drops packets in one direction': () => simulation().network.cut('n2', 'n3'),
+      'refuses connections': () => {
+        simulation().network.refuse('n3', 'n2');
+        cluster.resetConnections('n2', 'n3');
+      },
+    };
+    for (const [fault, breakLink] of Object.entries(BROKEN_LINKS))
+      slow.it(`the preferred voter is not chosen while its link to a follower ${fault}`, async () => {
+        await start(0, 0, 1);
+        await advance(5_000);
+        breakLink();
+        expect(await leaderAfter(20_000)).to.equal('n1');
+        expect(await cluster.client(['n2']).set('/a', 'through n2')).to.include({ rev: 1 });
+        cluster.heal();
+        expect(await leaderAfter(13_000)).to.equal('n3');
+      });
+
+    slow.it('a member that the leader cannot reach either does not prevent the handover', async () => {
+      await start(0, 0, 1);
+      cluster.node('n2').kill();
+      expect(await leaderAfter(13_000)).to.equal('n3');
     });
 
     slow.it('a broken connection restarts the ten seconds', async () => {
