@@ -19,14 +19,15 @@ export interface LogRetention {
   isHeldFor(id: string): boolean;
 }
 
-/** The best target for a leadership transfer: the active node with the highest match index. */
+/** The best target for a leadership transfer: of those with the highest rank, the active one with the longest log. */
 export function bestSuccessor(
   progress: ReadonlyMap<string, Progress>,
   mayLead: (id: string) => boolean,
 ): string | undefined {
   const candidates = [...progress].filter(([id]) => mayLead(id));
   const [best] = candidates.sort(
-    ([, a], [, b]) => Number(b.isActive) - Number(a.isActive) || b.matchIndex - a.matchIndex,
+    ([, a], [, b]) =>
+      b.rank - a.rank || Number(b.isActive) - Number(a.isActive) || b.matchIndex - a.matchIndex,
   );
   return best?.[0];
 }
@@ -60,6 +61,8 @@ export class Progress {
   wasActive = true;
   /** The latest heartbeat round that the follower has acknowledged. */
   ackedRound = 0;
+  /** Orders the successors of the leader. It stays 0 unless nodes have leader priorities. */
+  rank = 0;
 
   constructor(nextIndex: number) {
     this.nextIndex = nextIndex;

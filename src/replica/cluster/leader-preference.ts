@@ -56,8 +56,9 @@ export class LeaderPreference {
     const { core, state, priorityOf, scheduleReadyCycle } = this.#context;
     this.reach.tick();
     this.#countSetbacks();
-    for (const [id, progress] of state.progress) if (priorityOf(id) > 0) this.#sample(id, progress);
-    const best = this.preferredVoter();
+    for (const [id, progress] of state.progress)
+      progress.rank = priorityOf(id) > 0 ? this.#rankOf(id, this.#sample(id, progress)) : 0;
+    const best = this.#preferredVoter;
     if (best === undefined || priorityOf(best) <= priorityOf(state.id) || this.#remainingWaitMs(best) > 0)
       return;
     if (state.transfer !== undefined || core.membership.changeBlocker !== undefined) return;
@@ -82,7 +83,7 @@ export class LeaderPreference {
     this.#leadership.lastedMs += this.#timing.tick;
   }
 
-  #sample(id: string, progress: Progress): void {
+  #sample(id: string, progress: Progress): Candidate {
     const { state, transport } = this.#context;
     const { tick } = this.#timing;
     const candidate = this.#candidates.get(progress) ?? {
@@ -95,6 +96,16 @@ export class LeaderPreference {
     const isConnected = transport.isUp(id) && progress.isReachable;
     const isCaughtUp = progress.mode === 'stream' && !candidate.lag.isStalled;
     candidate.readyMs = isConnected && isCaughtUp && !candidate.isUnfit ? candidate.readyMs + tick : 0;
+    return candidate;
+  }
+
+  /**
+   * A priority counts once its member is ready, whatever the reason for a handover. A leader needs up to two election
+   * timeouts to notice that a member is silent, so a shorter readiness proves nothing.
+   */
+  #rankOf(id: string, { isUnfit, readyMs }: Candidate): number {
+    if (isUnfit) return -1;
+    return readyMs > 2 * electionTimeoutOf(this.#timing) ? this.#context.priorityOf(id) : 0;
   }
 
   #candidate(id: string): Candidate | undefined {
@@ -107,22 +118,13 @@ export class LeaderPreference {
     return waitMs - (this.#candidate(id)?.readyMs ?? 0);
   }
 
-  /**
-   * Leader only: of the voters that are ready, the one with the highest priority above 0. A leader needs up to two
-   * election timeouts to notice that one is silent, so a shorter readiness proves nothing.
-   */
-  preferredVoter(isEligible: (id: string) => boolean = () => true): string | undefined {
-    const { state, priorityOf } = this.#context;
-    const minReadyMs = 2 * electionTimeoutOf(this.#timing);
-    return state.quorum.voters
-      .filter(id => priorityOf(id) > 0 && (this.#candidate(id)?.readyMs ?? 0) > minReadyMs && isEligible(id))
-      .sort(
-        (a, b) => priorityOf(b) - priorityOf(a) || this.#remainingWaitMs(a) - this.#remainingWaitMs(b),
-      )[0];
-  }
-
-  isUnfit(id: string): boolean {
-    return this.#candidate(id)?.isUnfit === true;
+  /** Leader only: of the voters that are ready, the one with the highest priority above 0. */
+  get #preferredVoter(): string | undefined {
+    const { quorum, progress } = this.#context.state;
+    const rankOf = (id: string) => progress.get(id)?.rank ?? 0;
+    return quorum.voters
+      .filter(id => rankOf(id) > 0)
+      .sort((a, b) => rankOf(b) - rankOf(a) || this.#remainingWaitMs(a) - this.#remainingWaitMs(b))[0];
   }
 
   /** Also called for each new connection, since a break may be shorter than a tick. */

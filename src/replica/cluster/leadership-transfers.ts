@@ -87,13 +87,7 @@ export class LeadershipTransfers {
 
   #pickSuccessor(isEligible: (id: string) => boolean): string | undefined {
     const { progress, quorum } = this.#context.state;
-    const mayLead = (id: string) => quorum.has(id) && isEligible(id);
-    const isFit = (id: string) => mayLead(id) && !this.#preference.isUnfit(id);
-    return (
-      this.#preference.preferredVoter(isFit) ??
-      bestSuccessor(progress, isFit) ??
-      bestSuccessor(progress, mayLead)
-    );
+    return bestSuccessor(progress, id => quorum.has(id) && isEligible(id));
   }
 
   #successOutcome(id: string): Outcome {

@@ -121,15 +121,19 @@ describe(
       [[9, 2, 1], 'n2'],
       [[9, 1, 2], 'n3'],
     ] as const)
-      slow.it(
-        `a leader that stops prefers ${successor} with the priorities ${priorities.join(', ')}`,
-        async () => {
-          await start(...priorities);
-          await advance(1_500);
-          await cluster.stop('n1');
-          expect(await cluster.leader()).to.equal(successor);
-        },
-      );
+      for (const [event, leave] of Object.entries({
+        stops: () => cluster.stop('n1'),
+        'is removed': () => cluster.remove('n1'),
+      }))
+        slow.it(
+          `a leader that ${event} prefers ${successor} with the priorities ${priorities.join(', ')}`,
+          async () => {
+            await start(...priorities);
+            await advance(1_500);
+            await leave();
+            expect(await cluster.leader('n2', 'n3')).to.equal(successor);
+          },
+        );
 
     slow.it('status shows the priorities, and transfer-leader warns only of a lower one', async () => {
       await start(7, 7, 0);
