@@ -138,6 +138,15 @@ export interface EntryView {
   readonly mod: number;
   readonly version: number;
   readonly lease: string | undefined;
+  /** Set if `apply` manages the key, and the user may read its record. */
+  readonly applied?: ApplyNotice;
+}
+
+export interface ApplyNotice {
+  /** Names the layer, with its manifest, file and commit. */
+  readonly source: string;
+  /** The same, and what a change of the key would do to the next run. */
+  readonly warning: string;
 }
 
 export interface Children {
@@ -246,6 +255,7 @@ export interface Comparison {
   readonly sides: Sides;
   /** The keys of these changes are relative to the prefixes. */
   readonly changes: readonly KeyChange[];
+  /** The number of further keys that differ, without outlines. */
   readonly omittedChanges: number;
   /** The number of keys that are not compared because they have a lease. */
   readonly leasedKeys: number;

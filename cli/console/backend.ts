@@ -20,6 +20,7 @@ import { policiesOf } from '../review/policies.ts';
 import type { Masking } from '../review/sensitive.ts';
 import { findViolations } from '../review/violations.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
+import { applyNoticesOf, applyWarningsOf } from './applied-layers.ts';
 import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
 import { openDocument, planDocumentEdit } from './documents.ts';
@@ -78,6 +79,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const shown = isSensitive && !reveal ? null : value;
       const type = (await describeKey(currentClient(), key)).isString && { isString: true };
       const encryption = mayHoldCiphertext(value) && { isEncrypted: true };
+      const [applied] = lease === undefined ? await applyNoticesOf(currentClient(), [key]) : [];
       return {
         rev,
         value: shown,
@@ -88,6 +90,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         mod,
         version,
         lease: lease?.toString(),
+        ...(applied && { applied }),
       };
     },
 
@@ -152,6 +155,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const { isString } = await describeKey(currentClient(), key);
       const findings = await reviewRequest(currentClient(), 'set', { key, value }, current.value);
       const warnings = describeFindings(findings, 'console').map(text => `${text}.`);
+      if (current.lease === undefined) warnings.push(...(await applyWarningsOf(currentClient(), [key])));
       return {
         diff,
         typeChange: typeChangeOf(current.value, value, isString),

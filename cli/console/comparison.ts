@@ -31,7 +31,7 @@ export async function compare(client: Client, request: Sides): Promise<Compariso
   return {
     sides,
     changes,
-    omittedChanges: differences.length - changes.length,
+    omittedChanges: differences.slice(changes.length).filter(({ path }) => !outlines.has(path)).length,
     leasedKeys: leased.length,
     isEmpty: before.entries.size === 0 && after.entries.size === 0,
   };

@@ -11,6 +11,7 @@ import { describeOutlines, unchanged } from '../review/outline-diff.ts';
 import { policiesOf } from '../review/policies.ts';
 import { findViolations, plannedWritesOf } from '../review/violations.ts';
 import type { Diff, PlanPreview } from './api.ts';
+import { applyWarningsOf } from './applied-layers.ts';
 import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
 
@@ -53,13 +54,17 @@ export class PendingPlans {
       diff: listedDiff(difference, isMasked(difference)),
       members: outlines.get(difference.path),
     }));
+    const applyWarnings = await applyWarningsOf(
+      this.#currentClient(),
+      changes.map(({ key }) => key),
+    );
     return {
       plan: id,
       diffId: await plan.diffId(),
       changes,
       leasedKeys: plan.leased.length,
       leftAlone: describeLeftAlone(plan, target),
-      warnings: warningsOf(located, exposedCount),
+      warnings: [...warningsOf(located, exposedCount), ...applyWarnings],
       rejections: await this.#rejectionsOf(located, maskedWrites),
     };
   }

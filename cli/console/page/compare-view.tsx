@@ -2,7 +2,7 @@ import { useMemo, useState } from 'preact/hooks';
 import type { Comparison, Sides } from '../api.ts';
 import type { KeyTree } from '../key-tree.ts';
 import { isCovered, useConsole } from './context.ts';
-import { KeyChangeView } from './diff-view.tsx';
+import { countChanges, KeyChangeView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
 import { useFullReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, Pending, PrefixName } from './parts.tsx';
@@ -155,7 +155,7 @@ function Result({ request }: { request: Sides }) {
       ))}
       {omittedChanges > 0 && (
         <p class="muted">
-          These are the first {formatCount(changes.length, 'key')}. Compare a longer prefix to see others.
+          This list leaves out {formatCount(omittedChanges, 'key')}. Compare a longer prefix to see them.
         </p>
       )}
     </>
@@ -164,8 +164,10 @@ function Result({ request }: { request: Sides }) {
 
 function summarise({ changes, omittedChanges, leasedKeys, isEmpty }: Comparison): string {
   if (isEmpty) return 'Neither side has any keys.';
-  const count = changes.length + omittedChanges;
-  const verdict = count === 0 ? 'There is no difference.' : `The two differ in ${formatCount(count, 'key')}.`;
+  const verdict =
+    changes.length === 0
+      ? 'There is no difference.'
+      : `The two differ in ${countChanges(changes, omittedChanges)}.`;
   return leasedKeys === 0
     ? verdict
     : `${verdict} The comparison leaves out ${formatCount(leasedKeys, 'leased key')}.`;

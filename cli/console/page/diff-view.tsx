@@ -46,6 +46,15 @@ interface KeyChangeViewProps extends Pick<DiffViewProps, 'load'> {
   readonly href?: string;
 }
 
+/** Counts changes as `KeyChangeView` shows them, where an outline is no key: `2 keys and the members of 1 object`. */
+export function countChanges(changes: readonly KeyChange[], omittedKeys = 0): string {
+  const keys = changes.filter(({ members }) => members === undefined).length + omittedKeys;
+  const objects = changes.filter(({ members = [] }) => members.length > 0).length;
+  if (objects === 0) return formatCount(keys, 'key');
+  const members = `the members of ${formatCount(objects, 'object')}`;
+  return keys === 0 ? members : `${formatCount(keys, 'key')} and ${members}`;
+}
+
 /** The diff of one of several keys, under its name. */
 export function KeyChangeView({ change: { key, type, diff, members }, href, load }: KeyChangeViewProps) {
   if (members !== undefined)

@@ -40,6 +40,7 @@ export function KeyView({ path }: { path: string }) {
     <>
       <ErrorNotice error={query.error} />
       {exists && <Facts entry={entry} canWrite={canWrite} />}
+      {entry.applied && <p class="rules">{entry.applied.source}</p>}
       <KeyRulesView path={path} value={value} onChoose={canWrite ? edit : undefined} />
       {hasConflict && editToSave === undefined && (
         <Conflict path={path} draft={draft} currentMod={stored.mod} />
@@ -97,7 +98,12 @@ export function KeyView({ path }: { path: string }) {
         />
       )}
       {modToDelete !== undefined && (
-        <DeleteDialog path={path} mod={modToDelete} onClose={() => setModToDelete(undefined)} />
+        <DeleteDialog
+          path={path}
+          mod={modToDelete}
+          warning={entry.applied?.warning}
+          onClose={() => setModToDelete(undefined)}
+        />
       )}
     </>
   );
@@ -141,7 +147,14 @@ function Conflict({ path, draft, currentMod }: { path: string; draft: Draft; cur
   );
 }
 
-function DeleteDialog({ path, mod, onClose }: { path: string; mod: number; onClose(): void }) {
+interface DeleteDialogProps {
+  readonly path: string;
+  readonly mod: number;
+  readonly warning: string | undefined;
+  onClose(): void;
+}
+
+function DeleteDialog({ path, mod, warning, onClose }: DeleteDialogProps) {
   const { announce, drafts, clearSubmittedDraft } = useConsole();
   const write = async (message: string) => {
     const { rev } = await call('remove', { key: path, mod, message }).finally(() => invalidate([path]));
@@ -162,6 +175,7 @@ function DeleteDialog({ path, mod, onClose }: { path: string; mod: number; onClo
       write={write}
       onClose={onClose}
     >
+      {warning !== undefined && <Notice tone="warning">{warning}</Notice>}
       <p>The key can be restored for as long as the cluster retains its history.</p>
     </WriteDialog>
   );

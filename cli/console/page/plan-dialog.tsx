@@ -1,7 +1,7 @@
 import type { ComponentChildren } from 'preact';
 import type { PlanPreview } from '../api.ts';
 import { useConsole } from './context.ts';
-import { KeyChangeView } from './diff-view.tsx';
+import { countChanges, KeyChangeView } from './diff-view.tsx';
 import type { Query } from './hooks.ts';
 import { invalidate } from './live-keys.ts';
 import { formatCount, Pending, Rejections, Remarks, WriteDialog } from './parts.tsx';
@@ -44,7 +44,7 @@ export function PlanDialog(props: PlanDialogProps) {
         <p>
           {changes.length === 0
             ? `There is nothing to ${verb}.`
-            : `This changes ${formatCount(changes.length, 'key')} in one revision.`}{' '}
+            : `This changes ${countChanges(changes)} in one revision.`}{' '}
           {data.leasedKeys > 0 && `It leaves ${formatCount(data.leasedKeys, 'leased key')} alone.`}
           {data.leftAlone !== undefined && ` ${data.leftAlone}.`}
         </p>

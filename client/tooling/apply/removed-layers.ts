@@ -1,9 +1,9 @@
 /* Finds the layers that were applied under a name, and have since left its manifest. */
 import type { Client } from '../../client.ts';
-import { contextOfClient } from '../../config/target.ts';
+import { listRecordedPrefixes } from './applied-layers.ts';
 import type { WantedLayer } from './plan-layers.ts';
 import { parseProvenance } from './provenance.ts';
-import { prefixOfRecord, provenanceKeyOf, RECORD_PREFIX } from './record.ts';
+import { provenanceKeyOf } from './record.ts';
 
 export type RemovedLayer = Required<WantedLayer>;
 
@@ -30,22 +30,4 @@ export async function findRemovedLayers(
       removal: { except: [...outer, ...inner] },
     };
   });
-}
-
-async function listRecordedPrefixes(client: Client): Promise<string[]> {
-  const prefixes = new Set<string>();
-  for (const directory of await readableRecordDirectories(client))
-    for await (const key of client.list(directory)) {
-      const prefix = prefixOfRecord(key);
-      if (prefix !== undefined) prefixes.add(prefix);
-    }
-  return [...prefixes];
-}
-
-/** A node does not filter a list by permission, and a role usually covers only the records of one team. */
-async function readableRecordDirectories(client: Client): Promise<string[]> {
-  const { access, all, read, write } = await contextOfClient(client).request('whoami', {});
-  const readable = access && !all ? [...read, ...write] : [''];
-  if (readable.some(prefix => RECORD_PREFIX.startsWith(prefix))) return [RECORD_PREFIX];
-  return readable.filter(prefix => prefix.startsWith(RECORD_PREFIX));
 }

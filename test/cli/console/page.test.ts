@@ -468,6 +468,44 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await shows('The two differ in 2 keys.');
   });
 
+  it('a comparison and a promotion do not count an outline as a key', async () => {
+    const outline = (prefix: string, types: object) =>
+      set(`${prefix}.raftline-outline`, JSON.stringify(types));
+    for (const key of ['/counted/a/port', '/counted/b/port', '/counted/a/size']) await set(key, '80');
+    await outline('/counted/a/', { port: 'number', size: 'number' });
+    await outline('/counted/b/', { port: 'number' });
+    await open('prefix', '/counted/a/', '&compare');
+    await page.getByLabel('with prefix').fill('/counted/b/');
+    await button('Compare').click();
+    await shows('The two differ in 1 key.');
+    await outline('/counted/b/', { port: 'string' });
+    await button('Review and promote…').click();
+    await shows('This changes 1 key and the members of 1 object in one revision.');
+    await button('Cancel').click();
+  });
+
+  it('a key that apply manages shows its source, also when it is saved or deleted', async () => {
+    const commit = { id: 'a1b2c3d4'.repeat(5), time: '2027-01-01T00:00:00Z' };
+    const files = { recordVersion: 1, layer: { path: 'config/<b>shop</b>.yaml', blob: commit.id } };
+    await set('/.raftline-apply/applied/record', '{}');
+    await set(
+      '/.raftline-apply/applied/record.from',
+      JSON.stringify({ name: 'shop', commit: { ...commit, files } }),
+    );
+    await set('/applied/size', '1');
+    await open('key', '/applied/size');
+    const source = 'manifest shop, file config/<b>shop</b>.yaml, commit a1b2c3d.';
+    await shows(source);
+    await button('Delete…').click();
+    await dialog().getByText(source).waitFor();
+    await button('Cancel').click();
+    await replaceText('2');
+    await button('Review and save…').click();
+    await dialog().getByText(source).waitFor();
+    await confirm('Save');
+    expect(await storedValue('/applied/size')).to.equal('2');
+  });
+
   it('axe finds no violation, and nothing overflows, in light and dark and at the width of a phone', async () => {
     await set('/axe/json', '{"a": 1,\n"b": "text"}');
     await set('/axe/json', '{"a": 2,\n"b": "text"}');

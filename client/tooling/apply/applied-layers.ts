@@ -1,0 +1,49 @@
+/* Finds the layers that `apply` manages, among those whose records the user may read. */
+import type { Client } from '../../client.ts';
+import { contextOfClient } from '../../config/target.ts';
+import { parseProvenance } from './provenance.ts';
+import { prefixOfRecord, provenanceKeyOf, RECORD_PREFIX, recordKeyOf } from './record.ts';
+
+/** A layer, and as much of its source as the record has. */
+export interface AppliedLayer {
+  readonly prefix: string;
+  /** The name of the manifest. */
+  readonly name: string | undefined;
+  /** From the root of the file's own repository. */
+  readonly file: string | undefined;
+  /** The commit of the manifest's repository. */
+  readonly commit: string | undefined;
+  readonly hadUncommittedChanges: boolean;
+}
+
+/** The layers that contain any of these keys. */
+export async function findAppliedLayers(client: Client, keys: readonly string[]): Promise<AppliedLayer[]> {
+  const recorded = await listRecordedPrefixes(client);
+  const prefixes = recorded.filter(prefix => keys.some(key => key.startsWith(prefix)));
+  return Promise.all(
+    prefixes.map(async prefix => {
+      const [record, provenance] = await client.getMany([recordKeyOf(prefix), provenanceKeyOf(prefix)]);
+      const { name, commit, files } = parseProvenance(provenance, record.version);
+      const hadUncommittedChanges = commit?.isDirty === true;
+      return { prefix, name, file: files?.layer?.path, commit: commit?.id, hadUncommittedChanges };
+    }),
+  );
+}
+
+export async function listRecordedPrefixes(client: Client): Promise<string[]> {
+  const prefixes = new Set<string>();
+  for (const directory of await readableRecordDirectories(client))
+    for await (const key of client.list(directory)) {
+      const prefix = prefixOfRecord(key);
+      if (prefix !== undefined) prefixes.add(prefix);
+    }
+  return [...prefixes];
+}
+
+/** A node does not filter a list by permission, and a role usually covers only the records of one team. */
+async function readableRecordDirectories(client: Client): Promise<string[]> {
+  const { access, all, read, write } = await contextOfClient(client).request('whoami', {});
+  const readable = access && !all ? [...read, ...write] : [''];
+  if (readable.some(prefix => RECORD_PREFIX.startsWith(prefix))) return [RECORD_PREFIX];
+  return readable.filter(prefix => prefix.startsWith(RECORD_PREFIX));
+}
