@@ -278,6 +278,11 @@ export interface WatchOptions {
    * arrive about every 10 s, and when a watch from a past revision has caught up.
    */
   readonly progress?: boolean;
+  /**
+   * Called with false when the watch may be missing changes, because it has lost its connection or its node is behind
+   * the cluster, and with true whenever it has caught up. The watch recovers by itself.
+   */
+  readonly onCurrent?: ((isCurrent: boolean) => void) | undefined;
   /** Aborts the watch: the iteration throws an AbortError. */
   readonly signal?: AbortSignal;
 }
@@ -361,6 +366,7 @@ const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   message: true,
   minCreate: true,
   minMod: true,
+  onCurrent: true,
   onWait: true,
   only: true,
   password: true,

@@ -38,6 +38,14 @@ groups:
           summary: '{{ $labels.instance }} makes no progress: {{ $labels.kind }}'
           description: Its disk hangs or is full, or it does not apply committed entries. Its log says which.
 
+      - alert: RaftlineNodeBehind
+        expr: raftline_behind == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is behind, so the applications that watch keys there may be stale'
+          description: Run raftline status, which names the cause. Clients with one address stay at this node.
+
       - alert: RaftlineMemberStuck
         expr: max by (job, member) (raftline_member_stuck) == 1
         for: 1m

@@ -286,4 +286,6 @@ export type KeyFeedEvent =
   | { readonly type: 'keys'; readonly keys: readonly string[] }
   | { readonly type: 'listed' }
   | { readonly type: 'changes'; readonly changes: readonly (readonly [key: string, exists: boolean])[] }
+  /** Whether changes are arriving. A feed starts as current. */
+  | { readonly type: 'current'; readonly isCurrent: boolean }
   | { readonly type: 'error'; readonly message: string };

@@ -8,6 +8,8 @@ import { readPermissions } from './permissions.ts';
 
 /** Changes are collected for this long, so that a busy store does not redraw the page for every write. */
 const FLUSH_INTERVAL_MS = 100;
+/** The page learns that a watch is not current after this many flushes. An ordinary failover finishes sooner. */
+const MAX_STALE_FLUSHES = 10;
 
 /**
  * Sends the names of the readable keys, and then their changes, until `stop` is aborted. It also returns if a watch has
@@ -33,19 +35,26 @@ export async function feedKeys(
   await send({ type: 'listed' });
 
   const pending = new Map<string, boolean>();
+  const stalePrefixes = new Set<string>();
   const follow = async ([prefix, rev]: [string, number]) => {
-    for await (const update of client.watch(prefix, { from: rev + 1, signal })) {
+    const onCurrent = (isCurrent: boolean) =>
+      isCurrent ? stalePrefixes.delete(prefix) : stalePrefixes.add(prefix);
+    for await (const update of client.watch(prefix, { from: rev + 1, onCurrent, signal })) {
       if (update.type === 'reset') return;
       for (const { key, type } of update.events) pending.set(key, type === 'set');
     }
   };
   const flush = async () => {
-    for (;;) {
+    for (let staleFlushes = 0; ; ) {
       await sleep(FLUSH_INTERVAL_MS, signal);
       signal.throwIfAborted();
       const changes = [...pending];
       pending.clear();
       if (changes.length > 0) await send({ type: 'changes', changes });
+      const wasCurrent = staleFlushes < MAX_STALE_FLUSHES;
+      staleFlushes = stalePrefixes.size === 0 ? 0 : staleFlushes + 1;
+      const isCurrent = staleFlushes < MAX_STALE_FLUSHES;
+      if (isCurrent !== wasCurrent) await send({ type: 'current', isCurrent });
     }
   };
   try {

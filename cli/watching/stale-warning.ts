@@ -1,8 +1,8 @@
-import type { Cached } from '../../client/client.ts';
+import type { Cached, Client, WatchOptions, WatchUpdate } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { printError } from '../program/output.ts';
 
-const POLL_INTERVAL_MS = 1_000;
+const POLL_INTERVAL_MS = 500;
 /** The number of consecutive stale polls before a warning. An ordinary failover finishes sooner. */
 const MAX_STALE_POLLS = 3;
 
@@ -18,9 +18,32 @@ export function warnWhenStale(cache: Pick<Cached, 'isCurrent' | 'stale' | 'ended
     stalePolls = cache.isCurrent ? 0 : stalePolls + 1;
     if (stalePolls === MAX_STALE_POLLS)
       printError(
-        `${subject}: not receiving changes, because the cluster is unreachable or the user's watch quota is exhausted; retrying`,
+        `${subject}: not receiving changes, because the cluster is unreachable, its node is behind, or the user's watch quota is exhausted; retrying`,
       );
   });
   // Closing the client ends its caches, so the timer does not delay the exit.
   void cache.ended.then(() => timer.stop());
+}
+
+/** Like `client.watch`, with the same warnings. */
+export async function* watchAndWarn(
+  client: Client,
+  prefix: string,
+  options: WatchOptions,
+  subject: string,
+): AsyncGenerator<WatchUpdate, void, void> {
+  let onEnded = (): void => {};
+  const ended = new Promise<void>(resolve => {
+    onEnded = resolve;
+  });
+  const watch = { isCurrent: true, stale: undefined, ended };
+  warnWhenStale(watch, subject);
+  const onCurrent = (isCurrent: boolean): void => {
+    watch.isCurrent = isCurrent;
+  };
+  try {
+    yield* client.watch(prefix, { ...options, onCurrent });
+  } finally {
+    onEnded();
+  }
 }

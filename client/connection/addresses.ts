@@ -215,6 +215,12 @@ export class AddressList {
     return others.map(({ address }) => address);
   }
 
+  /** Where to look for another node than the one at this address. A single address may be a load balancer. */
+  alternativesTo(name: string): DialledAddress[] {
+    const others = this.except([name]);
+    return others.length > 0 ? others : Array.from({ length: ATTEMPTS_PER_SINGLE_ADDRESS }, () => this.next);
+  }
+
   /** True once every address has failed, one after the other. */
   get isExhausted(): boolean {
     return this.#failures >= this.#targets.length;

@@ -30,6 +30,7 @@ import type { EncryptionGate } from './encryption-gate.ts';
 import { HeldWrites } from './held-writes.ts';
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
 import { ConnectionMonitor } from './monitor.ts';
+import { NodeSearch, type SearchOwner } from './node-search.ts';
 import { NodeVerifier, type VerifierOwner } from './node-verifier.ts';
 import { Outbox } from './outbox.ts';
 import { Session, type SessionOwner } from './session.ts';
@@ -96,7 +97,7 @@ export interface ExchangeOptions {
  * read; or it is a write in a session, which the cluster deduplicates. Any other write without a reply may have been
  * applied. It is not retried, because only the caller knows whether applying it twice is harmful.
  */
-export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, VerifierOwner {
+export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOwner, VerifierOwner {
   /** Without a session, such writes wait in the outbox. */
   readonly heldWrites: HeldWrites | undefined;
   readonly #clock: Clock;
@@ -125,8 +126,9 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#random = platform.random;
     this.#monitor = monitor;
     this.#encrypter = options.encrypter;
-    this.#streams = new Streams(this.#clock, this);
     this.#addresses = new AddressList(addresses, options);
+    const searchParts = { clock: this.#clock, random: this.#random, addresses: this.#addresses, dial };
+    this.#streams = new Streams(this.#clock, this, new NodeSearch(this, searchParts));
     this.#dial = dial;
     this.#slowLinks = new SlowLinks(this.#clock, this.#outbox);
     this.#verifier = new NodeVerifier(this, {
@@ -192,8 +194,14 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
 
   open(op: string, fields: Fields, timeout: number, listener: StreamListener): Stream {
     return this.#streams.open(op, fields, timeout, {
-      onOpen: reply => listener.onOpen(reply),
-      onPush: (push, size) => listener.onPush(push, size),
+      onOpen: reply => {
+        this.#streams.observe(reply.behind === true);
+        listener.onOpen(reply);
+      },
+      onPush: (push, size) => {
+        if (push.progress === true) this.#streams.observe(push.behind === true);
+        listener.onPush(push, size);
+      },
       onEnd: error => {
         // A stopping node serves those who return, and a gRPC channel would return by itself.
         const isReleased = error.code === 'SHUTTING_DOWN' && error.address === this.address;
@@ -556,6 +564,7 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
   #detachCurrentLink(dialDelayMs: number): void {
     this.#connection = this.#dialIn(dialDelayMs);
     this.#verifier.reset();
+    this.#streams.forgetNode();
     this.#session?.handleDisconnect();
   }
 
@@ -566,6 +575,17 @@ export class Exchange implements LinkOwner, SessionOwner, StreamsOwner, Verifier
     this.#addresses.advance();
     this.#abandonLink(link, reason);
     this.#closeLinkIfIdle(link);
+  }
+
+  moveTo(link: Link): void {
+    const left = this.#link;
+    if (left !== undefined) this.#abandonLink(left, 'is behind its cluster');
+    this.#connection = { is: 'linked', link };
+    this.#links.add(link);
+    this.#addresses.preferLeader(link.name);
+    // Its reads would wait for that node to catch up. Closing the connection resends them at once.
+    if (left && [...left.inFlight.values()].every(call => call.isRepeatable)) left.destroy('was left');
+    this.#scheduleFlush();
   }
 
   unwatch(link: Link, watch: number): void {

@@ -3,6 +3,7 @@ import type { Success } from '../../src/wire/reply.ts';
 import { closedError, localError } from '../errors.ts';
 import { Call, type Fields } from './call.ts';
 import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
+import type { NodeSearch } from './node-search.ts';
 
 const LEADER_CHECK_INTERVAL_MS = 2_000;
 /** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
@@ -12,19 +13,19 @@ export interface StreamsOwner {
   submit(call: Call, signal: undefined): void;
   /** Asks the node to end a stream that is no longer needed. */
   unwatch(link: Link, watch: number): void;
-  /** Fails over, because the current node is partitioned. */
-  switchNode(reason: string): void;
 }
 
 /**
  * The streams of one client, and the liveness check of the node that serves them.
  *
- * A node that hangs or is partitioned keeps its connections open and pushes nothing, which looks like an idle store. So
- * the client periodically asks whether the node knows a leader, and fails over if it does not, or does not respond.
+ * A node that hangs keeps its connections open and pushes nothing, which looks like an idle store. So the client
+ * periodically sends it a request, and fails over if it does not respond. A node that runs, but lacks changes, says that
+ * it is behind, and the client then looks for a better one. Before 0.12.0, a node only tells whether it knows a leader.
  */
 export class Streams {
   readonly #clock: Clock;
   readonly #owner: StreamsOwner;
+  readonly #search: Pick<NodeSearch, 'start' | 'stop'>;
   /** Requested streams without a reply yet. */
   readonly #pending = new Map<Call, LinkStream>();
   /** All streams. Once a node has accepted a stream, its entry holds the connection and the watch id. */
@@ -34,8 +35,9 @@ export class Streams {
   #checkTimer: Timer | undefined;
   #leaderlessChecks = 0;
 
-  constructor(clock: Clock, owner: StreamsOwner) {
+  constructor(clock: Clock, owner: StreamsOwner, search: Pick<NodeSearch, 'start' | 'stop'>) {
     this.#clock = clock;
+    this.#search = search;
     this.#owner = owner;
   }
 
@@ -84,14 +86,14 @@ export class Streams {
   }
 
   /** Delivers the reply to each watch as a progress notification, so that it stays in order with the events. */
-  #handleProgress(link: Link, call: Call, { rev }: Success): void {
+  #handleProgress(link: Link, call: Call, { rev, behind }: Success): void {
     const streams = this.#progressRequests.get(call) ?? [];
     this.#progressRequests.delete(call);
     for (const [stream, onUnavailable] of streams) {
       const attachment = this.#attachments.get(stream);
       // After a failover, the reply is from another node than the stream, and says nothing about it.
       if (attachment?.link === link)
-        stream.handlePush({ watch: attachment.watch, rev, progress: true }, 0, link.name);
+        stream.handlePush({ watch: attachment.watch, rev, progress: true, behind }, 0, link.name);
       else if (!stream.isFinished) onUnavailable();
     }
   }
@@ -140,15 +142,26 @@ export class Streams {
     if (this.#attachments.size > 0) return;
     this.#checkTimer?.stop();
     this.#checkTimer = undefined;
+    this.forgetNode();
+  }
+
+  /** The current node has said whether it is behind. */
+  observe(isBehind: boolean): void {
+    const needsBetterNode = isBehind || this.#leaderlessChecks >= MAX_LEADERLESS_CHECKS;
+    if (needsBetterNode && this.#attachments.size > 0) this.#search.start();
+    else this.#search.stop();
+  }
+
+  /** What the node has said no longer matters, because the client has left it or has no streams. */
+  forgetNode(): void {
     this.#leaderlessChecks = 0;
+    this.#search.stop();
   }
 
   #checkLeader(): void {
-    const onHelloReply = ({ leader }: Success) => {
+    const onHelloReply = ({ leader, behind }: Success) => {
       this.#leaderlessChecks = leader === null ? this.#leaderlessChecks + 1 : 0;
-      if (this.#leaderlessChecks < MAX_LEADERLESS_CHECKS) return;
-      this.#leaderlessChecks = 0;
-      this.#owner.switchNode('knows no leader');
+      this.observe(behind === true);
     };
     const call = new Call(
       this.#clock,

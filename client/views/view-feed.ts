@@ -49,7 +49,7 @@ export class Feed {
   rev = UNREAD_REV;
   /** The staged changes must not be published at an earlier revision than this. */
   dueRev = 0;
-  /** Whether the watch is connected and caught up. */
+  /** Whether the watch is connected and caught up, at a node that is not behind. */
   isCurrent = false;
   /** Why the node has refused the watch, such as a quota. Until it accepts one, the view polls this feed. */
   refusal: ClientError | undefined;
@@ -118,7 +118,7 @@ export class Feed {
       onCurrent: (isCurrent, requestProgress) => {
         if (signal.aborted) return;
         this.isCurrent = isCurrent;
-        if (isCurrent) this.refusal = undefined;
+        if (requestProgress !== undefined) this.refusal = undefined;
         this.#requestProgress = requestProgress;
         this.#owner.onUpdate();
       },

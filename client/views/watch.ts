@@ -27,7 +27,7 @@ const STABLE_STREAM_MS = 1_000;
 export interface WatchHooks {
   /**
    * Called with true after each message, once the reader has reached the stream's start revision, and with false when
-   * the stream ends. `requestProgress` makes the watch report the node's current revision soon.
+   * the stream ends or its node is behind. `requestProgress` makes the watch report the node's current revision soon.
    */
   readonly onCurrent?: (isCurrent: boolean, requestProgress?: () => void) => void;
   /** Called before a reset is yielded, with the revision of its last page. */
@@ -48,10 +48,10 @@ export interface WatchHooks {
 export async function* watch(
   context: ClientContext,
   target: WatchTarget,
-  { from, initial = false, prev, who, progress, signal }: WatchOptions = {},
+  { from, initial = false, prev, who, progress, signal, onCurrent: listener }: WatchOptions = {},
   hooks: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
-  const { onCurrent, onRead } = hooks;
+  const { onCurrent = listener && reportChanges(listener), onRead } = hooks;
   if (initial && from !== undefined) {
     const message = '"initial" and "from" are mutually exclusive';
     throw localError('BAD_REQUEST', message, { op: 'watch' });
@@ -81,6 +81,7 @@ export async function* watch(
       let nodeRev = 0;
       let requestProgress: (() => void) | undefined;
       let isReopening = false;
+      let isBehind = false;
       for await (const push of streamWatch(context, { ...target, from: nextRev, prev, who }, signal)) {
         if (push.isReply) {
           retries.recordStart();
@@ -91,6 +92,7 @@ export async function* watch(
               isReopening = true;
             });
         }
+        if (push.isReply || push.progress) isBehind = push.behind === true;
         nextRev ??= push.rev + 1;
         if (!push.isReply && push.rev >= nextRev) {
           nextRev = push.rev + 1;
@@ -98,7 +100,8 @@ export async function* watch(
           if (events.length > 0 || progress)
             yield { type: 'events', rev: push.rev, ...attributionOf(push), events } satisfies EventsUpdate;
         }
-        if (nextRev > nodeRev) onCurrent?.(true, requestProgress);
+        if (nextRev > nodeRev) onCurrent?.(!isBehind, requestProgress);
+        else if (isBehind) onCurrent?.(false);
       }
       if (!isReopening) onCurrent?.(false);
     } catch (error) {
@@ -107,6 +110,15 @@ export async function* watch(
       mustReset = (await retries.waitAfterError(error, signal)) || mustReset;
     }
   }
+}
+
+/** Passes on only the changes of the state. An exception of the listener must not end the watch. */
+function reportChanges(listener: (isCurrent: boolean) => void): NonNullable<WatchHooks['onCurrent']> {
+  let wasCurrent: boolean | undefined;
+  return isCurrent => {
+    if (isCurrent !== wasCurrent) notifyListeners([listener], isCurrent);
+    wasCurrent = isCurrent;
+  };
 }
 
 /** Yields the leader and the members, and each change of them, as the connected node knows them. */
@@ -163,6 +175,9 @@ interface WatchMessage extends Attribution {
    * ends the stream, because a resumed watch reports its progress when it has caught up.
    */
   readonly requestProgress?: (onReopen: () => void) => void;
+  readonly progress?: true;
+  /** Set on the reply or a progress notification, if the node may lack changes. */
+  readonly behind?: unknown;
   readonly rev: number;
   readonly events?: readonly WatchEvent[];
 }
@@ -180,13 +195,13 @@ export async function* streamWatch<Given extends string>(
   const buffer: StreamBuffer = new StreamBuffer(MAX_BUFFERED_CHARS, () => stream.close());
   const stream = context.open<Given>('watch', fields, buffer);
   try {
-    const { rev } = await buffer.waitForReply(signal);
+    const { rev, behind } = await buffer.waitForReply(signal);
     const requestProgress = (onReopen: () => void): void =>
       stream.requestProgress(() => {
         onReopen();
         buffer.cutOff();
       });
-    yield { isReply: true, rev, requestProgress };
+    yield { isReply: true, rev, behind, requestProgress };
     for (;;) {
       const push: Push | undefined = await buffer.nextPush(signal);
       if (push === undefined) return;

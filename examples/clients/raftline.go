@@ -27,8 +27,10 @@ import (
 )
 
 const (
-	try     = 3 * time.Second  // what one node may take, before the next one is asked
-	silence = 25 * time.Second // a node says something to a watch every 10 seconds
+	try      = 3 * time.Second  // what one node may take, before the next one is asked
+	silence  = 2 * time.Second  // after this a watch pings a silent node, and after as much again it leaves that node
+	glance   = time.Second      // what another node may take, when a watch looks for one that is not behind
+	longLine = 25 * time.Second // what the rest of a revision may take, once it has begun to arrive
 )
 
 // Fields are further fields of a request, such as "if", "prev", "lease" or "ttl".
@@ -41,6 +43,8 @@ type Options struct {
 	User, Password string
 	CA, Cert, Key  string
 	Timeout        time.Duration // of a request, with all its tries; 10 seconds by default
+	// OnCurrent is called with false when a watch may be missing changes, and with true when it has caught up.
+	OnCurrent func(isCurrent bool)
 }
 
 // Entry is a key. An absent one has no Value, and Mod is 0.
@@ -86,15 +90,16 @@ var errReplaced = errors.New("another cluster answers now: read again before you
 
 // Client asks one node at a time. Goroutines can share it: their requests take turns.
 type Client struct {
-	options Options
-	tls     *tls.Config
-	mutex   sync.Mutex
-	conn    net.Conn
-	reader  *bufio.Reader
-	cluster string // revisions, leases and sessions belong to one cluster
-	level   int    // what the nodes of the cluster know
-	session int64
-	seq     int64
+	options     Options
+	tls         *tls.Config
+	mutex       sync.Mutex
+	conn        net.Conn
+	reader      *bufio.Reader
+	cluster     string // revisions, leases and sessions belong to one cluster
+	level       int    // what the nodes of the cluster know
+	isPromising bool   // whether the connected node knew a leader, and was not behind
+	session     int64
+	seq         int64
 }
 
 // New makes a client. It connects with the first request.
@@ -270,6 +275,10 @@ func (c *Client) hangUp() {
 	}
 }
 
+func (c *Client) nextAddress() {
+	c.options.Addresses = append(c.options.Addresses[1:], c.options.Addresses[0])
+}
+
 // ask sends a request until it is answered: to the next node if one fails. Only reads, and changes with a seq, come here, so
 // that it does no harm to send them again. (A session that is opened twice ends by itself.)
 func (c *Client) ask(op string, fields Fields, reply any, end time.Time) error {
@@ -313,7 +322,7 @@ func (c *Client) ask(op string, fields Fields, reply any, end time.Time) error {
 		}
 		// No answer, or a temporary error: try the next node.
 		c.hangUp()
-		c.options.Addresses = append(c.options.Addresses[1:], c.options.Addresses[0])
+		c.nextAddress()
 		if tries >= len(c.options.Addresses) {
 			pause := time.Duration(rand.Int63n(int64(50*time.Millisecond) << min(tries, 5)))
 			time.Sleep(min(pause, time.Until(end)))
@@ -354,6 +363,8 @@ func (c *Client) open(limit time.Duration) (err error) {
 	var status struct {
 		Cluster, Origin string
 		Level           int
+		Leader          *struct{}
+		Behind          bool
 	}
 	if err = c.exchange(Fields{"op": "status"}, &status, limit); err != nil {
 		return err
@@ -361,7 +372,7 @@ func (c *Client) open(limit time.Duration) (err error) {
 	if status.Cluster == "" || status.Origin == "" {
 		return errors.New("the node belongs to no cluster yet")
 	}
-	c.level = status.Level
+	c.level, c.isPromising = status.Level, status.Leader != nil && !status.Behind
 	before := c.cluster
 	c.cluster = status.Cluster + " " + status.Origin
 	if before != "" && before != c.cluster {
@@ -410,12 +421,24 @@ func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) er
 	watcher.options.Addresses = slices.Clone(c.options.Addresses)
 	defer watcher.Close()
 	var next int64 // the next revision, once the entries are known
+	wasCurrent := false
+	report := func(isCurrent bool) {
+		if isCurrent != wasCurrent && c.options.OnCurrent != nil {
+			c.options.OnCurrent(isCurrent)
+		}
+		wasCurrent = isCurrent
+	}
 	for ctx.Err() == nil {
-		err := watcher.watch(ctx, prefix, &next, tell)
+		err := watcher.watch(ctx, prefix, &next, tell, report)
+		report(false)
+		if err == nil {
+			continue // it has moved to a better node
+		}
 		watcher.Close()
+		watcher.nextAddress()
 		var refusal *Error
 		switch {
-		case IsCode(err, "COMPACTED") || IsCode(err, "CLUSTER_MISMATCH"):
+		case IsCode(err, "COMPACTED") || IsCode(err, "CLUSTER_MISMATCH") || errors.Is(err, errReplaced):
 			next = 0
 		case IsCode(err, "FUTURE_REV"): // this node is behind the one before
 			time.Sleep(100 * time.Millisecond)
@@ -426,7 +449,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) er
 	return ctx.Err()
 }
 
-func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell func(Update)) error {
+func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell func(Update), report func(bool)) error {
 	var entries map[string]Entry
 	var complete int64
 	if *next == 0 {
@@ -450,22 +473,42 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 			*next = first + 1
 		}
 	}
-	if err := c.Request("watch", Fields{"prefix": prefix, "from": *next}, nil); err != nil {
+	var opened struct {
+		Rev    int64
+		Behind bool
+	}
+	if err := c.Request("watch", Fields{"prefix": prefix, "from": *next}, &opened); err != nil {
 		return err
 	}
 	conn := c.conn
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	isBehind, searchAt, pause := opened.Behind, time.Time{}, 4*time.Second
 	for {
-		var push struct {
-			Rev    int64
-			Events []Event
-			Closed *Error
+		report(!isBehind && *next > opened.Rev)
+		if isBehind && time.Now().After(searchAt) {
+			if hasMoved, err := c.moveToBetterNode(); hasMoved || err != nil {
+				return err
+			}
+			// The whole cluster may be down or overloaded, and hopping between its nodes would not help.
+			searchAt, pause = time.Now().Add(pause/2+time.Duration(rand.Int63n(int64(pause)))), min(2*pause, 16*time.Second)
 		}
-		if err := c.read(&push, silence); err != nil {
+		var push struct {
+			Watch, Rev       int64
+			Events           []Event
+			Progress, Behind bool
+			Closed           *Error
+		}
+		if err := c.readOrPing(&push); err != nil {
 			return err
 		}
 		if push.Closed != nil {
-			return nil // the node ends the watch: go on at another
+			return errors.New(push.Closed.Message) // the node ends the watch: go on at another
+		}
+		if push.Watch == 0 {
+			continue // it answers a ping
+		}
+		if push.Progress {
+			isBehind = push.Behind
 		}
 		*next = push.Rev + 1
 		if entries == nil {
@@ -486,6 +529,43 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 			entries = nil
 		}
 	}
+}
+
+// readOrPing reads the next line, which may answer a ping. It fails if the node is frozen.
+func (c *Client) readOrPing(reply any) error {
+	c.conn.SetDeadline(time.Now().Add(silence))
+	_, err := c.reader.Peek(1)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		c.conn.SetDeadline(time.Now().Add(silence))
+		if _, err = c.conn.Write([]byte("{\"op\":\"ping\"}\n")); err == nil {
+			_, err = c.reader.Peek(1)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.read(reply, longLine)
+}
+
+// moveToBetterNode connects to a node that is not behind, if there is one. A single address may be a load balancer.
+func (c *Client) moveToBetterNode() (bool, error) {
+	other := &Client{options: c.options, tls: c.tls, cluster: c.cluster}
+	other.options.Addresses = slices.Clone(c.options.Addresses)
+	tries := len(c.options.Addresses) - 1
+	if tries == 0 {
+		tries = 3
+	}
+	for ; tries > 0; tries-- {
+		other.nextAddress()
+		err := other.open(glance)
+		if errors.Is(err, errReplaced) || err == nil && other.isPromising {
+			c.hangUp()
+			c.options, c.conn, c.reader, c.cluster = other.options, other.conn, other.reader, other.cluster
+			return true, err
+		}
+		other.hangUp()
+	}
+	return false, nil
 }
 
 // with returns the fields of both.

@@ -19,7 +19,8 @@ import threading
 import time
 
 TRY = 3.0  # seconds that one node may take, before the next one is asked
-SILENCE = 25.0  # a node says something to a watch every 10 seconds
+SILENCE = 2.0  # seconds after which a watch pings a silent node, and then again until it leaves that node
+GLANCE = 1.0  # seconds that another node may take, when a watch looks for one that is not behind
 
 
 class RaftlineError(Exception):
@@ -183,6 +184,7 @@ class Raftline:
         except BaseException:
             stream.close()
             raise
+        connection.is_promising = reply.get("leader") is not None and not reply.get("behind")
         self._level = reply.get("level", 0)
         cluster = (reply["cluster"], reply["origin"])
         before, self._cluster = self._cluster, cluster
@@ -193,13 +195,23 @@ class Raftline:
 
     # Watches.
 
-    def watch(self, prefix):
+    def watch(self, prefix, on_current=lambda is_current: None):
         """Yields {"rev", "entries"} with all entries below a prefix, and then {"rev", "events"} for each revision, once and in
-        order. If the nodes no longer know what has happened meanwhile, it yields all entries again."""
+        order. If the nodes no longer know what has happened meanwhile, it yields all entries again.
+
+        `on_current` is called with False when the watch may be missing changes, and with True when it has caught up."""
         watcher = Raftline(",".join(self._addresses), timeout=self._timeout)
         watcher._login, watcher._tls = self._login, self._tls
         following = None  # the next revision, once the entries are known
         entries = {}
+        was_current = None
+
+        def report(is_current):
+            nonlocal was_current
+            if is_current != was_current:
+                was_current = is_current
+                on_current(is_current)
+
         try:
             while True:
                 try:
@@ -214,11 +226,7 @@ class Raftline:
                         if complete < following:
                             yield {"rev": complete, "entries": entries}
                             entries = None
-                    watcher.request("watch", **{"prefix": prefix, "from": following})
-                    while True:
-                        push = watcher._connection.read(SILENCE)
-                        if "closed" in push:
-                            break  # the node ends the watch: go on at another
+                    for push in watcher._follow(prefix, following, report):
                         events = push.get("events", [])
                         if entries is None:
                             if events:
@@ -232,6 +240,9 @@ class Raftline:
                                 yield {"rev": push["rev"], "entries": entries}
                                 entries = None
                         following = push["rev"] + 1
+                except _Replaced:
+                    following = None
+                    watcher.close()
                 except RaftlineError as error:
                     if error.code in ("COMPACTED", "CLUSTER_MISMATCH"):
                         following = None
@@ -239,11 +250,49 @@ class Raftline:
                         time.sleep(0.1)  # this node is behind the one before
                     elif not error.details["retry"]:
                         raise
-                except (OSError, ValueError):
-                    pass
-                watcher.close()
+                    watcher.close()
+                report(False)
         finally:
             watcher.close()
+
+    def _follow(self, prefix, following, report):
+        """Yields the messages of one watch, until it has to be resumed at another node."""
+        opened = self.request("watch", **{"prefix": prefix, "from": following})
+        is_behind = opened.get("behind", False)
+        search_at, pause = 0, 4.0
+        while True:
+            report(not is_behind and following > opened["rev"])
+            if is_behind and time.monotonic() >= search_at:
+                if self._move_to_better_node():
+                    return
+                # The whole cluster may be down or overloaded, and hopping between its nodes would not help.
+                search_at, pause = time.monotonic() + pause * (0.5 + random.random()), min(2 * pause, 16.0)
+            push = self._connection.read_or_ping()
+            if push is None or "closed" in push:
+                self.close()
+                self._addresses.append(self._addresses.pop(0))
+                return
+            if "watch" in push:  # otherwise it answers a ping
+                if push.get("progress"):
+                    is_behind = push.get("behind", False)
+                following = push["rev"] + 1
+                yield push
+
+    def _move_to_better_node(self):
+        """Connects to a node that is not behind, if there is one. A single address may be a load balancer."""
+        for _ in range(len(self._addresses) - 1 or 3):
+            self._addresses.append(self._addresses.pop(0))
+            try:
+                connection = self._open(GLANCE)
+            except (OSError, ValueError):
+                continue
+            if connection.is_promising:
+                self.close()
+                self._connection = connection
+                return True
+            connection.close()
+        self._addresses.append(self._addresses.pop(0))  # the present node is the first again
+        return False
 
 
 class _Connection:
@@ -252,11 +301,22 @@ class _Connection:
     def __init__(self, stream):
         self._stream = stream
         self._bytes = b""
+        self.is_promising = False  # whether the node knew a leader, and was not behind
 
     def ask(self, request, limit):
         self._stream.settimeout(limit)
         self._stream.sendall(json.dumps(request).encode() + b"\n")
         return self.read(limit)
+
+    def read_or_ping(self):
+        """The next line, which may answer a ping. None if the node has gone, or is frozen."""
+        try:
+            try:
+                return self.read(SILENCE)
+            except socket.timeout:
+                return self.ask({"op": "ping"}, SILENCE)
+        except (OSError, ValueError):
+            return None
 
     def read(self, limit):
         self._stream.settimeout(limit)

@@ -388,7 +388,7 @@ export class ClientRequests implements RaftService {
     if (denial !== undefined) return failed(denial);
     if (request.op === 'whoami') return this.#whoami(login);
     // Every new client may send a ping, so reply without the cost of building the status.
-    if (request.op === 'ping') return pong(rev);
+    if (request.op === 'ping') return pong(rev, this.#node.replica?.report.isBehind);
     const server = this.#server();
     if (request.op === 'clients') {
       const { id: node, replica } = this.#node;

@@ -55,6 +55,7 @@ export function bootstrapStatus(
     lost: bootstrap?.isLost === true ? true : undefined,
     notices: bootstrap?.notices ?? [],
     stalled: undefined,
+    behind: undefined,
     leader: null,
     ...EMPTY_LOG,
     keys: 0,

@@ -70,7 +70,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
 
   // ---- Reads, watches and leases ----
   const reads = new Reads(context, firstRequestId);
-  const watches = new Watches(context, reads, clusterStatus);
+  const watches = new Watches(context, reads, clusterStatus, timing);
   const time = new ClusterTime(context, timing);
   const renewals = new Renewals(context, time, reads);
 

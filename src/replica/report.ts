@@ -10,7 +10,7 @@ import { describeMemoryUse, isMemoryFull } from './memory/full-memory.ts';
 
 /** The fields of `status` that depend only on the replica. */
 type ReplicaStatus = { readonly rev: number } & LogStatus &
-  Pick<AllFields<Status>, 'leader' | 'stalled' | 'keys' | 'bytes' | 'memory' | 'watches'>;
+  Pick<AllFields<Status>, 'leader' | 'stalled' | 'behind' | 'keys' | 'bytes' | 'memory' | 'watches'>;
 
 /** What a replica tells operators about itself, for `status`, the metrics and the log. It changes nothing. */
 export class ReplicaReport {
@@ -35,6 +35,7 @@ export class ReplicaReport {
     return {
       rev,
       stalled: health.stalls,
+      behind: this.isBehind || undefined,
       leader: leaderOf(state),
       term,
       commit,
@@ -50,13 +51,17 @@ export class ReplicaReport {
     };
   }
 
+  get isBehind(): boolean {
+    return this.#components.watches.freshness.isBehind;
+  }
+
   get members(): readonly MemberStatus[] {
     return this.#components.clusterStatus.members;
   }
 
   get notices(): readonly Notice[] {
-    const { featureLevel, storeMemory, health } = this.#components;
-    return [...featureLevel.notices, ...storeMemory.notices, ...health.notices];
+    const { featureLevel, storeMemory, health, watches } = this.#components;
+    return [...featureLevel.notices, ...storeMemory.notices, ...health.notices, ...watches.freshness.notices];
   }
 
   /** Set while an operator holds the cluster's feature level. */

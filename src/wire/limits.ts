@@ -197,7 +197,7 @@ export const MAX_LARGE_RESULT_CHARACTERS = 150_994_944;
 export const MIN_ETCD_TTL_SECONDS = 2;
 /** How long a node with `--etcd` retains its history in memory. Kubernetes compacts etcd at this interval. */
 export const ETCD_HISTORY_TIME_MS = 300_000;
-/** Time without a leader after which streams that require one are ended. */
+/** Time without a leader, or of being behind, after which streams that require a leader are ended. */
 export const ETCD_NO_LEADER_TIMEOUT_MS = 3_000;
 
 // ## Health and warnings
@@ -212,6 +212,11 @@ export const FULL_MEMORY_RATIO = 0.65;
  * default timeout are failing by then.
  */
 export const NODE_STALLED_AFTER_MS = 5_000;
+/**
+ * A node with watchers is behind if no linearizable read that started within this time, or within six election
+ * timeouts if that is longer, has succeeded.
+ */
+export const NODE_BEHIND_AFTER_MS = 3_000;
 /** Time without a leader after which a node logs a warning. A normal election is shorter. */
 export const NO_LEADER_WARNING_MS = 5_000;
 /** Silence of a member after which the leader logs a warning. A restart is shorter. */

@@ -19,6 +19,7 @@ const NOTICE_SEVERITIES = {
   'out-of-memory': 'error',
   'short-history': 'warn',
   stalled: 'error',
+  behind: 'warn',
   'member-stuck': 'warn',
   'slow-fsync': 'warn',
   'unauthenticated-peers': 'warn',

@@ -35,11 +35,11 @@ interface Replies<Id extends LeaseId> {
   list: PageReply<Id>;
   range: RangeReply<Id>;
   txn: TxnReply;
-  watch: Success & { readonly watch: number };
+  watch: Success & { readonly watch: number; readonly behind?: boolean };
   changes: ChangesReply<Id>;
   compact: Success;
   unwatch: Success;
-  progress: Success;
+  progress: Success & { readonly behind?: boolean };
   grant: LeaseReply<Id>;
   renew: RenewReply<Id>;
   revoke: LeaseReply<Id> & { readonly removed: number };
@@ -143,6 +143,8 @@ export interface PageReply<Id extends LeaseId = number> extends Success {
 /** The result of `ping`. */
 export interface PingReply extends Success {
   readonly pong: true;
+  /** As in `status`. */
+  readonly behind?: boolean;
 }
 
 /** The result of `help`. */
@@ -153,6 +155,8 @@ export interface HelpReply extends Success {
 
 /** The connected node, and what it supports. */
 export interface HelloReply extends Success {
+  /** As in `status`. */
+  readonly behind?: boolean;
   readonly name: string;
   readonly version: string;
   /** The version of the line protocol. */

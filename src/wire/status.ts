@@ -69,6 +69,8 @@ export interface Status {
   readonly notice?: string;
   /** Set while something has made no progress for several seconds. A notice has the details. */
   readonly stalled?: readonly Stall[];
+  /** Set while the node cannot confirm that it has the latest changes. It checks that only once it has watchers. */
+  readonly behind?: boolean;
   readonly leader: NodeAddress | null;
   readonly term: number;
   readonly commit: number;

@@ -156,7 +156,7 @@ long.describe('examples/alerts.yaml', function () {
   it('promtool accepts the rules', () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'rules', RULES], { encoding: 'utf8' });
     expect(status, `${stdout}${stderr}`).to.equal(0);
-    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(17);
+    expect(readFileSync(RULES, 'utf8').match(/- alert:/g)).to.have.length(18);
   });
 
   it('a healthy cluster fires no alert, and a member that is down fires RaftlineMemberAway', async () => {
@@ -288,6 +288,20 @@ long.describe('examples/alerts.yaml', function () {
     it('a cluster without a leader fires an alert', async () => {
       await Promise.all((await findFollowers()).map(id => world.node(id).kill()));
       expectOnly(await metricsWith(['raftline_has_leader 0']), ['RaftlineNoLeader', 'RaftlineMemberAway']);
+    });
+
+    it('a node whose watchers lack changes fires RaftlineNodeBehind', async () => {
+      const [id] = await findFollowers();
+      await world.disks.setFaults(id, { full: true });
+      const watcher = await LineClient.connect(world.node(id).address);
+      await watcher.request({ op: 'watch', prefix: '/probe' });
+      const texts = await metricsWith(['raftline_behind 1']);
+      await Promise.all([watcher.close(), world.disks.setFaults(id, {})]);
+      const behind = texts.map((text, node) => ({
+        series: `raftline_behind{job="config",instance="n${node + 1}"}`,
+        values: `${metric(text, 'raftline_behind')}x${HOURS * 60}`,
+      }));
+      evaluateRules(directory, behind, ['RaftlineNodeBehind']);
     });
 
     it('stalled disks fire per-node alerts, and a commit alert once the majority is lost', async () => {

@@ -6,7 +6,10 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { connect } from '../../client/client.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { Verdicts } from '../../tools/chaos/verdicts.ts';
+import { World } from '../../tools/chaos/world.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { TestCertificates } from '../shared/certificates.ts';
@@ -106,6 +109,51 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
         ]);
       } finally {
         await cluster.stop();
+      }
+    });
+
+    it(`a watch of the client for ${language} leaves a node that is behind, and one that is frozen`, async () => {
+      const data = mkdtempSync(join(directory, 'behind-'));
+      const world = await World.start({ stage: 8, nodes: 3, directory: data, verdicts: new Verdicts() });
+      const [command = '', ...args] = program;
+      const env = {
+        ...process.env,
+        CLIENTS: clients,
+        ADDRESSES: world.cluster.addresses.join(),
+        FOLLOW: '1',
+      };
+      const child = spawn(command, args, { env, stdio: ['ignore', 'pipe', 'inherit'] });
+      const closed = once(child, 'close');
+      const lines: string[] = [];
+      createInterface(child.stdout).on('line', line => lines.push(line));
+      const writer = connect(world.cluster.addresses, { timeout: 60_000 });
+      /** Breaks the node that has the watch, and then makes a change. */
+      const changeAfter = async (value: string, breakNode: (id: string) => unknown) => {
+        let watched: string[] = [];
+        await eventually('the watch is current at one node', async () => {
+          const statuses = await Promise.all(world.ids.map(id => world.request(id, { op: 'status' })));
+          watched = world.ids.filter((_, index) => statuses[index]?.watches === 1);
+          return (
+            watched.length === 1 && lines.findLast(line => line.includes('current')) === '["current",true]'
+          );
+        });
+        const linesBefore = lines.length;
+        await breakNode(watched[0] ?? '');
+        await writer.set('/flags/a', value);
+        await eventually(`the watch has ${value}`, () => lines.includes(`["value","${value}"]`));
+        expect(lines.slice(linesBefore)).to.include('["current",false]');
+      };
+      try {
+        await changeAfter('after the cut', id =>
+          world.cluster.partition([[id], world.ids.filter(other => other !== id)]),
+        );
+        world.cluster.heal();
+        await changeAfter('after the pause', id => world.node(id).pause());
+        expect(lines.filter(line => line.includes('value'))).to.have.length(2);
+      } finally {
+        child.kill('SIGKILL');
+        await Promise.all([closed, writer.close()]);
+        await world.stop(true);
       }
     });
 

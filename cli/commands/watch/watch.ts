@@ -21,7 +21,7 @@ import {
 import { formatVersionTime } from '../../program/times.ts';
 import { loadMasking, maskChange, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
-import { warnWhenStale } from '../../watching/stale-warning.ts';
+import { warnWhenStale, watchAndWarn } from '../../watching/stale-warning.ts';
 
 const WATCH_FLAGS = {
   from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
@@ -193,7 +193,7 @@ async function watchKeys(
 ): Promise<void> {
   const { from, who } = invocation.flags;
   const options = { signal, ...(from !== undefined && { from }), ...(who && { who }) };
-  for await (const update of client.watch(prefix, options)) {
+  for await (const update of watchAndWarn(client, prefix, options, `watch ${quoteIfNeeded(prefix)}`)) {
     const lines = invocation.flags.json ? jsonLines(update) : eventLines(update, who === true);
     await print(lines.join('\n'));
     if (update.type === 'reset') {

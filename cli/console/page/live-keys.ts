@@ -7,6 +7,8 @@ import { type Query, sleep, useInterval } from './hooks.ts';
 import { readKeyFeed } from './requests.ts';
 
 const RETRY_INTERVAL_MS = 2_000;
+const NOT_CURRENT_MESSAGE =
+  'Changes are not arriving, because the node is unreachable or behind its cluster.';
 
 /** Listeners get the keys that changed, or undefined if any key may have. */
 const listeners = new Set<(keys: readonly string[] | undefined) => void>();
@@ -52,6 +54,7 @@ export function useLiveKeys(roots: readonly string[] | undefined, isVisible: boo
       for await (const event of readKeyFeed(controller.signal)) {
         if (event.type === 'keys') pages.push(event.keys.filter(key => !hasOutlineName(key)));
         else if (event.type === 'error') setError(event.message);
+        else if (event.type === 'current') setError(event.isCurrent ? undefined : NOT_CURRENT_MESSAGE);
         else if (event.type === 'listed') {
           setTree(new KeyTree(pages.splice(0).flat()));
           setError(undefined);

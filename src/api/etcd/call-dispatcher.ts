@@ -25,6 +25,7 @@ const WAITING_PATHS: ReadonlySet<string> = new Set([
   '/v3electionpb.Election/Campaign',
 ]);
 const WATCH_PATH = '/etcdserverpb.Watch/Watch';
+const OBSERVE_PATH = '/v3electionpb.Election/Observe';
 /** A login id that no user has. Requests with it fail like those of a removed user. */
 const INVALID_LOGIN = -1;
 
@@ -34,13 +35,16 @@ const INVALID_LOGIN = -1;
  */
 export class CallDispatcher {
   readonly #node: EtcdNode;
-  readonly #streams = new TransientMap<{ call: EtcdCall; token: string | undefined }>();
+  readonly #streams = new TransientMap<{ call: EtcdCall; endpoint: Endpoint; token: string | undefined }>();
   #leaderCheckedAt = 0;
   #leaderSeenAt: number;
+  /** When this node was last seen not to be behind. */
+  #currentAt: number;
 
   constructor(node: EtcdNode) {
     this.#node = node;
     this.#leaderSeenAt = node.server.now();
+    this.#currentAt = this.#leaderSeenAt;
   }
 
   /** `header` is a token from Authenticate, with or without a "Bearer" prefix. */
@@ -65,12 +69,16 @@ export class CallDispatcher {
   #start(call: EtcdCall, endpoint: Endpoint, identity: Identity, token: string | undefined): void {
     call.identity = identity;
     call.connection.recordCall(identity);
-    if (call.needsLeader && this.#isLeaderless) {
+    if (call.needsLeader && (this.#isLeaderless || (this.#staysBehind && followsChanges(endpoint)))) {
       call.end(etcdErrorOf('NO_LEADER'));
       return;
     }
     if (endpoint.isStreaming && !call.isFinished) {
-      const id = this.#streams.add({ call, token: identity.login === undefined ? undefined : token });
+      const id = this.#streams.add({
+        call,
+        endpoint,
+        token: identity.login === undefined ? undefined : token,
+      });
       call.onFinished = () => this.#streams.delete(id);
     }
     call.run(endpoint);
@@ -84,16 +92,30 @@ export class CallDispatcher {
     );
   }
 
+  /**
+   * True if this node has been behind for as long. etcd's clients cannot be told that, and cannot tell whether another
+   * node is better, so a short delay does not end their streams.
+   */
+  get #staysBehind(): boolean {
+    return (
+      this.#leaderCheckedAt - this.#currentAt >= ETCD_NO_LEADER_TIMEOUT_MS &&
+      this.#node.status.behind === true
+    );
+  }
+
   /** Extends the tokens of open streams, and aborts those that must move to another node. */
   sweep(now: number): void {
     if (now - this.#leaderCheckedAt < STREAM_CHECK_INTERVAL_MS) return;
     this.#leaderCheckedAt = now;
-    if (this.#node.status.leader !== null) this.#leaderSeenAt = now;
-    const isLeaderless = this.#isLeaderless;
-    for (const { call, token } of this.#streams.values()) {
+    const { leader, behind } = this.#node.status;
+    if (leader !== null) this.#leaderSeenAt = now;
+    if (behind !== true) this.#currentAt = now;
+    const [isLeaderless, staysBehind] = [this.#isLeaderless, this.#staysBehind];
+    for (const { call, endpoint, token } of this.#streams.values()) {
       if (token !== undefined) this.#node.server.service.tokens.extend(token);
       if (call.connection.isShuttingDown) call.abort(etcdErrorOf('SHUTTING_DOWN'));
-      else if (isLeaderless && call.needsLeader) call.abort(etcdErrorOf('NO_LEADER'));
+      else if (call.needsLeader && (isLeaderless || (staysBehind && followsChanges(endpoint))))
+        call.abort(etcdErrorOf('NO_LEADER'));
     }
   }
 
@@ -101,6 +123,10 @@ export class CallDispatcher {
   shutDown(): void {
     for (const { call } of this.#streams.values()) call.abort(etcdErrorOf('SHUTTING_DOWN'));
   }
+}
+
+function followsChanges({ path }: Endpoint): boolean {
+  return path === WATCH_PATH || path === OBSERVE_PATH;
 }
 
 function workKindOf({ path, isStreaming }: Endpoint): WorkKind {

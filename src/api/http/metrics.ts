@@ -46,6 +46,10 @@ const GAUGES: Readonly<Record<string, GaugeRow>> = {
     '1 if the node needs an operator; see the notice in status',
     ({ notice }) => Number(notice !== undefined),
   ],
+  raftline_behind: [
+    '1 if the node cannot confirm that it has the latest changes, so that its watchers may be stale',
+    ({ behind = false }) => Number(behind),
+  ],
   raftline_term: ['The current Raft term', ({ term }) => term],
   raftline_leader_silence_seconds: [
     'On a follower: seconds since the last message of its leader',

@@ -30,6 +30,7 @@ export const STATUS_WITHOUT_LOG: Omit<
   lost: undefined,
   notices: [],
   stalled: undefined,
+  behind: undefined,
   memory: undefined,
   ...EMPTY_LOG,
   watches: 0,
@@ -60,8 +61,8 @@ export function helpTextOf(topic: string, stage: number): string {
   return [example, about, ...describe(required, ' (required)'), ...describe(optional, '')].join('\n    ');
 }
 
-export function pong(rev: number): ReplyOf<'ping'> {
-  return { ok: true, rev, pong: true };
+export function pong(rev: number, behind = false): ReplyOf<'ping'> {
+  return { ok: true, rev, pong: true, ...(behind && { behind }) };
 }
 
 /** Handles the node-local operations, which are the same at every stage. */
@@ -72,7 +73,7 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
     return failed(failure('WRONG_STAGE', message));
   }
   const { rev, node, address, keys, bytes, watches, members, ...details } = status;
-  const { cluster, stage, role, leader, applied, hash = '' } = details;
+  const { cluster, stage, role, leader, behind, applied, hash = '' } = details;
   const ops = opsOfStage(stage);
   switch (request.op) {
     case 'help': {
@@ -81,7 +82,7 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
     }
     case 'hello': {
       const software = { name: 'raftline', version: VERSION, protocol: 1 };
-      const identity = { node, cluster, stage, role, leader };
+      const identity = { node, cluster, stage, role, leader, ...(behind && { behind }) };
       return { ok: true, rev, ...software, ...identity, limits: LIMITS, ops } satisfies ReplyOf<'hello'>;
     }
     case 'ping':

@@ -40,6 +40,7 @@ interface RevisionWait {
 /** The reads of one Ready cycle, which share a read index. */
 interface ReadBatch {
   readonly reads: readonly PendingRead[];
+  readonly startedAt: number;
   /** The id of the first ReadIndex request sent for this batch; 0 before that. */
   firstReadId: number;
   /** The read index, once the leader has confirmed it. */
@@ -70,6 +71,8 @@ type Context = Pick<
  */
 export class Reads {
   readonly shared: SharedReads;
+  /** When the latest batch that succeeded was started. This node has applied all that was committed before then. */
+  confirmedAt = Number.NEGATIVE_INFINITY;
   readonly #context: Context;
   readonly #core: Core;
   readonly #state: State;
@@ -198,7 +201,12 @@ export class Reads {
   requestReadIndex(): void {
     this.#staleReadMs = 0;
     if (this.#newReads.length > 0) {
-      this.#batches.push({ reads: this.#newReads, firstReadId: 0, index: undefined });
+      this.#batches.push({
+        reads: this.#newReads,
+        startedAt: this.#batchStartedAt,
+        firstReadId: 0,
+        index: undefined,
+      });
       this.#newReads = [];
       this.#needsReadIndex = true;
     }
@@ -231,8 +239,10 @@ export class Reads {
     if (this.#revisionWaits.length > 0) this.#resolveRevisionWaits(Number.NEGATIVE_INFINITY);
     const isReady = ({ index }: ReadBatch) => index !== undefined && index <= lastApplied;
     if (!this.#batches.some(isReady)) return;
+    const ready = this.#batches.filter(isReady);
+    for (const { startedAt } of ready) this.confirmedAt = Math.max(this.confirmedAt, startedAt);
     // `flatMap` would copy the reads one by one, which costs a tenth of the time of a pipelined read.
-    this.#readyReads = this.#readyReads.concat(...this.#batches.filter(isReady).map(({ reads }) => reads));
+    this.#readyReads = this.#readyReads.concat(...ready.map(({ reads }) => reads));
     this.#batches = this.#batches.filter(batch => !isReady(batch));
     this.#startServing('run');
   }

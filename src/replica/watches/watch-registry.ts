@@ -10,6 +10,7 @@ import { noLeader } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import { describeMemoryUse } from '../memory/full-memory.ts';
 import type { Reads } from '../reads/reads.ts';
+import type { Freshness } from './freshness.ts';
 import { WatchGroups } from './watch-groups.ts';
 import { LIVE, type Watcher, type WatcherState } from './watcher.ts';
 
@@ -35,8 +36,9 @@ export class WatchRegistry {
   readonly watchers = new Set<Watcher>();
   readonly groups = new WatchGroups();
   readonly #context: Context;
-  readonly #reads: Pick<Reads, 'confirm' | 'isPaused'>;
+  readonly #reads: Pick<Reads, 'confirm' | 'isPaused' | 'whenLoaded'>;
   readonly #cluster: Pick<ClusterStatus, 'events'>;
+  readonly #freshness: Freshness;
   readonly #delivery: Delivery;
   readonly #watchersByClient = new Map<Client, Map<number, Watcher>>();
   /** Kept after a client's watches are gone, so that replies on a closing connection never reuse a watch id. */
@@ -49,13 +51,15 @@ export class WatchRegistry {
 
   constructor(
     context: Context,
-    reads: Pick<Reads, 'confirm' | 'isPaused'>,
+    reads: Pick<Reads, 'confirm' | 'isPaused' | 'whenLoaded'>,
     cluster: Pick<ClusterStatus, 'events'>,
+    freshness: Freshness,
     delivery: Delivery,
   ) {
     this.#context = context;
     this.#reads = reads;
     this.#cluster = cluster;
+    this.#freshness = freshness;
     this.#delivery = delivery;
     this.#access = context.store.access;
   }
@@ -74,7 +78,12 @@ export class WatchRegistry {
       this.#open(client, request, responder, watcher => this.#confirmLater(watcher));
     else if (this.#needsBarrier(request))
       this.#reads.confirm(responder, () => this.#open(client, request, responder));
-    else this.#open(client, request, responder);
+    else if (request.cluster) this.#open(client, request, responder);
+    else {
+      // A snapshot may start to load while the request waits.
+      const open = () => this.#reads.whenLoaded(responder, () => this.#open(client, request, responder));
+      this.#freshness.whenKnown(responder.deadline, open);
+    }
   }
 
   unwatch(client: Client, watchId: number, responder: Responder): void {
@@ -157,7 +166,7 @@ export class WatchRegistry {
       notifiedAt: clock.now(),
     };
     this.#add(watcher);
-    responder.reply({ ok: true, rev, watch: id }, () => {
+    responder.reply({ ok: true, rev, watch: id, ...(this.#freshness.isBehind && { behind: true }) }, () => {
       if (watcher.state.is === 'opening') onReplied(watcher);
     });
   }

@@ -1,4 +1,5 @@
 import { type Client, clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
+import type { Timing } from '../../raft/core.ts';
 import type { Revision } from '../../state/history.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
@@ -11,6 +12,7 @@ import type { ReplicaContext } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
 import type { WorkKind } from '../scheduler.ts';
 import { bytesOfEvents } from './event-serializer.ts';
+import { Freshness } from './freshness.ts';
 import { WatchBatches } from './watch-batches.ts';
 import { WatchPacing } from './watch-pacing.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
@@ -20,7 +22,15 @@ const PROGRESS_CHECK_INTERVAL_MS = 500;
 
 type Context = Pick<
   ReplicaContext,
-  'store' | 'core' | 'clock' | 'scheduler' | 'memory' | 'ledger' | 'hasHeartbeats' | 'scheduleReadyCycle'
+  | 'store'
+  | 'core'
+  | 'state'
+  | 'clock'
+  | 'scheduler'
+  | 'memory'
+  | 'ledger'
+  | 'hasHeartbeats'
+  | 'scheduleReadyCycle'
 >;
 
 /** A `progress` request. It completes when all watches of its client have been sent everything up to `rev`. */
@@ -38,12 +48,13 @@ interface ProgressRequest {
  * behind, the next entry waits. `#catchUp` serves the others, at the pace of their clients.
  */
 export class Watches {
+  readonly freshness: Freshness;
   readonly #context: Context;
   readonly #registry: WatchRegistry;
   readonly #batches: WatchBatches;
   readonly #pacing: WatchPacing;
   /** The watchers that are neither live nor closed, by client, in the order of their turns. */
-  readonly #behind = new Map<Client, Set<Watcher>>();
+  readonly #notLive = new Map<Client, Set<Watcher>>();
   /** The clients whose lagging watchers can be served. A client under backpressure is left out until it drains. */
   readonly #readyClients = new Set<Client>();
   /** The last revision that every live watcher has been sent. */
@@ -56,16 +67,23 @@ export class Watches {
   #isScheduled = false;
   #progressRequests: ProgressRequest[] = [];
   #progressCheckedAt = 0;
+  /** The watchers that have yet to be told that this node is behind, or no longer is. */
+  #uninformed = new Set<Watcher>();
 
   constructor(
     context: Context,
-    reads: Pick<Reads, 'confirm' | 'isPaused' | 'isWaiting'>,
+    reads: Pick<Reads, 'confirm' | 'confirmedAt' | 'isPaused' | 'isWaiting' | 'whenLoaded'>,
     cluster: Pick<ClusterStatus, 'events'>,
+    timing: Timing,
   ) {
     this.#context = context;
     this.#pacing = new WatchPacing(context, reads);
     this.#batches = new WatchBatches(context);
-    this.#registry = new WatchRegistry(context, reads, cluster, {
+    this.freshness = new Freshness(context, reads, timing, () => {
+      this.#uninformed = new Set(this.#registry.watchers);
+      this.#schedule();
+    });
+    this.#registry = new WatchRegistry(context, reads, cluster, this.freshness, {
       setState: (watcher, state) => this.#setState(watcher, state),
       onDrain: client => this.#giveTurn(client),
       cursorOf: watcher => this.#cursorOf(watcher),
@@ -127,7 +145,7 @@ export class Watches {
         scheduleReadyCycle();
         return false;
       }
-      if (this.#behind.size === 0) store.history.setWatchProgress(this.#dispatchedRev);
+      if (this.#notLive.size === 0) store.history.setWatchProgress(this.#dispatchedRev);
     }
     return !this.#pacing.pausesFor(this.#pacedRev, this.#reviewLag);
   }
@@ -138,6 +156,8 @@ export class Watches {
     this.#replyToProgressRequests();
     this.#registry.closeAllIfRemoved();
     this.#batches.sweep(now);
+    this.freshness.sweep(this.count > 0);
+    this.#informWatchers();
     if (this.count > 0) this.#reviewLag();
     if (now - this.#progressCheckedAt < PROGRESS_CHECK_INTERVAL_MS) return;
     this.#progressCheckedAt = now;
@@ -157,13 +177,13 @@ export class Watches {
   /** Sets a watcher's state. A lagging one moves to the back of its client's queue, so it cannot starve others. */
   #setState(watcher: Watcher, state: Watcher['state']): void {
     const { client } = watcher;
-    const watchers = this.#behind.get(client);
+    const watchers = this.#notLive.get(client);
     watcher.state = state;
     watchers?.delete(watcher);
     if (state.is !== 'live' && state.is !== 'closed') {
-      this.#behind.set(client, (watchers ?? new Set<Watcher>()).add(watcher));
+      this.#notLive.set(client, (watchers ?? new Set<Watcher>()).add(watcher));
       if (state.is !== 'unconfirmed') this.#giveTurn(client);
-    } else if (watchers?.size === 0) this.#behind.delete(client);
+    } else if (watchers?.size === 0) this.#notLive.delete(client);
   }
 
   /** Sends a batch that starts at the watcher's cursor. Only a large revision takes more than one step. */
@@ -246,10 +266,10 @@ export class Watches {
     store.history.setWatchProgress(store.rev);
   }
 
-  // ---- Watchers that are behind ----
+  // ---- Watchers that are not live ----
 
   #giveTurn(client: Client): void {
-    if (!this.#behind.has(client)) return;
+    if (!this.#notLive.has(client)) return;
     this.#readyClients.add(client);
     this.#schedule();
   }
@@ -261,7 +281,7 @@ export class Watches {
   *#catchUp(): Work<void> {
     for (const client of this.#readyClients) {
       this.#readyClients.delete(client);
-      for (const watcher of client.isFull ? [] : (this.#behind.get(client) ?? [])) {
+      for (const watcher of client.isFull ? [] : (this.#notLive.get(client) ?? [])) {
         if (watcher.state.is === 'unconfirmed') continue;
         yield* this.#advance(watcher);
         this.#giveTurn(client);
@@ -295,7 +315,7 @@ export class Watches {
     const { history } = this.#context.store;
     let [compactableRev, deliveredRev] = [this.#dispatchedRev, this.#dispatchedRev];
     this.#pacedRev = Number.POSITIVE_INFINITY;
-    for (const [client, watchers] of this.#behind) {
+    for (const [client, watchers] of this.#notLive) {
       const { isFull, isStalled } = client;
       const hasCredit = this.#pacing.hasCredit(client);
       for (const watcher of watchers) {
@@ -328,6 +348,7 @@ export class Watches {
       this.#catchingUp = this.#run('laggingWatches', this.#catchingUp ?? this.#catchUp());
       this.#isScheduled = false;
       this.#reviewLag();
+      this.#informWatchers();
       this.#replyToProgressRequests();
       if (this.#dispatching !== undefined || this.#catchingUp !== undefined) this.#schedule();
     });
@@ -345,7 +366,26 @@ export class Watches {
 
   #notifyProgress(watcher: Watcher): void {
     watcher.notifiedAt = this.#context.clock.now();
-    watcher.client.push([new Notification({ rev: this.#cursorOf(watcher) - 1, progress: true })], watcher.id);
+    const rev = this.#cursorOf(watcher) - 1;
+    watcher.client.push([new Notification({ rev, progress: true, ...this.#freshnessAt(rev) })], watcher.id);
+  }
+
+  #freshnessAt(rev: number): { readonly behind: true } | undefined {
+    return this.freshness.isBehindAt(rev) ? { behind: true } : undefined;
+  }
+
+  /** A watcher is told that this node has caught up only after the changes that it has missed. */
+  #informWatchers(): void {
+    const { freshness } = this;
+    for (const watcher of this.#uninformed) {
+      const { state, client } = watcher;
+      if (state.is !== 'closed') {
+        const lacksChanges = !freshness.isBehind && freshness.isBehindAt(this.#cursorOf(watcher) - 1);
+        if (state.is !== 'live' || client.isFull || lacksChanges) continue;
+        this.#notifyProgress(watcher);
+      }
+      this.#uninformed.delete(watcher);
+    }
   }
 
   /** Clients resume all their watches after the revision in the reply, so none may have been sent a later one. */
@@ -363,7 +403,7 @@ export class Watches {
         minRev = Math.max(minRev, watcher.sentRev);
       }
       if (rev < minRev) this.#progressRequests.push(request);
-      else request.responder.reply({ ok: true, rev });
+      else request.responder.reply({ ok: true, rev, ...this.#freshnessAt(rev) });
     }
   }
 }

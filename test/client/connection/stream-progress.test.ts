@@ -12,8 +12,8 @@ describe('requests for the progress of streams', () => {
   beforeEach(() => {
     calls = [];
     log = [];
-    const owner = { submit: (call: Call) => calls.push(call), unwatch() {}, switchNode() {} };
-    streams = new Streams(currentPlatform().clock, owner);
+    const owner = { submit: (call: Call) => calls.push(call), unwatch() {} };
+    streams = new Streams(currentPlatform().clock, owner, { start() {}, stop() {} });
   });
   afterEach(() => streams.shutDown());
 

@@ -43,8 +43,20 @@ func main() {
 		Password:  os.Getenv("DB_PASSWORD"),
 		CA:        os.Getenv("CA"),
 		Timeout:   timeout,
+		OnCurrent: func(isCurrent bool) {
+			if os.Getenv("FOLLOW") != "" {
+				say("current", isCurrent)
+			}
+		},
 	}))
 	defer db.Close()
+	if os.Getenv("FOLLOW") != "" {
+		panic(db.Watch(context.Background(), "/flags/", func(update raftline.Update) {
+			for _, event := range update.Events {
+				say("value", *event.Value)
+			}
+		}))
+	}
 	mod := must(db.Set("/p/a", "pg", nil))
 	say("set", mod > 0, must(db.Get("/p/a")).Value, must(db.Get("/p/none")).Value)
 	_, err = db.Set("/p/a", "late", fields{"if": fields{"absent": true}})

@@ -13,9 +13,17 @@ def say(*words):
     print(json.dumps(words, separators=(",", ":")), flush=True)
 
 
+def follow(db):
+    for update in db.watch("/flags/", on_current=lambda is_current: say("current", is_current)):
+        for event in update.get("events", []):
+            say("value", event["value"])
+
+
 def main():
     env = os.environ.get
     db = Raftline(env("ADDRESSES"), user=env("DB_USER"), password=env("DB_PASSWORD"), ca=env("CA"), timeout=float(env("TIMEOUT", "60")))
+    if env("FOLLOW"):
+        follow(db)
     say("set", db.set("/p/a", "pg")["mod"] > 0, db.get("/p/a")["value"], db.get("/p/none")["value"])
     try:
         db.set("/p/a", "late", only_if={"absent": True})

@@ -12,6 +12,7 @@ const HEALTHY: NodeStatus = {
   ancestors: undefined,
   hold: undefined,
   stalled: undefined,
+  behind: undefined,
   ...{ stage: 8, role: 'follower', removed: undefined, lost: undefined, notices: [], leader: null },
   ...{ keys: 0, bytes: 0, memory: undefined, watches: 0, members },
 };

@@ -7,6 +7,7 @@ import {
   type Notification,
   type Responder,
 } from '../../../src/ports/requests.ts';
+import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Watches } from '../../../src/replica/watches/watches.ts';
 import type { WatchRequest } from '../../../src/wire/ops.ts';
 import type { ResponderFields } from '../../shared/responders.ts';
@@ -65,13 +66,15 @@ export class WatchingNode extends FakeNode {
   barriers: { responder: Responder; run: () => void }[] | undefined;
   readonly reads = {
     isWaiting: false,
+    confirmedAt: Number.POSITIVE_INFINITY,
+    whenLoaded: (_: Responder, run: () => void) => run(),
     isPaused: false,
     confirm: (responder: Responder, run: () => void): void => {
       if (this.barriers === undefined) run();
       else this.barriers.push({ responder, run });
     },
   };
-  readonly watches = new Watches(this.context, this.reads, { events: [] });
+  readonly watches = new Watches(this.context, this.reads, { events: [] }, DEFAULT_TIMING);
 
   watch(client: Client, fields: object = { prefix: '' }, responder: ResponderFields = {}): Call {
     const call = new Call({ client, ...responder });

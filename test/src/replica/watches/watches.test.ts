@@ -10,6 +10,7 @@ import {
   type Notification,
   type Responder,
 } from '../../../../src/ports/requests.ts';
+import { DEFAULT_TIMING } from '../../../../src/raft/core.ts';
 import type { ReplicaContext } from '../../../../src/replica/context.ts';
 import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { WatchGroups } from '../../../../src/replica/watches/watch-groups.ts';
@@ -139,6 +140,8 @@ class WatchFixture {
   readonly reads = {
     confirm: (_: Responder, run: () => void) => void (this.isConfirmed && run()),
     isWaiting: false,
+    confirmedAt: Number.POSITIVE_INFINITY,
+    whenLoaded: (_: Responder, run: () => void) => run(),
     isPaused: false,
   };
   readonly scheduleReadyCycle = () => {};
@@ -150,7 +153,7 @@ class WatchFixture {
   constructor(history = { revisions: 1_000, characters: 100_000_000 }) {
     this.store = new Store(undefined, history);
     const cluster = { events: [{ type: 'leader', id: 'n1', address: 'a', term: 1 }] };
-    this.watches = new Watches(this as unknown as ReplicaContext, this.reads, cluster);
+    this.watches = new Watches(this as unknown as ReplicaContext, this.reads, cluster, DEFAULT_TIMING);
   }
 
   do(...commands: Command[]): void {

@@ -1,0 +1,128 @@
+import { ownResponder } from '../../ports/requests.ts';
+import type { Timing } from '../../raft/core.ts';
+import { NODE_BEHIND_AFTER_MS } from '../../wire/limits.ts';
+import { type Notice, notice } from '../../wire/notice.ts';
+import { electionTimeoutOf } from '../cluster/leadership.ts';
+import type { ReplicaContext } from '../context.ts';
+import type { Reads } from '../reads/reads.ts';
+
+/** A proof must outlast an election, which takes longer when nodes are far apart. */
+const PROOF_ELECTION_TIMEOUTS = 6;
+const READS_PER_PROOF = 3;
+/** A longer gap between two sweeps is a pause of this process, in which it could prove nothing. */
+const MAX_SWEEP_GAP_MS = 250;
+/** A request waits for a first proof only if its timeout is this many times as long as that wait. */
+const MIN_TIMEOUT_IN_WAITS = 3;
+
+type Context = Pick<ReplicaContext, 'state' | 'store' | 'clock' | 'hasHeartbeats'>;
+
+/**
+ * Decides whether this node is *behind*: whether its watchers may be missing changes.
+ *
+ * Knowing a leader proves nothing, since a node with a full disk still gets heartbeats. A linearizable read does: when
+ * it succeeds, the node has everything that was committed before it started. So a node is behind unless a read that
+ * started recently has succeeded, whatever the cause. Any read counts, such as a client's or a readiness probe's. The
+ * node adds its own only while it has watchers, or is behind.
+ */
+export class Freshness {
+  /** The store's revision when this node stopped being behind, and Infinity while it is. */
+  #caughtUpRev = 0;
+  /** When this node counts as behind, unless another read succeeds. Undefined while nobody needs a proof. */
+  #dueAt: number | undefined;
+  #sweptAt = 0;
+  #readAt = Number.NEGATIVE_INFINITY;
+  readonly #waiting: (() => void)[] = [];
+  readonly #context: Context;
+  readonly #reads: Pick<Reads, 'confirm' | 'confirmedAt'>;
+  readonly #onChange: () => void;
+  readonly #proofMs: number;
+  /** How long a node without a recent proof has to get one. */
+  readonly #firstProofMs: number;
+
+  constructor(
+    context: Context,
+    reads: Pick<Reads, 'confirm' | 'confirmedAt'>,
+    timing: Timing,
+    onChange: () => void,
+  ) {
+    this.#context = context;
+    this.#reads = reads;
+    this.#onChange = onChange;
+    this.#firstProofMs = electionTimeoutOf(timing);
+    this.#proofMs = Math.max(NODE_BEHIND_AFTER_MS, PROOF_ELECTION_TIMEOUTS * this.#firstProofMs);
+  }
+
+  get isBehind(): boolean {
+    return this.#caughtUpRev === Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether a watcher that has been sent everything up to `rev` may lack a change that is not recent. */
+  isBehindAt(rev: number): boolean {
+    return rev < this.#caughtUpRev;
+  }
+
+  get notices(): readonly Notice[] {
+    if (!this.isBehind) return [];
+    const problem = `${this.#context.state.id} is behind: it cannot confirm that it has the latest changes, so its watchers may be stale`;
+    return [notice('behind', `${problem}. Check its disk, and whether it reaches a leader`)];
+  }
+
+  /**
+   * Runs the callback once `isBehind` is up to date. Without this, a node that had no watchers would pass for current
+   * with its first one.
+   */
+  whenKnown(deadline: number, callback: () => void): void {
+    const { clock, hasHeartbeats } = this.#context;
+    const now = clock.now();
+    const isKnown = !hasHeartbeats || this.isBehind || this.#provenUntil >= now;
+    if (isKnown || deadline - now < MIN_TIMEOUT_IN_WAITS * this.#firstProofMs) {
+      callback();
+      return;
+    }
+    if (this.#waiting.push(callback) > 1) return;
+    this.#dueAt = now + this.#firstProofMs;
+    this.#sweptAt = now;
+    this.#read();
+  }
+
+  /** Called periodically. */
+  sweep(hasWatchers: boolean): void {
+    const { clock, hasHeartbeats } = this.#context;
+    const now = clock.now();
+    const pausedMs = this.isBehind ? 0 : Math.max(0, now - this.#sweptAt - MAX_SWEEP_GAP_MS);
+    this.#sweptAt = now;
+    // Before stage 5 there is no linearizable read at a follower.
+    if (!hasHeartbeats || !(hasWatchers || this.isBehind || this.#waiting.length > 0)) {
+      this.#dueAt = undefined;
+      return;
+    }
+    this.#dueAt = this.#dueAt === undefined ? now + this.#firstProofMs : this.#dueAt + pausedMs;
+    this.#judge();
+    if (now - Math.max(this.#readAt, this.#reads.confirmedAt) >= this.#proofMs / READS_PER_PROOF)
+      this.#read();
+  }
+
+  get #provenUntil(): number {
+    return this.#reads.confirmedAt + this.#proofMs;
+  }
+
+  /** A read that fails needs no handling, since only a success extends the proof. */
+  #read(): void {
+    this.#readAt = this.#context.clock.now();
+    const responder = ownResponder({ deadline: this.#readAt + this.#proofMs, reply: () => {} });
+    this.#reads.confirm(responder, () => this.#judge());
+  }
+
+  #judge(): void {
+    if (this.#dueAt === undefined) return;
+    const { clock, store } = this.#context;
+    const now = clock.now();
+    this.#dueAt = Math.max(this.#dueAt, this.#provenUntil);
+    const isBehind = now > this.#dueAt;
+    if (isBehind !== this.isBehind) {
+      this.#caughtUpRev = isBehind ? Number.POSITIVE_INFINITY : store.rev;
+      this.#onChange();
+    }
+    if (isBehind || this.#provenUntil >= now) for (const callback of this.#waiting.splice(0)) callback();
+  }
+}

@@ -1,0 +1,119 @@
+import { expect } from 'chai';
+import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { FaultyCluster } from '../../../shared/faulty-cluster.ts';
+import { slow } from '../../../shared/long.ts';
+import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { ANY_PORT } from '../../../shared/test-cluster.ts';
+import { WatchStream } from '../../api/etcd/watch-stream.ts';
+
+describe(
+  'a node that cannot prove that it is current',
+  simulated(() => {
+    const nodes = FaultyCluster.forEachTest();
+    const { cluster } = nodes;
+
+    async function watchAt(id: string, fields = {}) {
+      const connection = await LineClient.connect(cluster.address(id));
+      const reply = await connection.request({ op: 'watch', prefix: '/app/', ...fields });
+      return { connection, reply };
+    }
+
+    async function behindIn(id: string) {
+      const replies = await Promise.all(['ping', 'hello', 'status'].map(op => cluster.request(id, { op })));
+      return replies.map(({ behind }) => behind);
+    }
+
+    it('a node says that it is behind while that lasts, and ends no watch', async () => {
+      await nodes.bootstrap();
+      const { connection } = await watchAt('n3');
+      await nodes.fillDisk('n3');
+      const { rev } = await cluster.set('n1', '/app/flag', 'on');
+      const committedAt = now();
+      expect(await connection.readReply()).to.include({ progress: true, behind: true });
+      expect(now() - committedAt).to.be.within(1_500, 3_200);
+      expect(await behindIn('n3')).to.deep.equal([true, true, true]);
+      expect(await connection.request({ op: 'progress' })).to.include({ behind: true });
+      expect(await behindIn('n2')).to.deep.equal([undefined, undefined, undefined]);
+
+      nodes.repair();
+      expect(await connection.readReply(), 'the missed change comes first').to.have.nested.property(
+        'events.0.value',
+        'on',
+      );
+      expect(await connection.readReply()).to.deep.equal({ watch: 1, rev, progress: true });
+      expect(await behindIn('n3')).to.deep.equal([undefined, undefined, undefined]);
+      await connection.close();
+    });
+
+    slow.it('the first watch of a node learns from its reply whether the node is behind', async () => {
+      await nodes.bootstrap();
+      await nodes.fillDisk('n3');
+      await advance(10_000);
+      const [broken, healthy] = [await watchAt('n3', { from: 1 }), await watchAt('n2', { from: 1 })];
+      expect(broken.reply).to.include({ ok: true, behind: true });
+      expect(healthy.reply).to.have.all.keys('ok', 'rev', 'watch');
+      await Promise.all([broken.connection.close(), healthy.connection.close()]);
+    });
+
+    slow.it('a watch with a short timeout is accepted without waiting for a proof', async () => {
+      await nodes.bootstrap();
+      await nodes.cutOff('n3');
+      await advance(10_000);
+      const { connection, reply } = await watchAt('n3', { from: 1, timeout: 200 });
+      expect(reply).to.include({ ok: true });
+      expect(await connection.readReply()).to.include({ behind: true });
+      await connection.close();
+    });
+
+    slow.it('status and the metrics name the node, also after its watchers have left', async () => {
+      await nodes.bootstrap(3, { http: ANY_PORT });
+      const { connection } = await watchAt('n3');
+      await nodes.fillDisk('n3');
+      await connection.readReply();
+      await connection.close();
+      await advance(10_000);
+      expect((await cluster.run('status')).out).to.include('n3 is behind');
+      nodes.repair();
+      await advance(5_000);
+      expect((await cluster.run('status')).out).to.include('All is well');
+    });
+
+    slow.it('a node reads once a second while it has watchers, and not at all without', async () => {
+      await nodes.bootstrap();
+      let reads = 0;
+      cluster.node('n3').running?.inspector?.onSend((_to, { type }) => {
+        if (type === 'read-index') reads += 1;
+      });
+      await advance(10_000);
+      expect(reads, 'before the watch').to.equal(0);
+      const { connection } = await watchAt('n3');
+      await advance(10_000);
+      expect(reads).to.be.within(9, 12);
+      await connection.close();
+      await advance(200);
+      reads = 0;
+      await advance(10_000);
+      expect(reads, 'after the watch').to.equal(0);
+    });
+
+    slow.it('an etcd watch ends within 10 s if it requires a leader, and otherwise goes on', async () => {
+      await nodes.bootstrap(3, { etcd: ANY_PORT });
+      const address = cluster.etcdAddress('n3');
+      const strict = new WatchStream(address, undefined, { hasleader: 'true' });
+      const lenient = new WatchStream(address);
+      for (const stream of [strict, lenient]) {
+        stream.create({ key: '/app/flag' });
+        await stream.next();
+      }
+      await nodes.fillDisk('n3');
+      await cluster.set('n1', '/app/flag', 'on');
+      const committedAt = now();
+      const noLeader = { code: 14, details: 'etcdserver: no leader' };
+      expect(await strict.ending()).to.include(noLeader);
+      expect(now() - committedAt).to.be.within(4_000, 10_000);
+      expect(await new WatchStream(address, undefined, { hasleader: 'true' }).ending()).to.include(noLeader);
+      nodes.repair();
+      expect((await lenient.next()).events).to.have.length(1);
+    });
+  }),
+);
