@@ -147,6 +147,12 @@ export class Cluster {
     return learner;
   }
 
+  async removeLearner(administrator: Client, learner: Machine): Promise<void> {
+    await this.insist(administrator, 'remove-node', { node: learner.options.id });
+    await learner.stop();
+    this.#machines = this.#machines.filter(machine => machine !== learner);
+  }
+
   /** Replaces the IP address of each member with a host name. */
   async useHostNames(administrator: Client): Promise<void> {
     for (const machine of this.members) {

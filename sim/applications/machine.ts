@@ -23,15 +23,13 @@ export const NODE_FAULTS = [
   'dropped packets',
 ] as const;
 /** These are only injected as lasting faults. A deaf node receives nothing, and nothing of a mute one arrives. */
-type LastingFault = 'hung disk' | 'full disk' | 'slow disk' | 'deaf' | 'mute';
+type LastingFault = 'hung disk' | 'full disk' | 'deaf' | 'mute';
 export type NodeFault = (typeof NODE_FAULTS)[number] | LastingFault;
 
 /** The limit of a path with a wrong MTU. Heartbeats and votes are smaller. */
 export const MAX_PACKET_BYTES = 1_400;
 /** A large write of the workloads then takes longer than an election timeout. */
 const SLOW_LINK_BITS_PER_SECOND = 1_000_000;
-/** The slowest that "Availability" in docs/design/guarantees.md covers. */
-export const SLOW_FSYNC_MS = 2_000;
 const DATA_DIRECTORY = '/data';
 const MIB = 1_048_576;
 
@@ -89,6 +87,11 @@ export class Machine {
     await this.#node?.close();
   }
 
+  /** Adds this much to every fsync. */
+  slowDownDisk(delayMs: number): void {
+    this.#disk.throttleUs = delayMs * MS;
+  }
+
   /** Replaces the data of the stopped node with a copy of a real directory. */
   replaceData(source: string): void {
     this.#disk.wipe();
@@ -133,7 +136,6 @@ export class Machine {
     else if (fault === 'node pause') node.host.pause();
     else if (fault === 'hung disk') this.#disk.stalls = () => true;
     else if (fault === 'full disk') this.#disk.freeBytes = 0;
-    else if (fault === 'slow disk') this.#disk.throttleUs = SLOW_FSYNC_MS * MS;
     else if (fault === 'deaf') for (const other of others) network.cut(other, id);
     else if (fault === 'mute') for (const other of others) network.cut(id, other);
     else if (fault === 'node restart') await node.close();
@@ -150,7 +152,6 @@ export class Machine {
     else if (fault === 'node pause') node.host.resume();
     else if (fault === 'hung disk') this.#disk.unstall();
     else if (fault === 'full disk') this.#disk.freeBytes = Number.POSITIVE_INFINITY;
-    else if (fault === 'slow disk') this.#disk.throttleUs = 0;
     else await this.start();
     this.isFaulty = false;
     run.trace(`${id} is repaired`);
