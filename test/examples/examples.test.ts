@@ -111,6 +111,7 @@ describe('the examples', function () {
       'config-in-git',
       'cron.js',
       'deploy',
+      'flag-provider.js',
       'grafana.json',
       'starters',
       'testing',
