@@ -36,21 +36,25 @@ const WORKLOAD_OVERHEAD_SECONDS = 9;
 const FULL_FLEET = {
   applications: 5_000,
   rounds: 3,
-  kills: 20,
+  killsPerRound: 7,
   restSeconds: 100,
   idleSeconds: 50,
+  settleSeconds: 15,
+  fleetRestSeconds: 20,
   leaseSeconds: 140,
 };
 const QUICK_FLEET = {
   applications: 500,
   rounds: 1,
-  kills: 3,
+  killsPerRound: 3,
   restSeconds: 2,
   idleSeconds: 5,
+  settleSeconds: 3,
+  fleetRestSeconds: 10,
   leaseSeconds: 10,
 };
 /** For the time estimate, summed over all subjects. */
-const FLEET_SECONDS = { round: 15, application: 0.005, kill: 5, user: 1 };
+const FLEET_SECONDS = { round: 25, application: 0.005, kill: 5, user: 1, rest: 10 };
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
@@ -66,7 +70,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
                    workloads, fleet
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
-                   table "fleet" has the parts start, users, failover, idle and disk
+                   table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
   --applications N the size of the fleet (default 5000, or 500 with --quick)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
@@ -176,7 +180,11 @@ function estimateFleetSeconds(plan: FleetPlan): number {
   const ifMeasured = (part: FleetPart, seconds: number) => (plan.parts.includes(part) ? seconds : 0);
   const roundSeconds = FLEET_SECONDS.round + plan.applications * FLEET_SECONDS.application;
   const idleSeconds = ifMeasured('idle', plan.restSeconds + plan.idleSeconds);
+  const restSeconds = FLEET_SECONDS.rest + plan.settleSeconds + plan.fleetRestSeconds;
   return (
+    ifMeasured('rest', 2 * restSeconds) +
+    ifMeasured('registered', restSeconds) +
+    ifMeasured('crowd', restSeconds) +
     ifMeasured('start', plan.rounds * roundSeconds) +
     ifMeasured('users', plan.rounds * (FLEET_SECONDS.round + userCountOf(plan) * FLEET_SECONDS.user)) +
     ifMeasured('failover', plan.kills * FLEET_SECONDS.kill) +
@@ -237,11 +245,13 @@ async function main(): Promise<void> {
   if (workloadPlan === undefined && flags.tables?.includes(WORKLOADS_TABLE) && workloads.length > 0)
     throw new Error(`the table ${WORKLOADS_TABLE} needs Go, to build etcd's benchmark tool`);
   const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
+  const fleetRounds = parseCount('--rounds', values.rounds, fleetDefaults.rounds);
   const fleetPlan: FleetPlan = {
     ...fleetDefaults,
     parts: FLEET_PARTS.filter(part => hasFleet && etcd?.hasGoClient && (flags.only?.includes(part) ?? true)),
     applications: parseCount('--applications', values.applications, fleetDefaults.applications),
-    rounds: parseCount('--rounds', values.rounds, fleetDefaults.rounds),
+    rounds: fleetRounds,
+    kills: fleetRounds * fleetDefaults.killsPerRound,
   };
 
   const processors = cpus();
@@ -281,7 +291,9 @@ async function main(): Promise<void> {
   const subjects = etcd ? fleetSubjects(etcd, values.beside && resolve(values.beside)) : [];
   const fleet = await measureFleet(subjects, fleetPlan, `${directory}/${FLEET_TABLE}`);
   const fleetText =
-    fleet.length > 0 ? `\n### ${FLEET_TITLE}\n\n${describeFleet(fleetPlan)}\n\n${formatFleet(fleet)}\n` : '';
+    fleet.length > 0
+      ? `\n### ${FLEET_TITLE}\n\n${describeFleet(fleetPlan)}\n\n${formatFleet(fleet, fleetPlan)}\n`
+      : '';
   process.stdout.write(fleetText);
   if (fleet.some(({ errors }) => errors.length > 0)) process.exitCode = 1;
   if (values.json !== undefined) {

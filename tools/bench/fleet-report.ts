@@ -1,4 +1,5 @@
 import {
+  crowdPerNode,
   FLEET_DATA,
   type FleetColumn,
   type FleetPlan,
@@ -7,6 +8,7 @@ import {
   type Quantity,
   userCountOf,
 } from './fleet.ts';
+import { NODE_COUNT, SUBJECT_NAMES } from './fleet-subjects.ts';
 import { spread } from './measure.ts';
 import { formatCount, formatRatio } from './report.ts';
 
@@ -27,6 +29,7 @@ const timesAsFast = (times: number): NonNullable<FleetRow['goal']> => [`${times}
 const ROWS: readonly FleetRow[] = [
   { name: 'the whole fleet has started', quantity: 'startMs', unit: 's', scale: 1_000, goal: timesAsFast(4) },
   { name: 'CPU per application, nodes', quantity: 'nodeCpuMs', unit: 'ms', scale: 1 },
+  { name: 'the same on warm nodes', quantity: 'warmNodeCpuMs', unit: 'ms', scale: 1 },
   { name: 'CPU per application, generator', quantity: 'generatorCpuMs', unit: 'ms', scale: 1 },
   { name: 'one change reaches all', quantity: 'changeMs', unit: 'ms', scale: 1, goal: timesAsFast(4) },
   {
@@ -59,6 +62,11 @@ const ROWS: readonly FleetRow[] = [
     scale: 1,
     goal: timesAsFast(8),
   },
+  { name: 'at rest, CPU of the nodes', quantity: 'restCpuShare', unit: '%', scale: 0.01 },
+  { name: 'at rest, written by the nodes', quantity: 'restBytesPerMs', unit: 'kB/s', scale: 1 },
+  { name: 'with registrations, CPU', quantity: 'registeredCpuShare', unit: '%', scale: 0.01 },
+  { name: 'with registrations, written', quantity: 'registeredBytesPerMs', unit: 'kB/s', scale: 1 },
+  { name: 'with the crowd, CPU', quantity: 'crowdCpuShare', unit: '%', scale: 0.01 },
   {
     name: 'idle CPU of a node',
     quantity: 'idleCpuShare',
@@ -89,7 +97,8 @@ export function describeFleet(plan: FleetPlan): string {
   return (
     `Three nodes hold ${FLEET_DATA.keys} keys of ${FLEET_DATA.size} bytes. ${formatCount(applications)} applications ` +
     `connect at once, read the keys and watch them. With TLS, ${userCountOf(plan)} of them start, each as its own user. With the client library, ` +
-    `${Math.min(applications, MAX_LIBRARY_APPLICATIONS)} of them call \`settings\` in one process. Starts: ${rounds}. Kills: ${kills}. Idle nodes are observed for ` +
+    `${Math.min(applications, MAX_LIBRARY_APPLICATIONS)} of them call \`settings\` in one process. Starts: ${rounds}. Kills: ${kills}. At rest, each application watches one key, and the library's fleet has its full size. ` +
+    `That is observed for ${plan.fleetRestSeconds} s after ${plan.settleSeconds} s, as is a crowd of ${formatCount(NODE_COUNT * crowdPerNode(plan))} that only listen. Idle nodes are observed for ` +
     `${idleSeconds} s after ${restSeconds} s of rest, and the renewals of a lease with a TTL of ${LEASE_TTL_SECONDS} s for ` +
     `${leaseSeconds} s. A cell has the median, the range, and how many times better that is than etcd. "!" marks a ` +
     'missed goal.'
@@ -118,8 +127,32 @@ function formatRow(
 
 const formatCells = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
 
-/** The table as Markdown, followed by the causes of any failures. */
-export function formatFleet(columns: readonly FleetColumn[]): string {
+/** The goals at rest compare two cells. Those of which a cell was not measured are left out. */
+function formatRestGoals(columns: readonly FleetColumn[], plan: FleetPlan): string[] {
+  const { etcd, lines, etcdPort, library, otherLibrary } = SUBJECT_NAMES;
+  const cell = (name: string, quantity: Quantity): number =>
+    spread(columns.find(({ subject }) => subject.name === name)?.samples[quantity] ?? []).median;
+  const ratio = (name: string, base: string, quantity: Quantity) =>
+    cell(name, quantity) / cell(base, quantity);
+  const crowdFactor = (NODE_COUNT * crowdPerNode(plan)) / plan.applications;
+  const crowdRatio = cell(lines, 'crowdCpuShare') / cell(lines, 'restCpuShare') / crowdFactor;
+  const goals: [name: string, ratio: number, limit?: number][] = [
+    ['CPU of the library, to the other version', ratio(library, otherLibrary, 'restCpuShare')],
+    ['bytes of the library, to the other version', ratio(library, otherLibrary, 'restBytesPerMs')],
+    ['CPU of listeners, to etcd', ratio(lines, etcd, 'restCpuShare'), 1.5],
+    ['CPU of listeners on the etcd port, to etcd', ratio(etcdPort, etcd, 'restCpuShare'), 1.5],
+    ['CPU per connection of the crowd, to the fleet', crowdRatio, 1],
+  ];
+  return goals
+    .filter(([, value]) => !Number.isNaN(value))
+    .map(([name, value, limit]) => {
+      const goal = limit === undefined ? '' : ` (goal: at most ${limit}×${value > limit ? ' !' : ''})`;
+      return `- at rest, ${name}: ${value.toPrecision(2)}×${goal}`;
+    });
+}
+
+/** The table as Markdown, followed by the ratios at rest and the causes of any failures. */
+export function formatFleet(columns: readonly FleetColumn[], plan: FleetPlan): string {
   const header = ['', ...columns.map(({ subject }) => subject.name), 'goal'];
   const failures = columns.flatMap(({ subject, errors }) => {
     // Ports and revisions would make every message different.
@@ -127,11 +160,12 @@ export function formatFleet(columns: readonly FleetColumn[]): string {
     const countOf = (cause: string) => formatCount(causes.filter(other => other === cause).length);
     return [...new Set(causes)].map(cause => `- ${subject.name}, ${countOf(cause)} × ${cause}`);
   });
+  const notes = [...formatRestGoals(columns, plan), ...failures];
   return [
     formatCells(header),
     formatCells(header.map(() => '---')),
     ...ROWS.flatMap(row => formatRow(row, columns)),
     formatCells(['failed or timed out', ...columns.map(({ errors }) => formatCount(errors.length)), '0']),
-    ...(failures.length > 0 ? ['', ...failures] : []),
+    ...(notes.length > 0 ? ['', ...notes] : []),
   ].join('\n');
 }

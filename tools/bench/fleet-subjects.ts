@@ -1,10 +1,11 @@
+import { dirname, join } from 'node:path';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { type Etcd, startEtcd } from './etcd.ts';
 import type { FleetTask } from './requests.ts';
 import { type SecureServer, secureEtcd, secureRaftline } from './secure-clusters.ts';
 import { startNodes } from './subjects.ts';
 
-const NODE_COUNT = 3;
+export const NODE_COUNT = 3;
 
 export interface FleetNode {
   readonly address: string;
@@ -22,6 +23,8 @@ export interface FleetCluster extends AsyncDisposable {
 export interface FleetSubject {
   readonly name: string;
   readonly protocol: FleetTask['protocol'];
+  /** The path of the client library, if it is that of another version. */
+  readonly library?: string;
   /** The parts of the table that are measured for it. */
   readonly parts: readonly FleetPart[];
   /** For the part `users`. */
@@ -29,7 +32,16 @@ export interface FleetSubject {
   start(directory: string): Promise<FleetCluster>;
 }
 
-export const FLEET_PARTS = ['start', 'users', 'failover', 'idle', 'disk'] as const;
+export const FLEET_PARTS = [
+  'start',
+  'users',
+  'failover',
+  'rest',
+  'registered',
+  'crowd',
+  'idle',
+  'disk',
+] as const;
 export type FleetPart = (typeof FLEET_PARTS)[number];
 
 function withLeaderFirst<Node>(nodes: readonly Node[], leader: Node): Node[] {
@@ -71,19 +83,39 @@ function raftline(
   return { name, protocol, parts, start, secureServer: secureRaftline(program) };
 }
 
+/** The names of the columns that the goals compare. */
+export const SUBJECT_NAMES = {
+  etcd: 'etcd',
+  lines: 'raftline',
+  etcdPort: 'etcd port',
+  library: 'client library',
+  otherLibrary: 'other library',
+} as const;
+
+const COMMON_PARTS: readonly FleetPart[] = ['start', 'users', 'failover', 'rest', 'idle', 'disk'];
+const LIBRARY_PARTS: readonly FleetPart[] = ['start', 'failover', 'rest', 'registered'];
+
+function otherVersion(program: string): FleetSubject[] {
+  const library = join(dirname(program), 'client', 'client.js');
+  return [
+    raftline('other version', 'lines', COMMON_PARTS, program),
+    { ...raftline(SUBJECT_NAMES.otherLibrary, 'library', LIBRARY_PARTS, program), library },
+  ];
+}
+
 /** etcd comes first, since the others are compared with it. `otherProgram` is another version of raftline. */
 export function fleetSubjects(etcd: Etcd, otherProgram?: string): FleetSubject[] {
   return [
     {
-      name: 'etcd',
+      name: SUBJECT_NAMES.etcd,
       protocol: 'etcd',
-      parts: FLEET_PARTS,
+      parts: COMMON_PARTS,
       start: data => startEtcdNodes(etcd, data),
       secureServer: secureEtcd(etcd),
     },
-    raftline('raftline', 'lines', FLEET_PARTS),
-    raftline('etcd port', 'etcd', ['start', 'users', 'idle', 'disk']),
-    raftline('client library', 'library', ['start', 'failover']),
-    ...(otherProgram === undefined ? [] : [raftline('other version', 'lines', FLEET_PARTS, otherProgram)]),
+    raftline(SUBJECT_NAMES.lines, 'lines', [...COMMON_PARTS, 'crowd']),
+    raftline(SUBJECT_NAMES.etcdPort, 'etcd', ['start', 'users', 'rest', 'idle', 'disk']),
+    raftline(SUBJECT_NAMES.library, 'library', LIBRARY_PARTS),
+    ...(otherProgram === undefined ? [] : otherVersion(otherProgram)),
   ];
 }

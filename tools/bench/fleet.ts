@@ -1,9 +1,17 @@
 /* The measurements of the table `fleet`. docs/design/performance.md describes the method. */
 import { mkdtempSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { FleetNode, FleetPart, FleetSubject } from './fleet-subjects.ts';
+import { availableDescriptors } from '../../src/net/client-limits.ts';
+import { MAX_CLIENT_CONNECTIONS } from '../../src/wire/limits.ts';
+import { type FleetNode, type FleetPart, type FleetSubject, NODE_COUNT } from './fleet-subjects.ts';
 import { LoadGenerators } from './generators.ts';
-import { cpuTimeMs, diskWriteBytes, peakMemoryBytes, residentMemoryBytes } from './processes.ts';
+import {
+  cpuTimeMs,
+  diskWriteBytes,
+  peakMemoryBytes,
+  residentMemoryBytes,
+  writtenBytes,
+} from './processes.ts';
 import type { FleetResult, FleetTask } from './requests.ts';
 import { restartTogether, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
 
@@ -11,6 +19,13 @@ export const FLEET_DATA = { prefix: '/fleet/', keys: 500, size: 100 } as const;
 export const LEASE_TTL_SECONDS = 10;
 /** Clients of the library share one process, where each takes megabytes and decodes every key. More would measure that. */
 export const MAX_LIBRARY_APPLICATIONS = 250;
+/** The library's fleet starts this many times on one cluster. The second half counts as warm. */
+const LIBRARY_STARTS = 8;
+/** What an application has loaded does not matter at rest, and thousands of clients must fit into one process. */
+const RESTING_DATA = { keys: 1 } as const;
+/** The part `crowd` has this many times the applications, unless a node would have fewer than so many connections left. */
+const CROWD_FACTOR = 10;
+const SPARE_CONNECTIONS = 256;
 const CHANGES_PER_ROUND = 5;
 /** The pause before a change or a kill. Its second half is random, so that they fall anywhere between two heartbeats. */
 const PAUSE_MS = 400;
@@ -28,21 +43,28 @@ export interface FleetPlan {
    */
   readonly restSeconds: number;
   readonly idleSeconds: number;
+  /** How long a fleet that has started settles, and how long it is then observed: whole intervals of progress lines. */
+  readonly settleSeconds: number;
+  readonly fleetRestSeconds: number;
   /** A multiple of the TTL, so that the window has whole renewal periods. */
   readonly leaseSeconds: number;
 }
+
+type RestingPart = Extract<FleetPart, 'rest' | 'registered' | 'crowd'>;
 
 export type Quantity =
   | 'startMs'
   | 'usersStartMs'
   | 'usersColdStartMs'
   | 'nodeCpuMs'
+  | 'warmNodeCpuMs'
   | 'generatorCpuMs'
   | 'changeMs'
   | 'peakBytes'
   | 'settingsStartMs'
   | 'settingsChangeMs'
   | 'failoverMs'
+  | `${RestingPart}${'CpuShare' | 'BytesPerMs'}`
   | 'idleCpuShare'
   | 'idleBytes'
   | 'diskBytesPerDay';
@@ -76,20 +98,21 @@ interface Trial {
 async function withTrial(
   column: FleetColumn,
   directory: string,
+  data: Partial<FleetTask>,
   use: (trial: Trial) => Promise<void>,
 ): Promise<void> {
   await using cluster = await column.subject.start(mkdtempSync(`${directory}-`));
   await using generators = new LoadGenerators();
   const run = stepRunner(column, generators);
-  await run('seed', await cluster.nodes());
+  await run('seed', await cluster.nodes(), data);
   await use({ nodes: cluster.nodes, run });
 }
 
 function stepRunner(column: FleetColumn, generators: LoadGenerators): Trial['run'] {
-  const { protocol } = column.subject;
+  const { protocol, library } = column.subject;
   return async (step, nodes, more) => {
     const addresses = nodes.map(({ address }) => address);
-    const task = { ...FLEET_DATA, step, protocol, addresses, ...more };
+    const task = { ...FLEET_DATA, step, protocol, library, addresses, ...more };
     const result = await generators.runFleetStep(task).catch((error: Error) => {
       throw new Error(`${step}: ${error.message}`);
     });
@@ -116,7 +139,70 @@ async function measureStart(column: FleetColumn, trial: Trial, plan: FleetPlan):
     await pause();
     column.record(isLibrary ? 'settingsChangeMs' : 'changeMs', (await trial.run('change', nodes)).ms);
   }
-  if (!isLibrary) column.record('peakBytes', Math.max(...pids.map(peakMemoryBytes)));
+  if (isLibrary) await measureWarmStarts(column, trial, applications);
+  else column.record('peakBytes', Math.max(...pids.map(peakMemoryBytes)));
+}
+
+/** A small fleet on a new cluster mostly pays for V8 to compile the node's code, which a long-running node has done. */
+async function measureWarmStarts(column: FleetColumn, trial: Trial, applications: number): Promise<void> {
+  const nodes = await trial.nodes();
+  const pids = nodes.map(({ pid }) => pid);
+  for (let start = 1; start < LIBRARY_STARTS; start += 1) {
+    await trial.run('stop', nodes);
+    await pause();
+    const cpuBefore = cpuTimeMs(pids);
+    await trial.run('start', nodes, { applications });
+    if (start >= LIBRARY_STARTS / 2)
+      column.record('warmNodeCpuMs', (cpuTimeMs(pids) - cpuBefore) / applications);
+  }
+}
+
+/** Records what all nodes together use while their applications are connected, and nothing changes. */
+async function observeRest(
+  column: FleetColumn,
+  part: RestingPart,
+  nodes: readonly FleetNode[],
+  { settleSeconds, fleetRestSeconds }: FleetPlan,
+): Promise<void> {
+  const pids = nodes.map(({ pid }) => pid);
+  const bytes = () => pids.reduce((sum, pid) => sum + writtenBytes(pid), 0);
+  await sleep(settleSeconds * 1_000);
+  const [cpuBefore, bytesBefore, startedAt] = [cpuTimeMs(pids), bytes(), performance.now()];
+  await sleep(fleetRestSeconds * 1_000);
+  const elapsedMs = performance.now() - startedAt;
+  column.record(`${part}CpuShare`, (cpuTimeMs(pids) - cpuBefore) / elapsedMs);
+  column.record(`${part}BytesPerMs`, (bytes() - bytesBefore) / elapsedMs);
+}
+
+function measureRest(part: 'rest' | 'registered') {
+  return async (column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> => {
+    const nodes = await trial.nodes();
+    await trial.run('start', nodes, { ...RESTING_DATA, applications: plan.applications });
+    if (part === 'registered') await trial.run('register', nodes);
+    await observeRest(column, part, nodes, plan);
+    // A fleet that has lost its watches would be cheap too.
+    await trial.run('change', nodes);
+  };
+}
+
+/** The connections to each of the three nodes in the part `crowd`. */
+export function crowdPerNode({ applications }: FleetPlan): number {
+  const limit = Math.min(MAX_CLIENT_CONNECTIONS, availableDescriptors() ?? Number.POSITIVE_INFINITY);
+  return Math.min(Math.ceil((CROWD_FACTOR * applications) / NODE_COUNT), limit - SPARE_CONNECTIONS);
+}
+
+/** Each node has a load generator of its own, since the limit of descriptors applies to each process. */
+async function measureCrowd(column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> {
+  const nodes = await trial.nodes();
+  const generators = nodes.map(() => new LoadGenerators());
+  try {
+    const task = { ...RESTING_DATA, applications: crowdPerNode(plan) };
+    for (const [index, generator] of generators.entries())
+      await stepRunner(column, generator)('start', nodes.slice(index, index + 1), task);
+    await observeRest(column, 'crowd', nodes, plan);
+  } finally {
+    for (const generator of generators) await generator[Symbol.asyncDispose]();
+  }
 }
 
 export const userCountOf = ({ applications }: FleetPlan): number => Math.min(applications, USER_COUNT);
@@ -184,6 +270,9 @@ async function measureDisk(column: FleetColumn, trial: Trial, { leaseSeconds }: 
 const MEASUREMENTS = {
   start: measureStart,
   failover: measureFailovers,
+  rest: measureRest('rest'),
+  registered: measureRest('registered'),
+  crowd: measureCrowd,
   idle: measureIdle,
   disk: measureDisk,
 };
@@ -198,10 +287,11 @@ export async function measureFleet(
     columns.filter(({ subject }) => plan.parts.includes(part) && subject.parts.includes(part));
   const measure = async (column: FleetColumn, part: FleetPart): Promise<void> => {
     const startedAt = performance.now();
+    const data = part === 'rest' || part === 'registered' || part === 'crowd' ? RESTING_DATA : {};
     const measuring =
       part === 'users'
         ? measureUsers(column, directory, plan)
-        : withTrial(column, directory, trial => MEASUREMENTS[part](column, trial, plan));
+        : withTrial(column, directory, data, trial => MEASUREMENTS[part](column, trial, plan));
     // The other trials take minutes, and are still worth having if one fails.
     await measuring.catch((error: Error) => column.errors.push(error.message));
     const seconds = Math.round((performance.now() - startedAt) / 1_000);
@@ -214,7 +304,14 @@ export async function measureFleet(
         await measure(column, part);
   }
   for (const column of columnsOf('failover')) await measure(column, 'failover');
-  // Idle clusters hardly affect each other, so they share the time.
+  // A fleet of the library keeps its load generator busy. Idle clusters, and fleets that only listen, hardly affect each
+  // other, so they share the time.
+  const isLibrary = ({ subject }: FleetColumn) => subject.protocol === 'library';
+  for (const part of ['rest', 'registered'] as const)
+    for (const column of columnsOf(part).filter(isLibrary)) await measure(column, part);
+  const listeners = columnsOf('rest').filter(column => !isLibrary(column));
+  await Promise.all(listeners.map(column => measure(column, 'rest')));
+  for (const column of columnsOf('crowd')) await measure(column, 'crowd');
   await Promise.all([
     ...columnsOf('idle').map(column => measure(column, 'idle')),
     ...columnsOf('disk').map(column => measure(column, 'disk')),

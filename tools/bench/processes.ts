@@ -40,6 +40,11 @@ export function diskWriteBytes(pid: number): number {
   return readProcessField(pid, 'io', 'write_bytes');
 }
 
+/** What a process has passed to `write` so far, for sockets and files alike. */
+export function writtenBytes(pid: number): number {
+  return readProcessField(pid, 'io', 'wchar');
+}
+
 /** Starts a child that exits with this process. Resolves with the child and the first line that it prints. */
 export async function startProcess(
   command: string,

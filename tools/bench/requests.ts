@@ -76,7 +76,7 @@ export interface Callers {
 
 /** One step of the table `fleet`. A generator keeps its connections from one step to the next. */
 export interface FleetTask {
-  readonly step: 'seed' | 'start' | 'change' | 'failover' | 'grant' | 'renew';
+  readonly step: 'seed' | 'start' | 'register' | 'stop' | 'change' | 'failover' | 'grant' | 'renew';
   /** `library` is raftline's client library. The generator in Go speaks the others. */
   readonly protocol: 'lines' | 'etcd' | 'library';
   readonly addresses: readonly string[];
@@ -84,6 +84,8 @@ export interface FleetTask {
   readonly keys: number;
   readonly size: number;
   readonly applications?: number;
+  /** The path of another version's client library. */
+  readonly library?: string | undefined;
   /** With the path of a CA certificate, each application uses TLS and logs in as a user of its own. */
   readonly caPath?: string;
   /** The process that `failover` kills. */
