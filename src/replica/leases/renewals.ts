@@ -25,6 +25,8 @@ const AHEAD_MS = 2 * RENEWAL_WINDOW_MS;
 const MISSED_RENEWAL_MS = 1_000;
 /** The most leases that are renewed in memory, which bounds heartbeats and `time` entries. Others use the log. */
 const MAX_OPEN_LEASES = 1_024;
+/** An entry of a lease that has ended only takes up space, so the open leases are searched for those this rarely. */
+const PRUNING_INTERVAL_MS = 1_000;
 
 interface OpenLease {
   /** The lease's `loggedRenewalOf`. If that changes, the lease was closed, or it ended and another one has its id. */
@@ -68,6 +70,9 @@ export class Renewals {
   #announcement: { readonly round: number; readonly renewed?: string } = { round: 0 };
   /** Follower only: when heartbeats last reported each renewal. They can overtake the entry that opens the lease. */
   readonly #announced = new Map<LeaseId, number>();
+  /** No lease is due to be closed in this term before this cluster time, so until then none is visited. */
+  #nextClosing = { term: 0, at: 0 };
+  #prunedAt = Number.NEGATIVE_INFINITY;
 
   constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm' | 'read'>) {
     this.#context = context;
@@ -80,6 +85,7 @@ export class Renewals {
   reset(): void {
     const { leases, time } = this.#context.store;
     this.#open.clear();
+    this.#expectClosing(0);
     for (const lease of leases.entries())
       if (loggedRenewalOf(lease) > time)
         this.#open.set(lease.id, {
@@ -125,6 +131,7 @@ export class Renewals {
     }
     for (const [lease, open] of renewed) {
       open.closesAt = closingTimeOf(lease, open.renewedAt, now);
+      this.#expectClosing(open.closesAt);
       open.renewedAt = now;
       this.#unannounced.add(lease.id);
     }
@@ -174,12 +181,19 @@ export class Renewals {
     const { store, state } = this.#context;
     const now = this.#time.now();
     const due: LastRenewal[] = [];
+    if (this.#nextClosing.term === state.term && now < this.#nextClosing.at) return due;
+    this.#nextClosing = { term: state.term, at: Number.POSITIVE_INFINITY };
     for (const [id, open] of this.#open) {
       const isDue = open.term !== state.term || now >= open.closesAt;
+      this.#expectClosing(isDue ? 0 : open.closesAt);
       if (isDue && this.#findOpen(store.leases.get(id)) !== undefined)
         due.push(this.#closingOf(id, open, now));
     }
     return due;
+  }
+
+  #expectClosing(at: number): void {
+    this.#nextClosing.at = Math.min(this.#nextClosing.at, at);
   }
 
   /**
@@ -200,6 +214,7 @@ export class Renewals {
       open.windowEndsAt = 0;
       open.closesAt = 0;
     }
+    this.#expectClosing(0);
   }
 
   /** Called for each command that this node logs. */
@@ -266,6 +281,7 @@ export class Renewals {
       const closesAt = closingTimeOf(lease, lastRenewal, time);
       const renewedAt = Math.max(time, this.#announced.get(id) ?? time);
       this.#open.set(id, { loggedRenewal, term, windowEndsAt, renewedAt, closesAt, awaited });
+      this.#expectClosing(term === state.term ? closesAt : 0);
     }
     return outcome;
   }
@@ -279,9 +295,11 @@ export class Renewals {
 
   /** Forgets the leases that are no longer open. */
   sweep(): void {
-    const { leases } = this.#context.store;
+    const { store, clock } = this.#context;
+    if (clock.now() - this.#prunedAt < PRUNING_INTERVAL_MS) return;
+    this.#prunedAt = clock.now();
     for (const id of this.#open.keys())
-      if (this.#findOpen(leases.get(id)) === undefined) this.#open.delete(id);
+      if (this.#findOpen(store.leases.get(id)) === undefined) this.#open.delete(id);
     // A leader without peers sends no heartbeats.
     for (const id of this.#unannounced) if (!this.#open.has(id)) this.#unannounced.delete(id);
     const oldest = this.#time.now() - AHEAD_MS;

@@ -111,6 +111,28 @@ describe('the closing of a lease', () => {
         expect(node.deadline).to.be.within(2_900 + TTL_MS, 3_000 + TTL_MS);
       });
 
+  const CAUSES: Record<string, (node: NodeWithOpenLease) => void> = {
+    'a peer has reconnected': node => node.renewals.onPeerConnected(),
+    'a new term has begun': node => Object.assign(node.state, { term: node.state.term + 1 }),
+    'a quick renewal has made the next one due sooner': node => {
+      node.renewals.renewInMemory(
+        { op: 'renew', lease: LEASE },
+        new Call(),
+        node.state.lastApplied + 1,
+        1_100,
+      );
+      node.runUntil(2_200);
+    },
+  };
+
+  for (const [cause, act] of Object.entries(CAUSES))
+    it(`is due earlier than the last check expected if ${cause}`, () => {
+      const node = new NodeWithOpenLease();
+      expect(node.renewals.dueRenewals()).to.deep.equal([]);
+      act(node);
+      expect(node.renewals.dueRenewals().map(([id]) => id)).to.deep.equal([LEASE]);
+    });
+
   it('sends a renewal that arrives meanwhile through the log', () => {
     const node = new NodeWithOpenLease();
     const renewInMemory = () =>
