@@ -8,6 +8,7 @@ import type { Stage } from '../../stages/stages.ts';
 import type { SimDisk } from '../disk/sim-disk.ts';
 import type { SimHost } from './host.ts';
 import type { HostOptions, Simulation } from './simulation.ts';
+import { checkSweeps } from './sweep-check.ts';
 
 export interface HostedNodeOptions extends Omit<NodeOptions, 'platform'>, HostOptions {
   /** Without a simulated disk, the data directory is a real one, which commands and tests can read and change. */
@@ -53,6 +54,7 @@ export async function startHostedNode(
     kill();
     throw error;
   });
+  if (node.frontend !== undefined) checkSweeps(node.frontend);
   return { ...node, host, kill, close: () => node.close().then(kill) };
 }
 

@@ -114,6 +114,11 @@ export class ConnectionFlow extends Backlog {
     return this.requests.bytes + this.calls.bytes + this.#replies.bytes + this.#buffers.bytes;
   }
 
+  /** Whether it is charged for no call, no unread output and no buffered input. */
+  get holdsNothing(): boolean {
+    return this.calls.bytes === 0 && this.unreadBytes === 0 && this.#buffers.bytes === CONNECTION_BYTES;
+  }
+
   get partBytes(): number {
     return this.parts.bytes + this.stalledParts.bytes;
   }

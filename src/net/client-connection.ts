@@ -10,6 +10,7 @@ import { ClientRecord } from './client-record.ts';
 import type { RaftService } from './raft-service.ts';
 import type { Receiver } from './receiver.ts';
 import type { Security } from './security.ts';
+import { NO_SWEEP, type Sweepable, type SweepSchedule } from './sweep-schedule.ts';
 
 /** Longer credentials cannot be valid, and must not occupy the queue of password checks. */
 const MAX_AUTHORIZATION_LENGTH = 4_096;
@@ -25,7 +26,9 @@ const DISCONNECT_REASONS: Readonly<Record<DisconnectCause, string>> = {
 export interface ConnectionHandler {
   /** The number of requests of the line protocol that have no reply yet. */
   readonly pending?: number;
-  /** Called periodically to enforce timeouts. */
+  /** When `sweep` next has anything to do. Whenever that may have become earlier, the handler calls `scheduleSweep`. */
+  readonly sweepDueAt: number;
+  /** Enforces timeouts, and updates the memory that is charged. */
   sweep(now: number): void;
   /** Takes no new requests, and closes the connection once the pending ones have their replies. */
   shutDown?(): void;
@@ -41,11 +44,13 @@ interface Host {
   readonly security: Security;
   readonly clock: Clock;
   readonly flowControl: FlowControl;
+  readonly sweeps: SweepSchedule;
+  readonly peerConnections: Set<ClientConnection>;
   readonly log: Log;
 }
 
 /** A connection to any port: its client's identity and login, its memory, and the handler of its protocol. */
-export class ClientConnection {
+export class ClientConnection implements Sweepable {
   /** Replaced after a TLS handshake. */
   socket: Socket;
   readonly clock: Clock;
@@ -54,7 +59,7 @@ export class ClientConnection {
   /** An HTTP/2 connection counts as `grpc` until it carries another kind of request. */
   protocol: 'lines' | 'grpc' | 'http' = 'lines';
   role: 'unknown' | 'client' | 'peer' = 'unknown';
-  handler: ConnectionHandler | undefined;
+  sweepSlot = NO_SWEEP;
   /** From the address and the client certificate. */
   identity: Identity = {};
   /** The identity behind the latest request, which may carry credentials of its own. */
@@ -67,6 +72,7 @@ export class ClientConnection {
   isShuttingDown = false;
   readonly #host: Host;
   readonly #tcpSocket: Socket;
+  #handler: ConnectionHandler | undefined;
   #isLoggedIn = false;
   /** The credentials of the latest call, if they were accepted. */
   #accepted: { readonly credentials: string; readonly identity: Identity } | undefined;
@@ -80,7 +86,19 @@ export class ClientConnection {
     this.flow = new ConnectionFlow(host.flowControl, this);
     this.flow.setBufferedBytes(0);
     this.flow.isAnonymous = this.isAnonymous;
-    socket.once('close', () => this.flow.close());
+    socket.once('close', () => {
+      this.flow.close();
+      host.sweeps.delete(this);
+    });
+  }
+
+  get handler(): ConnectionHandler | undefined {
+    return this.#handler;
+  }
+
+  set handler(handler: ConnectionHandler) {
+    this.#handler = handler;
+    this.scheduleSweep();
   }
 
   /** Counted below TLS, which passes on only whole records. */
@@ -111,6 +129,7 @@ export class ClientConnection {
   /** Marks the connection as a peer's, which exempts it from the connection and memory limits of clients. */
   becomePeer(): void {
     this.role = 'peer';
+    if (!this.#tcpSocket.closed) this.#host.peerConnections.add(this);
     this.overflow = undefined;
     this.logIn();
     this.flow.close();
@@ -121,10 +140,21 @@ export class ClientConnection {
   }
 
   /** Rechecks whether the client is anonymous: access control or the certificate's user may have been added since. */
-  sweep(now: number): void {
+  onAccessChange(): void {
     if (this.isAnonymous) this.#checkCertificate();
     this.flow.isAnonymous = this.isAnonymous;
-    this.handler?.sweep(now);
+  }
+
+  get sweepDueAt(): number {
+    return this.#tcpSocket.closed ? NO_SWEEP : (this.#handler?.sweepDueAt ?? NO_SWEEP);
+  }
+
+  scheduleSweep(): void {
+    this.#host.sweeps.update(this);
+  }
+
+  sweep(now: number): void {
+    this.#handler?.sweep(now);
   }
 
   /**
@@ -167,7 +197,7 @@ export class ClientConnection {
   }
 
   recordCall(caller: Identity): void {
-    this.record.countRequest();
+    this.record.countRequest(this.clock.now());
     this.caller = caller;
   }
 
@@ -181,12 +211,13 @@ export class ClientConnection {
     for (const receiver of this.receivers) receiver.announceShutDown();
     if (this.isShuttingDown) return;
     this.isShuttingDown = true;
-    this.handler?.shutDown?.();
+    this.#handler?.shutDown?.();
+    this.scheduleSweep();
   }
 
   disconnect(cause: DisconnectCause): void {
     this.#host.log('closing %s: %s', this.socket.remoteAddress, DISCONNECT_REASONS[cause]);
-    this.handler?.onDisconnect?.(cause);
+    this.#handler?.onDisconnect?.(cause);
     this.socket.destroy();
   }
 }

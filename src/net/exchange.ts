@@ -22,7 +22,9 @@ export interface ExchangeHandler {
   handleDrain(): void;
   /** The node is stopping, and closes this HTTP/2 connection once its streams have ended. */
   handleShutDown?: (() => void) | undefined;
-  /** Called periodically to enforce timeouts. */
+  /** Whether a timeout may be running. If that becomes true other than by input, the handler calls `scheduleSweep`. */
+  readonly needsSweep: boolean;
+  /** Called periodically to enforce timeouts, at least while `needsSweep` is true. */
   sweep(now: number): void;
 }
 
@@ -42,6 +44,8 @@ export abstract class Exchange extends CallFlow {
   abstract endBody(): void;
   /** Aborts the response: resets the HTTP/2 stream, or closes the HTTP/1.1 connection. */
   abstract reset(error: ErrorName): void;
+
+  abstract scheduleSweep(): void;
 
   /** Called when the handler is no longer paused. */
   resumeInput(): void {}

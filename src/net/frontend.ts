@@ -28,7 +28,6 @@ import {
   MAX_OVERFLOW_CONNECTIONS,
   OverflowConnections,
 } from './client-limits.ts';
-import { RATE_PERIOD_MS } from './client-record.ts';
 import { HandshakeQueue } from './handshake-queue.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
@@ -36,6 +35,7 @@ import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
 import { openRequestLog } from './request-log.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
 import { Shedder } from './shedding.ts';
+import { SweepSchedule } from './sweep-schedule.ts';
 import type { Alpn } from './tls.ts';
 import { workKindOf } from './urgency.ts';
 
@@ -105,6 +105,9 @@ export abstract class Frontend {
   readonly clock: Clock;
   readonly ledger: Ledger;
   readonly flowControl: FlowControl;
+  readonly sweeps: SweepSchedule;
+  /** The connections that have turned out to be those of peers. */
+  readonly peerConnections = new Set<ClientConnection>();
   readonly service: RaftService;
   readonly security: Security;
   readonly partialLineTimeoutMs: number;
@@ -131,7 +134,8 @@ export abstract class Frontend {
   #onClientsClosed: (() => void) | undefined;
   #sweepTimer: Timer | undefined;
   #port: number | undefined;
-  #ratePeriodStartedAt = 0;
+  /** The state of access control for which the connections were last checked. A new user raises `lastId`. */
+  #checkedAccess = { isOn: false, lastId: 0 };
   /** How many more connections `admitFirstStream` may close before the next sweep. */
   #closingsLeft = CLOSINGS_PER_SWEEP;
 
@@ -140,6 +144,7 @@ export abstract class Frontend {
     this.clock = this.platform.clock;
     this.ledger = options.ledger ?? new Ledger(PROCESS_HEAP);
     this.flowControl = new FlowControl(this.ledger, this.clock);
+    this.sweeps = new SweepSchedule(SWEEP_INTERVAL_MS, this.clock.now());
     this.#shedder = new Shedder(this.#connections, this.ledger);
     this.ledger.shedClients = bytes => this.#shedder.shed(bytes);
     this.#newConnections = new AcceptBatch(this.clock);
@@ -160,9 +165,12 @@ export abstract class Frontend {
 
   /** The number of connected clients, excluding peers. */
   get connections(): number {
-    let clients = 0;
-    for (const { role } of this.#connections) if (role !== 'peer') clients += 1;
-    return clients;
+    return this.#connections.size - this.peerConnections.size;
+  }
+
+  /** Every open connection, including those of peers. */
+  get allConnections(): ReadonlySet<ClientConnection> {
+    return this.#connections;
   }
 
   /** All client connections, except those whose protocol is not known yet. */
@@ -272,6 +280,7 @@ export abstract class Frontend {
     socket.on('error', error => this.log('%s: %s', socket.remoteAddress, error.message));
     socket.once('close', () => {
       this.#connections.delete(connection);
+      this.peerConnections.delete(connection);
       if (this.#onClientsClosed !== undefined && this.connections === 0) this.#onClientsClosed();
     });
     if (isOverLimit) this.#overflowConnections.add(connection, this.#limit);
@@ -293,6 +302,7 @@ export abstract class Frontend {
       acceptsHttp2,
       acceptsUncertified: uncertified !== undefined,
       timeoutMs: this.partialLineTimeoutMs,
+      onInput: () => connection.scheduleSweep(),
     };
     if (tls === undefined && !acceptsHttp2) start(socket, 'lines');
     else {
@@ -332,12 +342,8 @@ export abstract class Frontend {
 
   #sweep(): void {
     const now = this.now();
-    const isNewPeriod = now - this.#ratePeriodStartedAt >= RATE_PERIOD_MS;
-    if (isNewPeriod) this.#ratePeriodStartedAt = now;
-    for (const connection of this.#connections) {
-      if (isNewPeriod) connection.record.startPeriod(now);
-      connection.sweep(now);
-    }
+    this.#checkAccess();
+    this.sweeps.sweep(now);
     if (!this.#overflowConnections.isEmpty) {
       const isBelowLimit = this.#connections.size <= this.#limit.connections && this.#hasRoomForConnection();
       this.#overflowConnections.sweep(now, isBelowLimit);
@@ -348,6 +354,14 @@ export abstract class Frontend {
     this.security.sweep(now);
     this.#timeOutRequests(now);
     for (const listener of this.listeners) listener.sweep?.(now);
+  }
+
+  #checkAccess(): void {
+    const { isAccessControlOn: isOn, store } = this.service;
+    const { lastId } = store.access;
+    if (isOn === this.#checkedAccess.isOn && lastId === this.#checkedAccess.lastId) return;
+    this.#checkedAccess = { isOn, lastId };
+    for (const connection of this.#connections) connection.onAccessChange();
   }
 
   #timeOutRequests(now: number): void {

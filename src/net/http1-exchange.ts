@@ -1,5 +1,5 @@
 import type { ServerResponse } from 'node:http';
-import type { ConnectionFlow } from '../memory/connection-flow.ts';
+import type { ClientConnection } from './client-connection.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
 import { MessageQueue } from './message-queue.ts';
 
@@ -13,18 +13,25 @@ const MAX_WRITE_BYTES = 262_144;
 /** Each chunk that Node.js holds takes about 450 bytes of heap, however short it is. */
 const MAX_PENDING_WRITES = 32;
 
+type Connection = Pick<ClientConnection, 'flow' | 'scheduleSweep'>;
+
 export class Http1Exchange extends Exchange implements RequestHead {
   readonly response: ServerResponse;
+  readonly #connection: Connection;
   /** They are never merged, since some clients of etcd parse each chunk as one message. */
   readonly #chunks = new MessageQueue();
   #writingCount = 0;
   #writingBytes = 0;
   #isEnding = false;
 
-  constructor(flow: ConnectionFlow, response: ServerResponse) {
-    super(flow, EXCHANGE_BYTES);
+  constructor(connection: Connection, response: ServerResponse) {
+    super(connection.flow, EXCHANGE_BYTES);
+    this.#connection = connection;
     this.response = response;
-    response.req.on('data', (bytes: Buffer) => this.handler?.handleData(bytes));
+    response.req.on('data', (bytes: Buffer) => {
+      this.handler?.handleData(bytes);
+      this.scheduleSweep();
+    });
     response.req.once('end', () => this.onRemoteEnd());
     response.once('close', () => {
       if (!response.writableEnded) this.abandon();
@@ -57,6 +64,10 @@ export class Http1Exchange extends Exchange implements RequestHead {
 
   reset(): void {
     this.response.destroy();
+  }
+
+  scheduleSweep(): void {
+    this.#connection.scheduleSweep();
   }
 
   #writeChunks(): void {

@@ -4,6 +4,7 @@ import { Duplex } from 'node:stream';
 import { PARTIAL_REQUEST_TIMEOUT_MS } from '../wire/limits.ts';
 import type { ClientConnection, ConnectionHandler } from './client-connection.ts';
 import { Http1Exchange } from './http1-exchange.ts';
+import { EVERY_SWEEP, NO_SWEEP } from './sweep-schedule.ts';
 
 /** Reading stops when this much input waits. Below that it goes on, so that a disconnect is noticed. */
 const MAX_QUEUED_BYTES = 16_384;
@@ -56,7 +57,10 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
         this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
         this.#feed();
       })
-      .on('end', () => this.#input.length === 0 && !this.exchange?.survivesHalfClose && this.push(null))
+      .on('end', () => {
+        if (this.#input.length === 0 && !this.exchange?.survivesHalfClose) this.push(null);
+        connection.scheduleSweep();
+      })
       .on('error', () => this.destroy())
       .on('close', () => this.destroy());
     this.on('resume', () => this.#feed());
@@ -68,7 +72,7 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
   }
 
   beginResponse(response: ServerResponse): void {
-    this.exchange = new Http1Exchange(this.connection.flow, response);
+    this.exchange = new Http1Exchange(this.connection, response);
     if (this.#isShuttingDown) response.setHeader('connection', 'close');
     this.isFirstRequest = false;
     this.#changedAt = this.connection.clock.now();
@@ -77,12 +81,20 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
       this.#changedAt = this.connection.clock.now();
       this.#isIdle = response.req.complete;
       if (this.#input.length > 0 || this.#socket.readableEnded) this.#feedSoon();
+      this.connection.scheduleSweep();
     });
   }
 
   shutDown(): void {
     this.#isShuttingDown = true;
     if (this.isIdle) this.destroy();
+  }
+
+  get sweepDueAt(): number {
+    if (this.#isShuttingDown || this.#socket.readableEnded || this.exchange?.handler?.needsSweep)
+      return EVERY_SWEEP;
+    if (this.exchange !== undefined) return NO_SWEEP;
+    return this.#changedAt + (this.isIdle ? IDLE_TIMEOUT_MS : PARTIAL_REQUEST_TIMEOUT_MS);
   }
 
   /** A request that times out is reported as a socket error, which `rejectOtherProtocols` turns into a 408 response. */
@@ -117,6 +129,7 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
       if (pieces === PIECES_PER_YIELD) this.#feedSoon();
     }
     this.connection.flow.setBufferedBytes(PARSER_BYTES + this.#input.length);
+    this.connection.scheduleSweep();
     if (this.#input.length >= MAX_QUEUED_BYTES) this.#socket.pause();
     else this.#socket.resume();
     // `node:http` closes the connection at the end of its input, which would drop the last pipelined response.

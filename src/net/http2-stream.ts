@@ -1,8 +1,8 @@
-import type { TransientMap } from '../collections/transient-map.ts';
 import { Exchange, type RequestHead, type ResponseHeaders } from './exchange.ts';
 import { type ErrorName, FLAG, FRAME, MAX_FRAME_BYTES, NO_PAYLOAD } from './http2-frames.ts';
 import { isRefillDue } from './http2-options.ts';
 import type { Http2Output } from './http2-output.ts';
+import type { StreamTable } from './http2-stream-table.ts';
 import { MessageQueue } from './message-queue.ts';
 
 /** The estimated memory of a stream and its call. An idle watch stream uses about 1,500 bytes. */
@@ -16,7 +16,7 @@ export class Stream extends Exchange {
   windowDelta = 0;
   readonly #output: Http2Output;
   /** The open streams of the connection. */
-  readonly #streams: TransientMap<Stream>;
+  readonly #streams: StreamTable<Stream>;
   /** The response to a HEAD request has no body. */
   readonly #omitsBody: boolean;
   #hasSentHeaders = false;
@@ -32,12 +32,12 @@ export class Stream extends Exchange {
   /** Set while an HTTP response is complete and its request is not. */
   #lingeringSince: number | undefined;
 
-  constructor(output: Http2Output, streams: TransientMap<Stream>, id: number, head: RequestHead | undefined) {
+  constructor(output: Http2Output, streams: StreamTable<Stream>, id: number, head: RequestHead | undefined) {
     super(output.flow, STREAM_BYTES);
     this.#output = output;
     this.#streams = streams;
     this.id = id;
-    streams.set(id, this);
+    streams.add(this);
     this.#omitsBody = head?.get(':method') === 'HEAD';
     const contentLength = head?.get('content-length');
     if (contentLength !== undefined) this.#remainingContentBytes = Number(contentLength);
@@ -70,6 +70,7 @@ export class Stream extends Exchange {
     if (bytes.length > 0) this.handler?.handleData(bytes);
     if (isLast) this.onRemoteEnd();
     else if (this.handler?.isPaused !== true) this.resumeInput();
+    this.scheduleSweep();
   }
 
   override resumeInput(): void {
@@ -89,6 +90,14 @@ export class Stream extends Exchange {
   override onRemoteEnd(): void {
     if (this.#lingeringSince === undefined) super.onRemoteEnd();
     else this.close();
+  }
+
+  get needsSweep(): boolean {
+    return !this.isClosed && (this.#lingeringSince !== undefined || this.handler?.needsSweep === true);
+  }
+
+  scheduleSweep(): void {
+    if (this.needsSweep) this.#streams.markPending(this);
   }
 
   sweep(now: number): void {
@@ -193,6 +202,7 @@ export class Stream extends Exchange {
     this.#output.sendFrame(FRAME.DATA, FLAG.END_STREAM, this.id, NO_PAYLOAD);
     if (this.hasEnded) this.close();
     else this.#lingeringSince = this.#output.clock.now();
+    this.scheduleSweep();
   }
 
   override close(): void {

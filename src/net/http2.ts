@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { TransientMap } from '../collections/transient-map.ts';
 import { type ConnectionFlow, LIGHT_CONNECTION_BYTES } from '../memory/connection-flow.ts';
 import type { Clock } from '../ports/clock.ts';
 import { KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS, MAX_UNREAD_BYTES } from '../wire/limits.ts';
@@ -21,6 +20,8 @@ import { type FrameHandler, Http2Input } from './http2-input.ts';
 import { DEFAULT_HTTP2_OPTIONS, type Http2Options, isRefillDue } from './http2-options.ts';
 import { Http2Output, WRITE_BUFFER_BYTES } from './http2-output.ts';
 import { STREAM_BYTES, Stream } from './http2-stream.ts';
+import { StreamTable } from './http2-stream-table.ts';
+import { EVERY_SWEEP } from './sweep-schedule.ts';
 
 /** The MAX_CONCURRENT_STREAMS that is announced is a multiple of this, so that it rarely changes. */
 const STREAM_LIMIT_STEP = LIGHT_CONNECTION_BYTES / STREAM_BYTES;
@@ -29,6 +30,8 @@ const STREAM_SWEEP_INTERVAL_MS = 5_000;
 const MAX_RESETS_PER_SECOND = 10_000;
 /** After this many new streams, parsing pauses for one event-loop iteration, since one read can hold thousands. */
 const STREAMS_PER_YIELD = 128;
+
+type Connection = Pick<ClientConnection, 'socket' | 'clock' | 'flow' | 'scheduleSweep'>;
 
 /**
  * An HTTP/2 connection (RFC 9113) without server push or priorities: the states and limits of its streams. With
@@ -43,7 +46,8 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   readonly #options: Http2Options;
   readonly #input: Http2Input;
   readonly #output: Http2Output;
-  readonly #streams = new TransientMap<Stream>();
+  readonly #connection: Connection;
+  readonly #streams: StreamTable<Stream>;
   #lastStreamId = 0;
   /** The stream ids strictly between these two were skipped by the client. Only the latest gap is retained. */
   #skippedIds: readonly [number, number] = [0, 0];
@@ -58,17 +62,22 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
   #announcedStreams = 0;
   #lastReceivedAt: number;
   #streamsSweptAt = Number.NEGATIVE_INFINITY;
+  /** Whether the client has opened a stream since then. */
+  #hasNewStreams = false;
 
   /**
    * `onStream` sets the handler of a new stream, or responds at once. The first stream also waits for `hasRoomToStart`,
    * since it fills the header tables even if its call is rejected.
    */
   constructor(
-    { socket, clock, flow }: Pick<ClientConnection, 'socket' | 'clock' | 'flow'>,
+    connection: Connection,
     onStream: (stream: Stream, headers: Headers) => void,
     hasRoomToStart: () => boolean = () => true,
     options = DEFAULT_HTTP2_OPTIONS,
   ) {
+    const { socket, clock, flow } = connection;
+    this.#connection = connection;
+    this.#streams = new StreamTable(connection);
     this.#socket = socket;
     this.#clock = clock;
     this.flow = flow;
@@ -78,6 +87,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#options = options;
     this.#input = new Http2Input(this, options);
     this.#output = new Http2Output(socket, clock, flow, () => this.#resumeReading(), options);
+    this.#reportBuffers();
     this.#announceSettings();
     const increment = options.connectionWindowBytes - DEFAULT_WINDOW_BYTES;
     if (increment > 0) this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, increment);
@@ -88,6 +98,11 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
 
   get streamCount(): number {
     return this.#streams.size;
+  }
+
+  /** Scans all streams. The simulator checks that this is never true. */
+  get skipsPendingStream(): boolean {
+    return this.#streams.hasUnmarked;
   }
 
   /**
@@ -110,16 +125,33 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#output.sendFrame(FRAME.SETTINGS, 0, 0, settings);
   }
 
+  /**
+   * The limit of streams is kept up to date only for a client that opens streams, or that has reached its limit. An idle
+   * one gets the current limit in the sweep after its next call.
+   */
+  get sweepDueAt(): number {
+    if (this.#isGoingAway || this.#isSuspended || this.#socket.isPaused()) return EVERY_SWEEP;
+    const streamsDueAt = this.#streamsSweptAt + STREAM_SWEEP_INTERVAL_MS;
+    if (this.#streams.hasPending || this.#hasNewStreams || this.#streams.size >= this.#announcedStreams)
+      return Math.min(streamsDueAt, this.#deadAt);
+    return Math.min(Math.max(streamsDueAt, this.#lastReceivedAt + KEEP_ALIVE_INTERVAL_MS), this.#deadAt);
+  }
+
+  get #deadAt(): number {
+    return this.#lastReceivedAt + KEEP_ALIVE_INTERVAL_MS + KEEP_ALIVE_TIMEOUT_MS;
+  }
+
   /** Times out streams, and closes the connection if it is dead, or idle during a shutdown. */
   sweep(now: number): void {
     const silentMs = now - this.#lastReceivedAt;
     if (this.#isGoingAway && this.#streams.size === 0) this.#output.end();
-    else if (silentMs > KEEP_ALIVE_INTERVAL_MS + KEEP_ALIVE_TIMEOUT_MS) this.#socket.destroy();
+    else if (now > this.#deadAt) this.#socket.destroy();
     this.#reportBuffers();
     this.#resumeParsing();
     if (now - this.#streamsSweptAt < STREAM_SWEEP_INTERVAL_MS) return;
     this.#streamsSweptAt = now;
-    for (const stream of this.#streams.values()) stream.sweep(now);
+    this.#hasNewStreams = false;
+    this.#streams.sweep(now);
     // Also ping while parsing is suspended: the socket is not read then, so only a write reveals that its client has gone.
     if (silentMs > KEEP_ALIVE_INTERVAL_MS || this.#isSuspended)
       this.#output.sendFrame(FRAME.PING, 0, 0, Buffer.alloc(8));
@@ -164,8 +196,9 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
       const unparsed = this.#input.parse(chunk, this.#socket);
       if (unparsed !== undefined) this.#suspendParsing(unparsed);
       this.#output.sendBlocked();
-      if (this.#isSuspended || this.#input.bufferedBytes > 0) this.#reportBuffers();
+      this.#reportBuffers();
       if (this.#socket.writableLength >= MAX_UNREAD_BYTES) this.#socket.pause();
+      this.#connection.scheduleSweep();
     } catch (error) {
       if (error instanceof ConnectionError) this.#sendGoAway(error.code, error.message);
       else this.#sendGoAway(ERROR.INTERNAL);
@@ -240,6 +273,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     if (id > this.#lastStreamId + 2) this.#skippedIds = [this.#lastStreamId, id];
     this.#lastStreamId = id;
     this.#streamsSinceYield += 1;
+    this.#hasNewStreams = true;
     if (this.#isGoingAway || this.#streams.size >= this.#options.maxStreams) {
       this.#output.sendReset(id, 'REFUSED_STREAM');
       return;
@@ -251,6 +285,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     }
     this.#onStream(stream, headers);
     if (isLast) stream.onRemoteEnd();
+    stream.scheduleSweep();
   }
 
   #onTrailers(id: number, trailers: Headers | undefined, isLast: boolean): void {

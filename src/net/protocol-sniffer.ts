@@ -5,6 +5,7 @@ import { encodeReply, failed } from '../wire/reply.ts';
 import type { ConnectionHandler } from './client-connection.ts';
 import type { HandshakeQueue } from './handshake-queue.ts';
 import { PREFACE } from './http2-frames.ts';
+import { EVERY_SWEEP, NO_SWEEP } from './sweep-schedule.ts';
 import { type Alpn, TLS_HANDSHAKE, type Tls } from './tls.ts';
 
 const TLS_REQUIRED = failure(
@@ -27,6 +28,8 @@ export interface ProtocolOptions {
   readonly alpn: Alpn;
   /** How long a client may take from its first byte until its protocol is known. */
   readonly timeoutMs: number;
+  /** Called when bytes have arrived, which starts that timeout. */
+  readonly onInput?: () => void;
 }
 
 /** Detects from the first bytes of a connection whether it uses TLS, and which protocol it speaks. */
@@ -48,6 +51,11 @@ export class ProtocolSniffer implements ConnectionHandler {
     this.#onReady = onReady;
     socket.once('readable', this.#sniff);
     socket.once('end', this.#onEnd);
+  }
+
+  get sweepDueAt(): number {
+    if (this.#firstByteAt !== undefined) return this.#firstByteAt + this.#options.timeoutMs;
+    return this.#firstBytes.length > 0 ? EVERY_SWEEP : NO_SWEEP;
   }
 
   sweep(now: number): void {
@@ -79,6 +87,7 @@ export class ProtocolSniffer implements ConnectionHandler {
   readonly #sniff = (): void => {
     const chunk: Buffer | null = this.socket.read();
     if (chunk !== null) this.#firstBytes = Buffer.concat([this.#firstBytes, chunk]);
+    this.#options.onInput?.();
     const { tls, handshakes, acceptsHttp2, alpn } = this.#options;
     if (tls !== undefined && this.#firstBytes.length > 0) {
       if (this.#firstBytes[0] === TLS_HANDSHAKE) {

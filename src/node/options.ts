@@ -1,5 +1,5 @@
 import type { openJournal } from '../disk/journal-open.ts';
-import type { ServerOptions } from '../net/frontend.ts';
+import type { Frontend, ServerOptions } from '../net/frontend.ts';
 import type { Timing } from '../raft/core.ts';
 import type { CompactionLimits } from '../replica/snapshots/compaction.ts';
 import type { NodeView } from '../replica/view.ts';
@@ -85,6 +85,8 @@ export interface RunningNode extends ListenAddresses {
   onMemberState?(listener: (state: MemberState) => void): void;
   /** From stage 2 on. */
   readonly inspector?: NodeInspector;
+  /** For the simulator's checks. The stages without a log do not set it. */
+  readonly frontend?: Frontend;
   /** Drains the pending requests, and closes all connections and files. */
   close(): Promise<void>;
 }

@@ -189,6 +189,7 @@ export async function startRaftNode(options: NodeOptions, stage: RaftStage): Pro
       ...running,
       close: () => running.close().then(release),
       inspector: createInspector(node, clock),
+      frontend: server,
     };
   } catch (error) {
     await release();

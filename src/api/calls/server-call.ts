@@ -280,6 +280,10 @@ export abstract class ServerCall<Endpoint extends CallEndpoint> implements Excha
     return this.endpoint?.isStreaming === false && this.#unaryRequest === undefined;
   }
 
+  get needsSweep(): boolean {
+    return this.endpoint === undefined || this.isAwaitingInput || this.#paced !== undefined;
+  }
+
   sweep(now: number): void {
     // Give up on a client that stops reading a paced message. The rest of the message stays in memory until it is
     // written, and the memory ledger does not count it.
@@ -338,6 +342,7 @@ export abstract class ServerCall<Endpoint extends CallEndpoint> implements Excha
       this.#readBuffered();
     });
     this.#paced.add(() => !steps.next().done);
+    this.#exchange.scheduleSweep();
   }
 
   get isPacing(): boolean {

@@ -69,7 +69,7 @@ export class HttpListener implements ProtocolListener {
 
   async #route(exchange: Http1Exchange, connection: ClientConnection): Promise<void> {
     const method = exchange.get(':method');
-    connection.record.countRequest();
+    connection.record.countRequest(connection.clock.now());
     exchange.response.setHeader('x-content-type-options', 'nosniff').setHeader('cache-control', 'no-store');
     if (method !== 'GET' && method !== 'HEAD') {
       const message = 'the HTTP API is read-only: write keys with raftline, or over the line protocol\n';

@@ -8,6 +8,7 @@ import type { Frontend } from '../../net/frontend.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
 import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
 import { Receiver } from '../../net/receiver.ts';
+import { EVERY_SWEEP, NO_SWEEP } from '../../net/sweep-schedule.ts';
 import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
 import {
@@ -144,6 +145,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     this.#readAt = this.#server.now();
     this.#input.receive(chunk);
     this.#reportMemory();
+    this.#connection.scheduleSweep();
   };
 
   #reportMemory(): void {
@@ -249,7 +251,7 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   #handleRequest(request: Request, admission: Admission, refusal: Failure | undefined): void {
     const connection = this.#connection;
-    connection.record.countRequest();
+    connection.record.countRequest(this.#readAt);
     if (connection.overflow !== undefined && !ALWAYS_SERVED_OPS.has(request.op))
       this.#startRejecting(connection.overflow.rejection);
     const reason = this.#phase.is === 'rejecting' ? this.#phase.reason : refusal;
@@ -386,6 +388,7 @@ export class Connection extends Receiver implements ConnectionHandler {
         this.#input.resume();
       }
     }
+    this.#connection.scheduleSweep();
     if (pending > 0 || isBlocked || this.#phase.is !== 'draining' || !this.#output.isFlushed) return;
     // Further input is read and discarded. Closing a socket with unread input resets the connection, and the client
     // could lose the last reply.
@@ -403,6 +406,18 @@ export class Connection extends Receiver implements ConnectionHandler {
   #stopReading(): void {
     if (this.#readsLines) this.#phase = { is: 'draining' };
     this.#updateFlowControl();
+  }
+
+  /** A connection that only waits for its client's next line, or for a watch's next event, needs no sweep. */
+  get sweepDueAt(): number {
+    const { is } = this.#phase;
+    if (is === 'closed') return NO_SWEEP;
+    const isIdle =
+      (is === 'serving' || is === 'greeting') &&
+      this.pending === 0 &&
+      this.#flow.holdsNothing &&
+      !this.#input.isPaused;
+    return isIdle ? NO_SWEEP : EVERY_SWEEP;
   }
 
   /** Enforces the timeouts for pending requests, partial lines, and clients that do not read or do not close. */

@@ -3,6 +3,7 @@ import type { ClientConnection, ConnectionHandler } from '../../net/client-conne
 import type { Frontend } from '../../net/frontend.ts';
 import type { LineInput } from '../../net/line-input.ts';
 import type { PeerConnection, PeerSession } from '../../net/security.ts';
+import { EVERY_SWEEP } from '../../net/sweep-schedule.ts';
 import { MAX_PEER_MESSAGE_BYTES } from '../../peers/frames.ts';
 import { sendReceipts } from '../../peers/incoming-lines.ts';
 
@@ -39,7 +40,10 @@ export class IncomingPeer implements PeerConnection {
     socket.on('data', (chunk: Buffer) => input.receive(chunk));
     socket.once('close', () => session.onClosed());
     sendReceipts(socket, clock);
-    return { sweep: now => input.hasTimedOut(now, this.#server.partialLineTimeoutMs) && this.destroy() };
+    return {
+      sweepDueAt: EVERY_SWEEP,
+      sweep: now => input.hasTimedOut(now, this.#server.partialLineTimeoutMs) && this.destroy(),
+    };
   }
 
   destroy(): void {

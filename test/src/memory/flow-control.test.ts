@@ -296,7 +296,7 @@ describe(
       const connection = host.connect();
       connection.flow.requests.reserve(100);
       host.service.isAccessControlOn = true;
-      connection.sweep(0);
+      connection.onAccessChange();
       expect([host.bytesOf('requests'), host.bytesOf('anonymous')]).to.deep.equal([0, connection.flow.bytes]);
       connection.logIn();
       expect([host.bytesOf('requests'), host.bytesOf('anonymous')]).to.deep.equal([100, 0]);
@@ -329,7 +329,7 @@ describe(
             () => connection.flow.setBufferedBytes(bytes),
             () => random.chance(0.1) && connection.logIn(),
             () => Object.assign(host.service, { isAccessControlOn: random.chance(0.5) }),
-            () => connection.sweep(0),
+            () => connection.onAccessChange(),
           ])();
         };
         for (let step = 0; step < 500; step += 1) act();

@@ -52,10 +52,10 @@ describe('the login of a connection', () => {
     const users = new Set<string | undefined>();
     host.service.recognizes = identity => users.has((identity as Identity).user);
     connection.identity = { user: 'app' };
-    connection.sweep(0);
+    connection.onAccessChange();
     expect(connection.flow.isAnonymous).to.equal(true);
     users.add('app');
-    connection.sweep(0);
+    connection.onAccessChange();
     expect(connection.flow.isAnonymous).to.equal(false);
   });
 });

@@ -20,7 +20,7 @@ describe('an HTTP/1.1 response', () => {
     };
     const end = (): unknown => events.push('end');
     response = Object.assign(new EventEmitter(), { req: new EventEmitter(), write, end });
-    exchange = new Http1Exchange(host.connect().flow, response as never);
+    exchange = new Http1Exchange(host.connect(), response as never);
     const handler = { handleDrain: () => events.push('drain'), handleCancel: () => events.push('cancel') };
     exchange.handler = handler as never;
   });

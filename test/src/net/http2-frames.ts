@@ -148,6 +148,7 @@ export class FrameClient {
         },
         handleCancel: () => void call.events.push('cancel'),
         handleDrain: () => void call.events.push('drain'),
+        needsSweep: false,
         sweep: () => {},
       };
     };

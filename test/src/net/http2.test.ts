@@ -72,6 +72,7 @@ describe(
               call.isCancelled = true;
             },
             handleDrain: () => onDrain(call),
+            needsSweep: false,
             sweep: () => {},
           };
         });

@@ -5,6 +5,7 @@ import type { AccountName } from '../../../src/memory/ledger.ts';
 import { ClientConnection } from '../../../src/net/client-connection.ts';
 import { withoutRaft } from '../../../src/net/raft-service.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
+import { SweepSchedule } from '../../../src/net/sweep-schedule.ts';
 import { type Limits, ledgerWith } from '../../shared/ledger.ts';
 
 /** What connections need of a front end, without its ports and sweeps. */
@@ -13,6 +14,8 @@ export class TestHost {
   readonly service = { ...withoutRaft({ stage: 8, execute: () => {} }) };
   readonly security = NO_SECURITY;
   readonly flowControl: FlowControl;
+  readonly sweeps = new SweepSchedule(50, this.clock.now());
+  readonly peerConnections = new Set<ClientConnection>();
   readonly log = (): void => {};
 
   constructor(limits: Limits = {}) {

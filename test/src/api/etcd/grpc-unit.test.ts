@@ -249,7 +249,7 @@ long.describe(
     it('an anonymous client is charged the maximum for a corrupt message, and nothing follows its eviction', async () => {
       await open(WATCH, { 'grpc-encoding': 'gzip' });
       service.isAccessControlOn = true;
-      connection.sweep(now());
+      connection.onAccessChange();
       const { anonymous } = server.ledger.accounts;
       anonymous.charge(anonymous.maxBytes - anonymous.bytes - MAX_REQUEST_BYTES + 100);
       for (const payload of [Buffer.of(1), gzipSync(Buffer.alloc(0))])

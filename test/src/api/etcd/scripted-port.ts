@@ -26,6 +26,8 @@ export class RecordingExchange extends Exchange {
     this.state = 'reset';
   }
 
+  scheduleSweep(): void {}
+
   get text(): string {
     return Buffer.concat(this.chunks).toString();
   }
