@@ -324,6 +324,21 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(await npx()).to.include({ stdout: 'second\n' });
     });
 
+    it('a copy that the user cannot write runs as it was built, or says that it needs a build', async () => {
+      await run('bin/launcher.cjs');
+      write('bin/raftline.ts', "console.log('second');\n");
+      // Permissions do not stop root.
+      const user = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
+      const options = { ...user, cwd: project, env: { ...process.env, npm_command: 'exec' } };
+      const launch = () =>
+        spawnSync(process.execPath, ['bin/launcher.cjs'], { ...options, encoding: 'utf8' });
+      chmodSync(project, 0o755);
+      chmodSync(join(project, '.raftline'), 0o555);
+      expect(launch()).to.include({ status: 0, stdout: 'first\n', stderr: '' });
+      rmSync(join(project, 'dist/raftline.cjs'));
+      expect(launch().stderr).to.match(/^raftline: .+ needs a build, but you cannot write there: .+\n$/);
+    });
+
     it('waits while another process writes the program', async () => {
       await run('bin/launcher.cjs');
       write('.raftline/lock', String(process.pid));

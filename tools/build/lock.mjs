@@ -1,12 +1,34 @@
 // Lets one process at a time install and build.
-import { existsSync, linkSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  accessSync,
+  constants,
+  existsSync,
+  linkSync,
+  mkdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname } from 'node:path';
-import { at, codeOf, log } from './shell.mjs';
+import { at, codeOf, fail, log, root } from './shell.mjs';
 
 const lock = at('.raftline', 'lock');
 
+/** Whether this user may write the lock and the output of a build. */
+export function mayBuild() {
+  try {
+    for (const directory of [dirname(lock), at('dist')])
+      accessSync(existsSync(directory) ? directory : root, constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Takes the build lock, and resolves with a function that releases it. The lock is also released on exit. */
 export async function takeLock() {
+  if (!mayBuild()) fail(`${root} needs a build, but you cannot write there: let its owner run npm run build`);
   mkdirSync(dirname(lock), { recursive: true });
   // A hard link creates the lock file atomically with its content, so no process reads a lock without a process id.
   const pendingLock = `${lock}.${process.pid}`;
