@@ -9,6 +9,7 @@ import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
 import { entryOf, streamWatch, type WatchTarget } from '../views/watch.ts';
+import { undoneChangeCheck } from './ambiguous-time.ts';
 
 /** The largest page size that a node accepts. */
 const PAGE_SIZE = 10_000;
@@ -156,7 +157,9 @@ export async function* listAt(
   when: number | Date,
   options: CallOptions = {},
 ): AsyncGenerator<Entry, void, void> {
-  const rev = await revisionAt(context, { prefix }, when, options);
+  const moment = await momentAt(context, { prefix }, when, options);
+  const { rev } = moment;
+  const checkUndone = typeof when === 'number' ? undefined : undoneChangeCheck(when, moment);
   const entries = new Map<string, Entry>();
   let after: string | undefined;
   do {
@@ -173,6 +176,7 @@ export async function* listAt(
     if (oldest.rev > rev) throw compactedError(when, oldest);
     warnIfIncomplete(context, page);
     for (const item of items) {
+      checkUndone?.(item);
       if (item.type === 'access' || revertedKeys.has(item.key)) continue;
       // A change without a timestamp may predate the requested time.
       if (typeof when !== 'number' && item.time === undefined)
@@ -197,6 +201,34 @@ export async function revisionAt(
   when: number | Date,
   options: CallOptions,
 ): Promise<number> {
+  return (await momentAt(context, target, when, options)).rev;
+}
+
+/** Rejects if the time fits several revisions, between which one of the keys that matter has changed. */
+export async function checkTimeIsUnambiguous(
+  context: ClientContext,
+  target: WatchTarget,
+  when: Date,
+  matters: (key: string) => boolean,
+  options: CallOptions,
+): Promise<void> {
+  let checkUndone: ((change: Change) => void) | undefined;
+  for await (const page of changePages(context, target, {
+    ...options,
+    since: new Date(when.getTime() + 1),
+  })) {
+    checkUndone ??= undoneChangeCheck(when, page.before);
+    for (const change of page.changes)
+      if (change.type !== 'access' && matters(change.key)) checkUndone(change);
+  }
+}
+
+async function momentAt(
+  context: Pick<ClientContext, 'request'>,
+  target: WatchTarget,
+  when: number | Date,
+  options: CallOptions,
+): Promise<ChangesReply['before']> {
   const start = typeof when === 'number' ? { from: when + 1 } : { since: formatIsoTime(when.getTime() + 1) };
   const reply = await context.request('changes', { ...target, ...start, limit: 1 }, options);
   const { before, oldest, rev } = reply;
@@ -206,13 +238,13 @@ export async function revisionAt(
       throw localError('FUTURE_REV', message, { op: 'list' }, { rev });
     }
     if (oldest.rev > when) throw compactedError(when, oldest);
-    return when;
+    return { rev: when };
   }
   // A revision without a timestamp may be later than the requested time.
   const isKnown =
     isInitialRevision(before.rev) || (before.time !== undefined && Date.parse(before.time) <= when.getTime());
   if (!isKnown) throw compactedError(when, oldest);
-  return before.rev;
+  return before;
 }
 
 /** Why `listAt` cannot read the keys. These are the details of its COMPACTED error. */

@@ -8,7 +8,7 @@ import { ClientError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import { Exclusion } from './exclusion.ts';
-import { revisionAt } from './history.ts';
+import { checkTimeIsUnambiguous, revisionAt } from './history.ts';
 import { baseOf, rangesOf, type Scope } from './key-selection.ts';
 
 /** The keys of a scope at one revision. */
@@ -93,11 +93,16 @@ export async function readPastState(
       return undefined;
     }
   };
+  const target = typeof keys === 'string' || keys.recursive ? { prefix: baseOf(keys) } : keys;
   // One compacted key makes the lookup fail for the whole prefix. Then start from the revision that the first key
   // gives. The reads below name any key that is compacted at that revision.
-  reader.rev =
-    (await revisionOf(typeof keys === 'string' || keys.recursive ? { prefix: baseOf(keys) } : keys)) ??
-    (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
+  reader.rev = (await revisionOf(target)) ?? (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
+  if (typeof when !== 'number') {
+    const ranges = rangesOf(keys);
+    const matters = (key: string): boolean =>
+      ranges.some(range => isInRange(key, range)) && !exclusion.covers(key.slice(base.length));
+    await checkTimeIsUnambiguous(context, target, when, matters, options);
+  }
   while (reader.rev !== undefined && lostPatterns.length < MAX_REPORTED_KEYS) {
     try {
       const state = await reader.read(context, options);

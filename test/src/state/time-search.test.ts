@@ -6,8 +6,10 @@ import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { lastBefore } from '../../../src/state/time-search.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { slow } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 const NOON = Date.UTC(2026, 11, 22, 12);
 const MINUTE = 60_000;
@@ -71,5 +73,53 @@ describe('a write under a clock that is behind', () => {
     expect(Date.parse(changes[1].time), 'the date of the late write').to.be.below(noted);
     await cluster.run('rollback', '/app/', '--at', time);
     expect(await cluster.client().get('/app/mode')).to.include({ value: 'good' });
+  });
+});
+
+describe('a write under a clock that is ahead', () => {
+  const cluster = TestCluster.forEachTest();
+  const start = Date.now() - 5 * HOUR;
+  const timeOf = (minute: number) => new Date(start + minute * MINUTE).toISOString();
+
+  /** Writes each value at its minute. */
+  async function write(minutesByValue: Record<string, number>): Promise<void> {
+    let date = start;
+    const platform = { ...systemPlatform, clock: { ...systemPlatform.clock, date: () => date } };
+    await cluster.bootstrapPinned(1, () => ({ platform }));
+    for (const [value, minute] of Object.entries(minutesByValue)) {
+      date = start + minute * MINUTE;
+      await cluster.run('set', '/app/mode', value);
+    }
+  }
+
+  slow.it('makes a time before its date ambiguous, but only for the keys that changed since', async () => {
+    await write({ first: 0, ahead: 121, second: 2, third: 3 });
+    for (const command of ['rollback', 'diff', 'export']) {
+      const { status, err } = await cluster.run(command, '/app/', '--at', timeOf(110));
+      expect(err, command).to.include('the time is ambiguous');
+      expect(status, command).to.equal(2);
+    }
+    expect(await cluster.client().get('/app/mode')).to.include({ value: 'third' });
+    expect(await cluster.run('export', '/other/', '--at', timeOf(110))).to.include({ status: 0 });
+    expect(await cluster.run('rollback', '/app/', '--exclude=mode', '--at', timeOf(110))).to.include({
+      status: 0,
+    });
+    await cluster.run('rollback', '/app/', '--at', timeOf(2.5));
+    expect(await cluster.client().get('/app/mode')).to.include({ value: 'second' });
+  });
+
+  describe('or behind', () => {
+    const warnings = collectProcessWarnings(/a leader's clock was wrong/);
+
+    slow.it(
+      'causes a warning if a time undoes a change that is dated before the chosen revision',
+      async () => {
+        await write({ good: 0, bad: 2, late: -180 });
+        const entries = [];
+        for await (const entry of cluster.client().listAt('/app/', new Date(timeOf(1)))) entries.push(entry);
+        expect(entries.map(({ value }) => value)).to.deep.equal(['good']);
+        await eventually('the client warns', () => warnings.length === 1);
+      },
+    );
   });
 });
