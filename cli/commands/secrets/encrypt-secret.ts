@@ -1,6 +1,12 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
-import { createToken, tokenOfEncrypted } from '../../../client/tooling/apply/tokens.ts';
+import { ClientError } from '../../../client/errors.ts';
+import {
+  ageFileOf,
+  createToken,
+  isUsableToken,
+  tokenOfStoredFile,
+} from '../../../client/tooling/apply/tokens.ts';
 import { isLineWithNewline } from '../../../src/config/secrets.ts';
 import { trimName } from '../../../src/document/shape.ts';
 import { startsWithToken } from '../../../src/document/token.ts';
@@ -27,11 +33,8 @@ import { resolveSecretKey, type SecretKey } from './secret-key.ts';
 
 const COMMAND = 'secrets encrypt';
 
-export async function encryptSecret(
-  invocation: SecretsInvocation,
-  { isPrompt }: CommandContext,
-): Promise<number> {
-  if (isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
+export async function encryptSecret(invocation: SecretsInvocation, context: CommandContext): Promise<number> {
+  if (context.isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
   const problems = new Problems(COMMAND);
   const { key, layer, path } = await resolveSecretKey(invocation, problems);
   if (layer.recipients.length === 0)
@@ -41,27 +44,24 @@ export async function encryptSecret(
   const source = existsSync(layer.file) ? await readSourceOf(layer, problems) : undefined;
   problems.stopIfAny();
   const place = placeOf(key, layer, source?.root);
-  const token = await tokenFor(await readSecret(key), key, layer, place);
+  const token = await tokenFor(context, await readSecret(key), key, layer, place);
   if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
   else await printToken(invocation, token);
   return 0;
 }
 
 async function tokenFor(
+  context: CommandContext,
   secret: string,
   key: string,
   layer: Layer,
   place: (string | number)[],
 ): Promise<string> {
   const isInList = place.some(name => typeof name === 'number');
-  const existing = tokenOfEncrypted(secret, layer.recipients, isInList);
-  if (existing !== undefined) {
-    if (!startsWithToken(secret))
-      printError(
-        `${COMMAND}: warning: the input is an age file, whose recipients are unknown; check its token with raftline secrets decrypt`,
-      );
-    return existing;
-  }
+  if (isUsableToken(secret.trim(), layer.recipients, isInList)) return secret.trim();
+  const ageFile = ageFileOf(secret);
+  const stored = ageFile && (await findStoredToken(context, layer, ageFile, isInList));
+  if (stored) return stored;
   if (startsWithToken(secret)) findingPrinter(COMMAND)([{ code: 'unusable-token', keys: [key] }]);
   const broken = ruleBrokenBy(secret, layer, place);
   if (broken !== undefined) reject(describeViolation({ ...broken, key }));
@@ -71,6 +71,29 @@ async function tokenFor(
       `${COMMAND}: warning: ${layer.file} has no types, so readers may take this secret for a number or other JSON; give ${key} the type "string" in the schema`,
     );
   return createToken(secret, layer.recipients, isInList);
+}
+
+/** Undefined if the age file is itself the secret. Readers can always decrypt it then. */
+async function findStoredToken(
+  context: CommandContext,
+  layer: Layer,
+  ageFile: string,
+  isInList: boolean,
+): Promise<string | undefined> {
+  const warn = (text: string): void => printError(`${COMMAND}: warning: the input is an age file${text}`);
+  const encrypted =
+    'so it is encrypted again, and readers get that age file; if you mean the secret in it, decrypt it first';
+  try {
+    const token = await tokenOfStoredFile(context.client, layer, ageFile, isInList);
+    if (token === undefined) warn(` that is no stored value of ${layer.prefix}, ${encrypted}`);
+    else warn(', whose recipients are unknown; check its token with raftline secrets decrypt');
+    return token;
+  } catch (error) {
+    // The command must work without a cluster.
+    if (!(error instanceof ClientError || error instanceof UsageError)) throw error;
+    warn(`, and the stored values of ${layer.prefix} cannot be read (${error.message}), ${encrypted}`);
+    return undefined;
+  }
 }
 
 function printToken({ flags }: SecretsInvocation, token: string): Promise<void> {

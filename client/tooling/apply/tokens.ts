@@ -12,6 +12,7 @@ import { digestOf, fitsScope, formatToken, parseToken, scopeOf } from '../../../
 import { parseJson } from '../../../src/wire/json.ts';
 import { encryptText } from '../../age/age.ts';
 import { Identity } from '../../age/identity.ts';
+import type { Client } from '../../client.ts';
 
 /** What remains of a token if either end is lost. Every age file starts with the same base64. */
 const TOKEN_FRAGMENT = /^encrypted:[\da-f]+$|encrypted:[\da-f]{8}:|YWdlLWVuY3J5cHRpb24/;
@@ -31,18 +32,33 @@ export async function createToken(
   return formatToken(ciphertext, recipients, scope);
 }
 
-/** The token for a secret that is encrypted already, as a token or as a stored value. Undefined if it cannot be used as it is. */
-export function tokenOfEncrypted(
-  text: string,
-  recipients: readonly string[],
-  isInList: boolean,
-): string | undefined {
-  const scope = isInList ? 'list' : 'key';
+/** Whether a text is an undamaged token for these recipients and this place. */
+export function isUsableToken(text: string, recipients: readonly string[], isInList: boolean): boolean {
+  const token = parseToken(text);
+  const scopes = ['anywhere', isInList ? 'list' : 'key'];
+  return token?.recipientsDigest === digestOf(recipients) && scopes.includes(token.scope);
+}
+
+/** The armoured age file in a text, as the store would hold it. Undefined if the text is something else. */
+export function ageFileOf(text: string): string | undefined {
   const armoured = `${text.trim()}\n`;
-  if (isCiphertext(armoured)) return formatToken(armoured, recipients, scope);
-  const token = parseToken(text.trim());
-  const fits = token?.recipientsDigest === digestOf(recipients) && ['anywhere', scope].includes(token.scope);
-  return fits ? text.trim() : undefined;
+  return isCiphertext(armoured) ? armoured : undefined;
+}
+
+/**
+ * The token for an age file that a layer holds as an encrypted value; undefined for any other. An age file does not name
+ * its recipients, so only the store can tell such a value from a secret that happens to be an age file.
+ */
+export async function tokenOfStoredFile(
+  client: Client,
+  { prefix, recipients }: { readonly prefix: string; readonly recipients: readonly string[] },
+  ageFile: string,
+  isInList: boolean,
+): Promise<string | undefined> {
+  for await (const { key, value } of client.list(prefix, { values: true }))
+    if (ciphertextsOf(key, value).some(({ text }) => ageFileOf(text) === ageFile))
+      return formatToken(ageFile, recipients, isInList ? 'list' : 'key');
+  return undefined;
 }
 
 /** Replaces the tokens in a value by their ciphertext, and finds the secrets that are not valid tokens. */

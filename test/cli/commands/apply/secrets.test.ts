@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { encryptText } from '../../../../client/age/age.ts';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { FORMATS, Repository } from './repository.ts';
 
 const TOKEN = /encrypted:[\w:+/=]+/g;
@@ -28,12 +29,9 @@ describe(
         expect(await decrypt(await repo.encrypt('/canary/db/password', input))).to.equal(secret);
       });
 
-    slow.it('encrypt takes a token or a stored value for its secret', async () => {
-      for (const input of [await repo.token('hunter2'), await encryptText('hunter2', [repo.recipient])]) {
-        repo.write({ 'prod.yaml': 'db:\n  password: TOKEN\n' });
-        await repo.run(['secrets', 'encrypt', '/prod/db/password', '--write'], `${input}\n`);
-        expect(await decrypt(String(repo.read('prod.yaml')).match(TOKEN)?.[0])).to.equal('hunter2');
-      }
+    slow.it('encrypt takes a token for its secret', async () => {
+      const token = await repo.token('hunter2');
+      expect(await repo.encrypt('/prod/db/password', `${token}\n`)).to.equal(token);
     });
 
     slow.it('encrypt warns of a token that does not fit its place', async () => {
@@ -188,6 +186,55 @@ describe(
       const { status, err } = await rotate();
       expect(err).to.include('canary.yaml:2: "/canary/password" cannot be decrypted');
       expect({ status, file: String(repo.read('prod.yaml')) }).to.deep.equal({ status: 2, file: readable });
+    });
+  }),
+);
+
+describe(
+  'secrets encrypt with an age file',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const repo = new Repository(cluster);
+
+    /** Resolves with the warning, and with what the layer's readers get. */
+    async function encrypt(input: string): Promise<{ err: string; secret: string }> {
+      repo.write({ 'prod.yaml': 'db:\n  host: pg\n  password: TOKEN\n' });
+      const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/db/password', '--write'], input);
+      expect(status, err).to.equal(0);
+      const identity = `--identity=${repo.path('own.key')}`;
+      return { err, secret: (await repo.run(['secrets', 'decrypt', '/prod/db/password', identity])).out };
+    }
+
+    slow.it('takes a stored value for its secret', async () => {
+      await repo.apply();
+      await cluster.run('set', '/prod/db/password', 'hunter2');
+      const { out } = await cluster.run('get', '/prod/db/password', '--raw');
+      expect(await encrypt(out)).to.include({ secret: 'hunter2\n' });
+    });
+
+    slow.it('encrypts a file for other recipients, so that the readers get that file', async () => {
+      await repo.apply();
+      await cluster.run('set', '/prod/db/password', 'hunter2');
+      const file = await encryptText('hunter2', [repo.otherRecipient]);
+      const { err, secret } = await encrypt(file);
+      expect(secret).to.equal(file);
+      expect(err).to.include('no stored value of /prod/');
+      await repo.overwrite();
+      const read = await cluster.run(
+        'get',
+        '/prod/db/password',
+        '--raw',
+        `--identity=${repo.path('own.key')}`,
+      );
+      expect(read).to.include({ status: 0, out: file });
+    });
+
+    slow.it('needs no cluster', async () => {
+      cluster.node(await cluster.leader()).kill();
+      const file = await encryptText('hunter2', [repo.otherRecipient]);
+      const { err, secret } = await encrypt(file);
+      expect(secret).to.equal(file);
+      expect(err).to.include('the stored values of /prod/ cannot be read');
     });
   }),
 );
