@@ -8,9 +8,9 @@ import {
   shrinkToFit,
   writesOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
-import type { RunSource } from '../../../client/tooling/apply/layer-source.ts';
 import { type LayerPlan, planLayers } from '../../../client/tooling/apply/plan-layers.ts';
 import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/tooling/apply/record.ts';
+import type { RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
@@ -38,8 +38,8 @@ import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
+import { readRunSource } from './read-source.ts';
 import { describeRecipientChanges } from './recipients.ts';
-import { readRunSource } from './run-source.ts';
 import {
   hasFile,
   type SelectedLayer,

@@ -12,7 +12,8 @@ import { warn } from '../../manifest/problems.ts';
 import { pagesOf } from '../../program/command-context.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import type { ApplyInvocation } from './flags.ts';
-import type { GitSource } from './run-source.ts';
+import { describeGap } from './git-checkout.ts';
+import type { GitSource } from './read-source.ts';
 import { hasFile, locateIn, type SelectedPlan } from './selection.ts';
 
 const SHORT_ID_CHARS = 12;
@@ -23,6 +24,8 @@ const REMEDIES = {
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
   unseen: 'pull or merge those changes, and update any submodules, to keep them',
   uncommitted: 'commit that edit where it was applied, and pull or merge it, to keep it',
+  'no-version':
+    'only commits were compared, since the file is generated, renamed or removed, or its record has no blob id; use a checkout that has that commit',
   drift: 'put these changes into the files to keep them',
 };
 
@@ -46,8 +49,7 @@ export async function reviewDrift(
     const { layer, conflict, drift } = plan;
     if (conflict !== undefined) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
-      const isUncommitted = conflict.code === 'unseen' && conflict.file?.editId !== undefined;
-      const remedy = REMEDIES[isUncommitted ? 'uncommitted' : conflict.code];
+      const remedy = remedyFor(conflict);
       if (!stopsRun(conflict, flags, name)) warn(`${finding}; ${remedy}`);
       else {
         printError(`apply: ${finding}`);
@@ -83,12 +85,23 @@ function stopsRun(
 function describeConflict(conflict: ProvenanceConflict): string {
   if (conflict.code === 'other-name')
     return `was last applied by the manifest named ${JSON.stringify(conflict.name)}`;
-  const { commit, file, lacksCommit } = conflict;
+  const { commit, applied, knowledge, lacksCommit } = conflict;
   const kind = commit.isDirty ? 'uncommitted changes to commit' : 'commit';
   const source = `${kind} ${commit.id.slice(0, SHORT_ID_CHARS)} of ${commit.time}`;
-  if (lacksCommit || file === undefined) return `was last applied from ${source}, which this checkout lacks`;
-  const change = `${file.editId === undefined ? 'a' : 'an uncommitted'} change to ${quoteIfNeeded(file.path)}`;
-  return `was last applied with ${change} (blob ${file.blob.slice(0, SHORT_ID_CHARS)}), which this checkout lacks in its history`;
+  const lacks = lacksCommit || knowledge.is === 'unseen' ? 'lacks' : 'may lack';
+  if (lacksCommit || applied === undefined)
+    return `was last applied from ${source}, which this checkout ${lacks}`;
+  const change = `${applied.editId === undefined ? 'a' : 'an uncommitted'} change to ${quoteIfNeeded(applied.path)}`;
+  return `was last applied with ${change} (blob ${applied.blob.slice(0, SHORT_ID_CHARS)}), which this checkout ${lacks} in its history`;
+}
+
+function remedyFor(conflict: ProvenanceConflict): string {
+  if (conflict.code === 'other-name') return REMEDIES['other-name'];
+  const { knowledge, applied } = conflict;
+  // A pull does not help a checkout that may be the newest one.
+  if (knowledge.is === 'unknown')
+    return knowledge.cause === 'no-version' ? REMEDIES['no-version'] : describeGap(knowledge);
+  return applied?.editId === undefined ? REMEDIES.unseen : REMEDIES.uncommitted;
 }
 
 /** With `advises`, the lines also say how a file can keep a change. */

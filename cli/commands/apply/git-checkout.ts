@@ -1,11 +1,17 @@
-/* Asks git about the working tree and the history of one repository. */
-import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
+/* Asks git about the working tree and the history of one repository. A failure of git is never taken for an answer. */
+import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { relative, sep } from 'node:path';
-import type { FileChange, GitHistory, TrackedFile } from '../../../client/tooling/apply/file-versions.ts';
-import type { Checkout } from '../../../client/tooling/apply/layer-source.ts';
 import type { Commit } from '../../../client/tooling/apply/provenance.ts';
+import type {
+  Checkout,
+  CommitRelation,
+  FileChange,
+  GitHistory,
+  HistoryGap,
+  TrackedFile,
+} from '../../../client/tooling/apply/run-source.ts';
 
 const SHA1_CHARS = 40;
 const EDIT_ID_CHARS = 12;
@@ -23,56 +29,97 @@ const LOG_FLAGS = [
 const PLAIN_LOG_FLAGS = ['--root', '--no-follow', '--no-renames', '--no-color', '--no-show-signature'];
 /** A date, and then a line such as `:100644 100644 PARENT_BLOB BLOB M`. A merge has these fields for each parent. */
 const LOGGED_CHANGE = /^(\d+)\n+:+(?:\d{6} )+((?:[\da-f]{40,} )+)/gm;
+/** `100644 blob BLOB`, as `ls-tree` lists a file. */
+const TREE_ENTRY = /^\d+ blob ([\da-f]+)/;
+/** `index OLD_BLOB..BLOB`, in the header of a patch. */
+const PATCHED_BLOB = /^index [\da-f]+\.\.([\da-f]+)/m;
+/** The exit statuses of a command that exits with 1 if it finds nothing. */
+const MAY_FIND_NOTHING = [0, 1];
+
+/** The standard output of git, or why there is none. */
+type GitResult = string | HistoryGap;
+
+export function isFailure(result: GitResult | GitCheckout | TrackedFile | undefined): result is HistoryGap {
+  return typeof result === 'object' && 'cause' in result;
+}
 
 export class GitCheckout implements Checkout, GitHistory {
   readonly head: Commit;
-  readonly isShallow: boolean;
+  /** Set in a shallow clone. */
+  readonly gap: HistoryGap | undefined;
   readonly #root: string;
   /** By arguments, since layers share their commits, their manifest and their schema. */
-  readonly #outputs = new Map<string, string>();
+  readonly #results = new Map<string, GitResult>();
 
   /** Undefined if the repository has no commit. */
-  static open(root: string): GitCheckout | undefined {
-    const { stdout } = runGit(root, 'rev-list', '--max-count=1', '--timestamp', 'HEAD', '--');
-    const [seconds, id] = stdout.trim().split(' ');
-    return id === undefined ? undefined : new GitCheckout(root, id, new Date(Number(seconds) * 1000));
+  static open(root: string): GitCheckout | HistoryGap | undefined {
+    const id = runGit(root, ['rev-parse', '--verify', '--quiet', 'HEAD'], MAY_FIND_NOTHING);
+    if (isFailure(id)) return id;
+    if (id === '') return undefined;
+    const dated = runGit(root, ['rev-list', '--max-count=1', '--timestamp', id, '--']);
+    if (isFailure(dated)) return dated;
+    const isShallow = runGit(root, ['rev-parse', '--is-shallow-repository']);
+    if (isFailure(isShallow)) return isShallow;
+    // If this fails, nothing shows that the files are those of the commit.
+    const isDirty = runGit(root, ['status', '--porcelain', '--untracked-files=no']) !== '';
+    const time = new Date(Number.parseInt(dated, 10) * 1000).toISOString();
+    return new GitCheckout(root, { id, time, ...(isDirty && { isDirty }) }, isShallow === 'true');
   }
 
-  private constructor(root: string, id: string, date: Date) {
+  private constructor(root: string, head: Commit, isShallow: boolean) {
     this.#root = root;
-    const isDirty = this.#query('status', '--porcelain', '--untracked-files=no') !== '';
-    this.head = { id, time: date.toISOString(), ...(isDirty && { isDirty }) };
-    this.isShallow = this.#query('rev-parse', '--is-shallow-repository') === 'true';
+    this.head = head;
+    this.gap = isShallow ? { is: 'unknown', cause: 'shallow', root } : undefined;
   }
 
-  contains(id: string): boolean {
-    return this.#mergeBaseWith(id) === id;
+  lookUp(id: string): ReturnType<GitHistory['lookUp']> {
+    const base = this.#mergeBaseWith(id);
+    if (isFailure(base)) return base;
+    return base === id ? { is: 'seen' } : (this.gap ?? { is: 'unseen' });
   }
 
-  compareWith({ id, time }: Commit): ReturnType<Checkout['compareWith']> {
-    if (this.contains(id)) return 'contains';
-    const isAncestor = this.#mergeBaseWith(id) === this.head.id;
-    return isAncestor || Date.parse(this.head.time) < Date.parse(time) ? 'older' : 'newer';
+  compareWith({ id, time, isDirty }: Commit): CommitRelation {
+    const { head } = this;
+    const base = this.#mergeBaseWith(id);
+    const failure = isFailure(base) ? base : undefined;
+    if (base === id)
+      return { is: 'contains', lacksCommit: Boolean(isDirty && id === head.id && !head.isDirty), failure };
+    const isOlder = base === head.id || Date.parse(head.time) < Date.parse(time);
+    const hasWholeHistory = failure === undefined && this.gap === undefined;
+    return { is: isOlder ? 'older' : 'newer', lacksCommit: isOlder || hasWholeHistory, failure };
   }
 
-  changesOf(path: string): FileChange[] {
-    const log = this.#query('log', ...LOG_FLAGS, ...PLAIN_LOG_FLAGS, this.head.id, '--', path);
-    return [...log.matchAll(LOGGED_CHANGE)].map(([, seconds, ids = '']) => {
-      const blobs = ids.trim().split(' ');
-      return { blob: blobs.at(-1) as string, parentBlobs: blobs.slice(0, -1), date: Number(seconds) * 1000 };
-    });
+  logOf(path: string): ReturnType<GitHistory['logOf']> {
+    const log = this.#query(['log', ...LOG_FLAGS, ...PLAIN_LOG_FLAGS, this.head.id, '--', path]);
+    if (!isFailure(log)) return { changes: parseLog(log), gap: this.gap };
+    // A treeless clone would have to download the tree of each commit.
+    const promisors = this.#query(['config', '--get-regexp', '^remote\\..*\\.promisor$'], MAY_FIND_NOTHING);
+    const isPartial = !isFailure(promisors) && promisors !== '';
+    return { changes: [], gap: isPartial ? { ...log, cause: 'partial' } : log };
   }
 
   /** Undefined if `HEAD` lacks the file. */
-  findFile(realPath: string, bytes: Buffer): TrackedFile | undefined {
+  findFile(realPath: string, bytes: Buffer): TrackedFile | HistoryGap | undefined {
     const path = relative(this.#root, realPath).replaceAll(sep, '/');
-    const committedBlob = this.#query('rev-parse', '--verify', '--quiet', `${this.head.id}:${path}`);
-    if (committedBlob === '') return undefined;
+    const entry = this.#query(['ls-tree', this.head.id, '--', path]);
+    if (isFailure(entry)) return entry;
+    const committedBlob = TREE_ENTRY.exec(entry)?.[1];
+    if (committedBlob === undefined) return undefined;
     const rawBlob = blobIdOf(bytes, committedBlob.length === SHA1_CHARS ? 'sha1' : 'sha256');
-    // When git stores a file, it may convert its line endings or run a filter.
-    const blob = rawBlob === committedBlob ? rawBlob : this.#query('hash-object', '--', path) || rawBlob;
+    const blob = rawBlob === committedBlob ? rawBlob : this.#blobAfterCommit(path);
+    if (isFailure(blob)) return blob;
     const editId = blob === committedBlob ? undefined : this.#editIdOf(committedBlob);
     return { path, blob, committedBlob, editId, history: this };
+  }
+
+  /**
+   * When git stores a file, it may run a filter, or convert its line endings unless the index has CRLF. A diff follows
+   * those rules, while `hash-object` ignores the index. But a diff leaves out a file that git takes for unchanged.
+   */
+  #blobAfterCommit(path: string): GitResult {
+    const patch = this.#query(['diff-index', '--patch', '--full-index', this.head.id, '--', path]);
+    if (isFailure(patch)) return patch;
+    return PATCHED_BLOB.exec(patch)?.[1] ?? this.#query(['hash-object', '--', path]);
   }
 
   /** The inode tells apart the working trees that have the same path on two machines. */
@@ -81,17 +128,27 @@ export class GitCheckout implements Checkout, GitHistory {
     return createHash('sha256').update(identity).digest('hex').slice(0, EDIT_ID_CHARS);
   }
 
-  /** Empty if the repository lacks the commit. */
-  #mergeBaseWith(id: string): string {
-    return id === this.head.id ? id : this.#query('merge-base', this.head.id, id);
+  /** Empty if the repository lacks the commit, or the two have no common ancestor. */
+  #mergeBaseWith(id: string): GitResult {
+    if (id === this.head.id) return id;
+    // For a missing commit, `merge-base` has the same exit status as for a failure.
+    const found = this.#query(['rev-parse', '--verify', '--quiet', `${id}^{commit}`], MAY_FIND_NOTHING);
+    return found === id ? this.#query(['merge-base', this.head.id, id], MAY_FIND_NOTHING) : found;
   }
 
-  #query(...args: string[]): string {
+  #query(args: readonly string[], statuses?: readonly number[]): GitResult {
     const key = args.join('\0');
-    const output = this.#outputs.get(key) ?? runGit(this.#root, ...args).stdout?.trim() ?? '';
-    this.#outputs.set(key, output);
-    return output;
+    const result = this.#results.get(key) ?? runGit(this.#root, args, statuses);
+    this.#results.set(key, result);
+    return result;
   }
+}
+
+function parseLog(log: string): FileChange[] {
+  return [...log.matchAll(LOGGED_CHANGE)].map(([, seconds, ids = '']) => {
+    const blobs = ids.trim().split(' ');
+    return { blob: blobs.at(-1) as string, parentBlobs: blobs.slice(0, -1), date: Number(seconds) * 1000 };
+  });
 }
 
 /** The id that git gives to a file with these bytes. */
@@ -99,7 +156,8 @@ export function blobIdOf(bytes: Buffer, algorithm: 'sha1' | 'sha256'): string {
   return createHash(algorithm).update(`blob ${bytes.length}\0`).update(bytes).digest('hex');
 }
 
-export function runGit(directory: string, ...args: string[]): SpawnSyncReturns<string> {
+/** Any exit status but those in `statuses` is a failure. */
+export function runGit(root: string, args: readonly string[], statuses: readonly number[] = [0]): GitResult {
   const env = {
     ...process.env,
     // A hook inherits these, and they may name another repository or be relative to another directory.
@@ -110,10 +168,22 @@ export function runGit(directory: string, ...args: string[]): SpawnSyncReturns<s
     GIT_NO_LAZY_FETCH: '1',
     GIT_OPTIONAL_LOCKS: '0',
   };
-  return spawnSync('git', ['-C', directory, ...args], {
+  const { status, signal, stdout, stderr, error } = spawnSync('git', ['-C', root, ...args], {
     env,
     encoding: 'utf8',
     windowsHide: true,
     maxBuffer: Number.POSITIVE_INFINITY,
   });
+  if (status !== null && statuses.includes(status)) return stdout.trim();
+  const said = error?.message ?? stderr.split('\n')[0];
+  return { is: 'unknown', cause: 'unreadable', root, error: said || `git ended with ${signal ?? status}` };
+}
+
+/** Names the cause, and says what to do about it. */
+export function describeGap({ cause, root, error }: HistoryGap): string {
+  if (cause === 'shallow')
+    return `${root} is a shallow clone; run git fetch --unshallow there, or check it out with fetch-depth: 0`;
+  if (cause === 'partial')
+    return `${root} is a partial clone without the trees of its history; clone it with --filter=blob:none, or without a filter`;
+  return `git cannot read ${root} (${error}); make git log work there`;
 }

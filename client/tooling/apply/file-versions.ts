@@ -8,6 +8,8 @@
  * history `good, bad` has not seen it. So a version also lists the blobs that it has reverted.
  */
 import { isObject } from '../../../src/wire/json.ts';
+import type { Commit } from './provenance.ts';
+import { type FileChange, type HistoryGap, isTracked, type RunFile, type TrackedFile } from './run-source.ts';
 
 /** SHA-1 or SHA-256. */
 const OBJECT_ID = /^[\da-f]{40,64}$/;
@@ -25,50 +27,61 @@ export interface FileVersion {
   readonly reverted?: readonly string[] | undefined;
   /** A commit of the file's own repository that has this version. */
   readonly commit?: string | undefined;
-  /** Set in place of `commit` for an uncommitted edit. See `TrackedFile`. */
+  /** Set in place of `commit` for an uncommitted edit. See `TrackedFile` in run-source.ts. */
   readonly editId?: string | undefined;
 }
 
-/** A file of this run that git does not know. */
-export interface UntrackedFile {
-  readonly blob: string;
+/** Only a complete history can show that the applied version is unseen. */
+export type Knowledge = { readonly is: 'seen' | 'unseen' } | HistoryGap | typeof NO_VERSION;
+
+const SEEN = { is: 'seen' } as const;
+/** There are no two versions of one file to compare: it is generated, renamed or removed, or the record has no blob. */
+const NO_VERSION = { is: 'unknown', cause: 'no-version' } as const;
+
+export interface ClassifiedFile {
+  readonly current: RunFile | undefined;
+  readonly applied: FileVersion | undefined;
+  readonly knowledge: Knowledge;
 }
 
-export interface TrackedFile extends UntrackedFile {
-  readonly path: string;
-  /** The blob in `HEAD`. */
-  readonly committedBlob: string;
-  /** Set if the file differs from `HEAD`. Further edits in the same working tree have the same id. */
-  readonly editId: string | undefined;
-  readonly history: GitHistory;
+/** `commit` is the recorded one. If git could not look for that either, `commitFailure` says why. */
+export function classify(
+  current: RunFile | undefined,
+  applied: FileVersion | undefined,
+  commit: Commit | undefined,
+  commitFailure: HistoryGap | undefined,
+): ClassifiedFile {
+  const knowledge = compareVersions(current, applied, Date.parse(commit?.time ?? ''));
+  return { current, applied, knowledge: knowledge ?? commitFailure ?? NO_VERSION };
 }
 
-/** The history of `HEAD` in one repository. */
-export interface GitHistory {
-  readonly head: { readonly id: string };
-  readonly isShallow: boolean;
-  contains(commit: string): boolean;
-  /** Oldest first. */
-  changesOf(path: string): readonly FileChange[];
+/** Undefined if there are no two versions to compare. */
+function compareVersions(
+  file: RunFile | undefined,
+  applied: FileVersion | undefined,
+  appliedDate: number,
+): Knowledge | undefined {
+  if (!isTracked(file)) return file?.failure && (file.blob === applied?.blob ? SEEN : file.failure);
+  if (applied === undefined) return undefined;
+  const knowledge = searchHistory(file, applied, appliedDate);
+  // The old path may be in another repository. But no repository has an edit that was never committed.
+  const mayBeElsewhere = file.path !== applied.path && applied.editId === undefined;
+  return knowledge.is === 'unseen' && mayBeElsewhere ? undefined : knowledge;
 }
 
-/** A commit in which a file differs from all its parents. */
-export interface FileChange {
-  readonly blob: string;
-  readonly parentBlobs: readonly string[];
-  /** The committer date, in Unix milliseconds. */
-  readonly date: number;
-}
-
-/** `appliedDate` is the date of the recorded commit. In a shallow clone, false may also mean that it cannot tell. */
-export function hasSeen(file: TrackedFile, applied: FileVersion, appliedDate: number): boolean {
-  if (file.blob === applied.blob || file.committedBlob === applied.blob) return true;
-  if (applied.editId !== undefined && applied.editId === file.editId) return true;
-  if (applied.commit !== undefined && file.history.contains(applied.commit)) return true;
-  return [file.path, applied.path].some(path => {
-    const changes = file.history.changesOf(path);
-    return reaches(changes, applied.blob, applied.reverted ?? guessReverted(changes, applied, appliedDate));
-  });
+function searchHistory(file: TrackedFile, applied: FileVersion, appliedDate: number): Knowledge {
+  if (file.blob === applied.blob || file.committedBlob === applied.blob) return SEEN;
+  if (applied.editId !== undefined && applied.editId === file.editId) return SEEN;
+  let knowledge: Knowledge =
+    applied.commit === undefined ? { is: 'unseen' } : file.history.lookUp(applied.commit);
+  if (knowledge.is === 'seen') return SEEN;
+  for (const path of [file.path, applied.path]) {
+    const { changes, gap } = file.history.logOf(path);
+    if (reaches(changes, applied.blob, applied.reverted ?? guessReverted(changes, applied, appliedDate)))
+      return SEEN;
+    knowledge = gap ?? knowledge;
+  }
+  return knowledge;
 }
 
 /** Whether the changes lead to `blob`, and return to it after each reverted change that is among them. */
@@ -95,31 +108,56 @@ function guessReverted(changes: readonly FileChange[], applied: FileVersion, app
 }
 
 /** The version to record for a file that takes the place of `applied`. */
-export function versionOf(file: TrackedFile, applied: FileVersion | undefined): FileVersion {
-  const { path, blob, editId, history } = file;
+export function versionOf({ current, applied }: ClassifiedFile): FileVersion | undefined {
+  if (current === undefined) return undefined;
+  const { blob } = current;
+  if (!isTracked(current)) {
+    // No history will ever have the blob of a generated file.
+    if (current.isGenerated || applied === undefined) return undefined;
+    return blob === applied.blob ? applied : { path: applied.path, blob, before: applied.blob };
+  }
+  const { path, editId, history } = current;
   return {
     path,
     blob,
     before: applied?.blob === blob ? applied.before : applied?.blob,
-    reverted: history.isShallow ? undefined : revertedBy(file),
+    reverted: revertedBy(current),
     ...(editId === undefined ? { commit: history.head.id } : { editId }),
   };
 }
 
-function revertedBy({ path, blob, history }: TrackedFile): string[] {
-  const replacements = history.changesOf(path).filter(({ parentBlobs }) => parentBlobs.includes(blob));
-  return replacements.map(change => abbreviate(change.blob));
+/** Undefined without the whole history. */
+function revertedBy({ path, blob, history }: TrackedFile): string[] | undefined {
+  const { changes, gap } = history.logOf(path);
+  if (gap !== undefined) return undefined;
+  return changes
+    .filter(({ parentBlobs }) => parentBlobs.includes(blob))
+    .map(change => abbreviate(change.blob));
 }
 
 /** For a file that has not seen `applied`, but equals the store: `applied` was reverted there, and in no commit. */
-export function versionAfterRollback(file: TrackedFile, applied: FileVersion): FileVersion {
-  const version = versionOf(file, applied);
-  const reverted = version.reverted && [...version.reverted, abbreviate(applied.blob)];
+export function versionAfterRollback(file: ClassifiedFile): FileVersion | undefined {
+  const version = versionOf(file);
+  if (version === undefined || file.applied === undefined) return version;
+  const reverted = version.reverted && [...version.reverted, abbreviate(file.applied.blob)];
   return { ...version, reverted, commit: undefined };
 }
 
-export function wasCommittedSince({ path, editId, history }: TrackedFile, date: number): boolean {
-  return editId === undefined && history.changesOf(path).some(change => change.date >= date);
+/** Whether the file was changed and reverted since `applied`. The job of the reverted commit may still be to come. */
+export function hasNewRevert({ current, applied, knowledge }: ClassifiedFile): boolean {
+  if (!isTracked(current) || current.editId !== undefined || knowledge.is !== 'seen') return false;
+  const known = current.blob === applied?.blob ? applied.reverted : [];
+  if (known === undefined || applied?.commit === current.history.head.id) return false;
+  const reverted = revertedBy(current) ?? [];
+  return reverted.length > known.length && known.every(blob => reverted.includes(blob));
+}
+
+export function wasCommittedSince(
+  { path, editId, history }: TrackedFile,
+  commit: Commit | undefined,
+): boolean {
+  const date = Date.parse(commit?.time ?? '');
+  return editId === undefined && history.logOf(path).changes.some(change => change.date >= date);
 }
 
 function abbreviate(blob: string): string {

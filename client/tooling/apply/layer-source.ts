@@ -1,82 +1,64 @@
-/* Compares the source of a run with the provenance of a layer. A run may replace only what its checkout has seen. */
+/*
+ * Compares the source of a run with the provenance of a layer. A run may replace only what its checkout has seen.
+ *
+ * Each file is classified once, as seen, unseen or unknown. The conflict and the next provenance both follow from that.
+ */
 import {
+  type ClassifiedFile,
+  classify,
   type FileVersion,
-  hasSeen,
-  type TrackedFile,
-  type UntrackedFile,
+  hasNewRevert,
   versionAfterRollback,
   versionOf,
   wasCommittedSince,
 } from './file-versions.ts';
-import {
-  type ByRole,
-  type Commit,
-  FILE_ROLES,
-  type FileRole,
-  mapRoles,
-  type Provenance,
-} from './provenance.ts';
-
-/** The repository of the manifest. */
-export interface Checkout {
-  readonly head: Commit;
-  readonly isShallow: boolean;
-  /** Whether the history of `head` contains a commit, and otherwise whether `head` is older or newer. */
-  compareWith(commit: Commit): 'contains' | 'older' | 'newer';
-}
-
-/** Where the files of this run come from. */
-export interface RunSource {
-  readonly name?: string | undefined;
-  /** Undefined outside git. */
-  readonly checkout?: Checkout | undefined;
-  /** By the prefix of their layer. */
-  readonly files?: ReadonlyMap<string, ByRole<TrackedFile | UntrackedFile> | undefined>;
-  /** Whether the run takes over the layers of another name even if it does not change them. */
-  readonly takesOver?: boolean;
-  /** Whether the run writes a provenance only to update its files. A run that is up to date then needs write permission. */
-  readonly refreshesFiles?: boolean;
-}
+import { type Commit, FILE_ROLES, type FileRole, mapRoles, type Provenance } from './provenance.ts';
+import { type CommitRelation, isTracked, type RunSource } from './run-source.ts';
 
 export type ProvenanceConflict =
   | { readonly code: 'other-name'; readonly name: string }
-  | {
-      readonly code: 'unseen';
-      readonly commit: Commit;
-      readonly lacksCommit: boolean;
-      /** Undefined if only the commits could be compared. */
-      readonly file: FileVersion | undefined;
-    };
+  | (ClassifiedFile & { readonly code: 'not-seen'; readonly commit: Commit; readonly lacksCommit: boolean });
 
 export class LayerSource {
+  /** Whether the layer belongs to a manifest with another name. */
+  readonly isForeign: boolean;
   readonly #run: RunSource;
-  readonly #files: ByRole<TrackedFile | UntrackedFile>;
   readonly #recorded: Provenance;
+  /** Undefined outside git, or if no commit is recorded. */
+  readonly #relation: CommitRelation | undefined;
+  readonly #files: Readonly<Record<FileRole, ClassifiedFile>>;
 
   constructor(run: RunSource, prefix: string, recorded: Provenance) {
+    const { name, commit, files } = recorded;
+    this.isForeign = name !== undefined && name !== run.name;
     this.#run = run;
-    this.#files = run.files?.get(prefix) ?? {};
     this.#recorded = recorded;
-  }
-
-  /** Whether the layer belongs to a manifest with another name. */
-  get isForeign(): boolean {
-    return this.#recorded.name !== undefined && this.#recorded.name !== this.#run.name;
+    this.#relation = commit && run.checkout?.compareWith(commit);
+    const [layer, manifest, schema] = FILE_ROLES.map(role =>
+      classify(run.files?.get(prefix)?.[role], files?.[role], commit, this.#relation?.failure),
+    );
+    this.#files = { layer, manifest, schema } as Record<FileRole, ClassifiedFile>;
   }
 
   /** Why a change from the files with these roles could undo the work of the run that was recorded. */
   conflictOf(changed: readonly FileRole[]): ProvenanceConflict | undefined {
-    const { name = '', commit, files } = this.#recorded;
+    const { name = '', commit } = this.#recorded;
     if (this.isForeign) return { code: 'other-name', name };
-    if (commit === undefined || this.#run.checkout === undefined) return undefined;
-    const unseen = this.#withManifestIfMoved(changed).find(role => this.#lacksVersion(role));
-    if (unseen === undefined) return undefined;
-    return { code: 'unseen', commit, lacksCommit: this.#lacksCommit, file: files?.[unseen] };
+    if (commit === undefined || this.#relation === undefined) return undefined;
+    const { lacksCommit } = this.#relation;
+    const files = this.#withManifestIfMoved(changed).map(role => this.#files[role]);
+    const risky = files.find(file => mayUndoApplied(file, lacksCommit));
+    return risky && { code: 'not-seen', commit, lacksCommit, ...risky };
   }
 
   /** Whether the checkout is older than the one that was applied, and has not seen one of these files. */
   isBehindIn(roles: readonly FileRole[]): boolean {
-    return this.#relation === 'older' && !roles.every(role => this.#hasSeen(role));
+    return this.#relation?.is === 'older' && roles.some(role => this.#files[role].knowledge.is !== 'seen');
+  }
+
+  /** Whether one of the files was changed and reverted after the recorded run. */
+  hasNewRevert(): boolean {
+    return this.#relation?.is !== 'older' && Object.values(this.#files).some(hasNewRevert);
   }
 
   /** `drifted` has the roles whose part of the layer was changed in the store. */
@@ -89,7 +71,7 @@ export class LayerSource {
       name,
       commit: checkout?.head ?? (earlier && { ...earlier, isDirty: true }),
       files: mapRoles(role =>
-        replaced.includes(role) ? this.#ownVersion(role) : this.#adoptedVersion(role, drifted),
+        replaced.includes(role) ? versionOf(this.#files[role]) : this.#adoptedVersion(role, drifted),
       ),
     };
   }
@@ -98,82 +80,41 @@ export class LayerSource {
    * For a layer that already equals its files. The commit never moves back. It moves forward if the history lacks it, as
    * after a squash merge, or if the layer has got its content since that commit (`isOutdated`).
    */
-  adoptedCommit(isOutdated: boolean): Commit | undefined {
+  provenanceAfterMatch(drifted: readonly FileRole[], isOutdated: boolean): Provenance {
     const { commit } = this.#recorded;
-    const relation = this.#relation;
+    const relation = this.#relation?.is;
     const advances = relation === 'newer' || (relation === 'contains' && (isOutdated || commit?.isDirty));
-    return commit === undefined || advances ? this.#run.checkout?.head : commit;
-  }
-
-  /** For a layer that already equals its files. */
-  adoptedFiles(drifted: readonly FileRole[]): Provenance['files'] {
-    return mapRoles(role => this.#adoptedVersion(role, drifted));
+    return {
+      name: this.#run.name,
+      commit: commit === undefined || advances ? this.#run.checkout?.head : commit,
+      files: mapRoles(role => this.#adoptedVersion(role, drifted)),
+    };
   }
 
   /** For a file that equals the store. An old file must not be recorded as if it were new: everybody has seen it. */
   #adoptedVersion(role: FileRole, drifted: readonly FileRole[]): FileVersion | undefined {
-    const [file, applied] = [this.#tracked(role), this.#recorded.files?.[role]];
-    if (file === undefined) return drifted.includes(role) ? this.#ownVersion(role) : applied;
-    if (applied === undefined) return this.#relation === 'older' ? undefined : versionOf(file, applied);
-    if (drifted.includes(role))
-      return this.#hasSeen(role) ? versionOf(file, applied) : versionAfterRollback(file, applied);
-    if (this.#relation === 'older') return applied;
-    if (this.#hasSeen(role)) return applied;
-    // The applied edit was committed with other comments or formatting.
-    return wasCommittedSince(file, this.#appliedDate) ? versionOf(file, applied) : applied;
-  }
-
-  #ownVersion(role: FileRole): FileVersion | undefined {
-    const [file, applied] = [this.#files[role], this.#recorded.files?.[role]];
-    if (file === undefined) return undefined;
-    if ('history' in file) return versionOf(file, applied);
-    // A checkout may generate a file that no history will ever have. Outside git, a file is usually a copy from a commit.
-    if (this.#run.checkout !== undefined || applied === undefined) return undefined;
-    return file.blob === applied.blob
-      ? applied
-      : { path: applied.path, blob: file.blob, before: applied.blob };
+    const file = this.#files[role];
+    const { applied, knowledge } = file;
+    if (drifted.includes(role)) return knowledge.is === 'seen' ? versionOf(file) : versionAfterRollback(file);
+    if (!isTracked(file.current) || this.#relation?.is === 'older') return applied;
+    // An edit that is not seen, but has the same effect, was committed with other comments or formatting.
+    const isNewer =
+      knowledge.is === 'seen' ? hasNewRevert(file) : wasCommittedSince(file.current, this.#recorded.commit);
+    return applied === undefined || isNewer ? versionOf(file) : applied;
   }
 
   /** If a layer has another file than before, the change also comes from the manifest, which names that file. */
   #withManifestIfMoved(changed: readonly FileRole[]): readonly FileRole[] {
-    const hasMoved = changed.some(role => this.#tracked(role)?.path !== this.#recorded.files?.[role]?.path);
-    return hasMoved ? [...changed, 'manifest'] : changed;
+    const hasMoved = ({ current, applied }: ClassifiedFile): boolean =>
+      (isTracked(current) ? current.path : undefined) !== applied?.path;
+    return changed.some(role => hasMoved(this.#files[role])) ? [...changed, 'manifest'] : changed;
   }
+}
 
-  /** Where there are no two versions of one file to compare, the commits decide. */
-  #lacksVersion(role: FileRole): boolean {
-    const [file, applied] = [this.#tracked(role), this.#recorded.files?.[role]];
-    if (file === undefined || applied === undefined) return this.#lacksCommit;
-    // The old path may be in another repository. Its commit is no proof of an edit that was never committed.
-    if (file.path !== applied.path)
-      return this.#lacksCommit || (applied.editId !== undefined && !this.#hasSeen(role));
-    if (this.#hasSeen(role)) return false;
-    return !file.history.isShallow || file.blob === applied.before || this.#lacksCommit;
-  }
-
-  #hasSeen(role: FileRole): boolean {
-    const [file, applied] = [this.#tracked(role), this.#recorded.files?.[role]];
-    return file !== undefined && applied !== undefined && hasSeen(file, applied, this.#appliedDate);
-  }
-
-  #tracked(role: FileRole): TrackedFile | undefined {
-    const file = this.#files[role];
-    return file !== undefined && 'history' in file ? file : undefined;
-  }
-
-  get #lacksCommit(): boolean {
-    const [{ commit }, { checkout }] = [this.#recorded, this.#run];
-    if (commit === undefined || checkout === undefined) return false;
-    if (commit.isDirty && commit.id === checkout.head.id) return !checkout.head.isDirty;
-    // A shallow clone lacks most of its history, so there only the time counts.
-    return checkout.isShallow ? this.#relation === 'older' : this.#relation !== 'contains';
-  }
-
-  get #relation(): ReturnType<Checkout['compareWith']> | undefined {
-    return this.#recorded.commit && this.#run.checkout?.compareWith(this.#recorded.commit);
-  }
-
-  get #appliedDate(): number {
-    return Date.parse(this.#recorded.commit?.time ?? '');
-  }
+/** Routine runs lack a version or a deep history. There the commits decide, or those runs would always warn. */
+function mayUndoApplied({ current, applied, knowledge }: ClassifiedFile, lacksCommit: boolean): boolean {
+  if (knowledge.is !== 'unknown') return knowledge.is === 'unseen';
+  if (knowledge.cause === 'no-version') return lacksCommit;
+  if (knowledge.cause === 'shallow') return lacksCommit || current?.blob === applied?.before;
+  return true;
 }

@@ -6,10 +6,10 @@ import type { JsonParser } from '../../../src/document/tree.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { contextOfClient, loadPolicies, loadTarget } from '../../config/target.ts';
-import { backOff } from '../../context/context.ts';
+import { backOff, type ClientContext } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
 import type { Entry } from '../../results.ts';
-import { LayerSource, type ProvenanceConflict, type RunSource } from './layer-source.ts';
+import { LayerSource, type ProvenanceConflict } from './layer-source.ts';
 import {
   changesBetween,
   type FlatMembers,
@@ -28,6 +28,7 @@ import {
   recordWriteOf,
   unrecordedRolesOf,
 } from './record.ts';
+import type { RunSource } from './run-source.ts';
 
 export interface WantedLayer {
   readonly prefix: string;
@@ -54,6 +55,8 @@ export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan
   readonly recordWrite?: Write | undefined;
   /** Without a `recordWrite`, these need no condition but their own guards. */
   readonly provenanceWrites: readonly Write[];
+  /** Set if a user who may not make the `provenanceWrites` goes on without them. */
+  readonly isOptional?: boolean;
   /** Holds until another run locks or records this layer. */
   readonly noOtherRun: Plan['conditions'][number];
 }
@@ -99,11 +102,25 @@ export async function planLayers<Layer extends WantedLayer>(
         };
         return planLayer(layer, stored as StoredLayer, source, parseJson);
       });
-      return { plans, policies };
+      return { plans: await withoutForbiddenWrites(context, plans), policies };
     }
     if (attempt === 1) onWait();
     await backOff(context, attempt);
   }
+}
+
+/** A user with only read permission can run `apply` to check that the store is up to date. */
+async function withoutForbiddenWrites<Planned extends LayerPlan>(
+  context: ClientContext,
+  plans: readonly Planned[],
+): Promise<readonly Planned[]> {
+  if (!plans.some(({ isOptional }) => isOptional)) return plans;
+  const { access, all, write } = await context.request('whoami', {});
+  const mayWrite = ({ key }: Write): boolean =>
+    !access || all || write.some(prefix => key.startsWith(prefix));
+  return plans.map(plan =>
+    plan.isOptional ? { ...plan, provenanceWrites: plan.provenanceWrites.filter(mayWrite) } : plan,
+  );
 }
 
 function planLayer<Layer extends WantedLayer>(
@@ -160,7 +177,7 @@ function changedRolesOf(writes: readonly Write[], { settings }: LayerChanges): F
   return writes.length > 0 ? ['layer', ...roles] : roles;
 }
 
-type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites'>;
+type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites' | 'isOptional'>;
 
 const KEEP_RECORD: RecordPlan = { provenanceWrites: [] };
 
@@ -184,20 +201,19 @@ function planRecord(
     };
   // New digests would let the next run of the owner, or of a newer checkout, undo a change that was made in the store.
   if (source.isForeign || source.isBehindIn(drifted)) return KEEP_RECORD;
-  if (!isRecorded(record, wanted))
-    return rewrite({ name, commit: source.adoptedCommit(true), files: source.adoptedFiles(drifted) });
+  if (!isRecorded(record, wanted)) return rewrite(source.provenanceAfterMatch(drifted, true));
 
+  const writesOf = (next: Provenance): Write[] =>
+    provenanceWritesOf(provenance, next, record.version).filter(
+      ({ after }) => after?.value !== provenance.value,
+    );
   // raftline 0.9.0 writes a record without its provenance.
-  const commit = source.adoptedCommit(provenance.mod < record.mod);
+  const next = source.provenanceAfterMatch([], provenance.mod < record.mod);
   const adopts =
-    name !== undefined && (name !== recorded.name || !isDeepStrictEqual(commit, recorded.commit));
-  if (!adopts && !run.refreshesFiles) return KEEP_RECORD;
-  const writes = provenanceWritesOf(
-    provenance,
-    { name, commit, files: source.adoptedFiles([]) },
-    record.version,
-  );
-  return { provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value) };
+    name !== undefined && (name !== recorded.name || !isDeepStrictEqual(next.commit, recorded.commit));
+  if (source.hasNewRevert())
+    return { provenanceWrites: writesOf(source.provenanceAfterMatch([], true)), isOptional: !adopts };
+  return adopts || run.refreshesFiles ? { provenanceWrites: writesOf(next) } : KEEP_RECORD;
 }
 
 function planRecordRemoval({ target, record, provenance }: StoredLayer, source: RunSource): RecordPlan {

@@ -1,4 +1,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
+import { rmSync, writeFileSync } from 'node:fs';
+import { delimiter, join } from 'node:path';
+import { makeScratchDirectory } from '../../../shared/scratch.ts';
 import { skip } from '../../../shared/skip.ts';
 
 const SETTINGS = [
@@ -21,6 +24,24 @@ export class Git {
       encoding: 'utf8',
       stdio: 'pipe',
     }).trim();
+  }
+}
+
+/** While `action` runs, the git of this process fails if one of its arguments is `word`, such as a subcommand. */
+export async function withFailingGit<Result>(word: string, action: () => Promise<Result>): Promise<Result> {
+  const { PATH } = process.env;
+  const directory = makeScratchDirectory();
+  const script = `#!/bin/sh
+for word; do [ "$word" = '${word}' ] && echo 'fatal: injected failure' >&2 && exit 128; done
+PATH=\${PATH#*:} exec git "$@"
+`;
+  writeFileSync(join(directory, 'git'), script, { mode: 0o755 });
+  process.env.PATH = directory + delimiter + PATH;
+  try {
+    return await action();
+  } finally {
+    process.env.PATH = PATH;
+    rmSync(directory, { recursive: true });
   }
 }
 

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { RESERVED_BYTES } from '../../../../client/config/commit.ts';
@@ -6,7 +6,7 @@ import { LIMITS } from '../../../../src/wire/limits.ts';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { Git, skipWithoutGit } from './git.ts';
+import { Git, skipWithoutGit, withFailingGit } from './git.ts';
 import { Repository } from './repository.ts';
 
 const UP_TO_DATE = 'the store is up to date, and nothing was written\n';
@@ -84,19 +84,30 @@ describe(
       const runner = new Git();
       const git = (...args: string[]) => runner.run(repo.path(''), ...args);
 
-      function cloneShallow(branch: string): void {
+      function cloneWith(option: string, branch: string): void {
         if (!existsSync(repo.path('remote'))) renameSync(repo.path('.git'), repo.path('remote'));
         rmSync(repo.path('.git'), { recursive: true, force: true });
+        git('--git-dir=remote', 'config', 'uploadpack.allowFilter', 'true');
         git('init');
-        git('fetch', '--depth=1', pathToFileURL(repo.path('remote')).href, branch);
+        git('remote', 'add', 'origin', pathToFileURL(repo.path('remote')).href);
+        git('fetch', option, 'origin', branch);
         git('checkout', '--force', 'FETCH_HEAD');
       }
 
-      async function expectWarning(text: string): Promise<void> {
+      const cloneShallow = (branch: string) => cloneWith('--depth=1', branch);
+      const cloneTreeless = (branch: string) => cloneWith('--filter=tree:0', branch);
+
+      function returnToFullClone(): void {
+        rmSync(repo.path('.git'), { recursive: true });
+        renameSync(repo.path('remote'), repo.path('.git'));
+      }
+
+      async function expectWarning(text: string): Promise<string> {
         const { status, out, err } = await repo.run(['apply']);
         expect(err).to.include(`warning: ${text}`);
         expect(out).to.include('changed in revision');
         expect(status).to.equal(0);
+        return err;
       }
 
       function commit(size: number): void {
@@ -300,8 +311,7 @@ describe(
             if (isShallow) {
               cloneShallow('fix');
               await expectWarning(UNSEEN);
-              rmSync(repo.path('.git'), { recursive: true });
-              renameSync(repo.path('remote'), repo.path('.git'));
+              returnToFullClone();
             } else await repo.apply();
             git('checkout', 'main');
             commit(3);
@@ -311,7 +321,97 @@ describe(
           },
         );
 
-      long.it('does not hide an old submodule, and does not stop the current one', async () => {
+      long.it('protects a revert from a treeless clone', async () => {
+        await deploy(2);
+        git('revert', '--no-edit', 'HEAD');
+        cloneTreeless('main');
+        expect(await repo.apply()).to.include('size: 2 -> 1');
+        returnToFullClone();
+        git('checkout', 'HEAD~');
+        await repo.expectNoWrite(1, MISSING);
+      });
+
+      long.it('does not tell a shallow clone of a revert to pull', async () => {
+        await deploy(2);
+        git('revert', '--no-edit', 'HEAD');
+        cloneShallow('main');
+        expect(await expectWarning(UNSEEN))
+          .to.include('may lack')
+          .and.include('is a shallow clone')
+          .and.not.include('pull');
+      });
+
+      long.it('does not tell a treeless clone of the newest commit to pull', async () => {
+        writeSize(2);
+        await repo.apply();
+        for (const size of [2, 3]) commit(size);
+        cloneTreeless('main');
+        expect(await repo.expectNoWrite(1, 'is a partial clone', '--strict')).not.to.include('pull');
+        cloneWith('--filter=blob:none', 'main');
+        expect(await repo.apply('--strict')).to.include('size: 2 -> 3');
+      });
+
+      for (const command of ['ls-files', 'rev-parse', 'rev-list', 'ls-tree', 'merge-base', 'log'])
+        long.it(`is unknown if git ${command} fails, which stops --strict and otherwise warns`, async () => {
+          // Only the log shows that this checkout has seen an uncommitted edit, and only commits cover a generated file.
+          if (command === 'merge-base') git('rm', '--cached', 'app.yaml');
+          writeSize(2);
+          await repo.apply();
+          for (const size of [2, 3]) commit(size);
+          await withFailingGit(command, async () => {
+            const err = await repo.expectNoWrite(1, '(fatal: injected failure)', '--strict');
+            expect(err).not.to.match(/pull|commit it first/);
+            expect(await expectWarning('')).to.include('(fatal: injected failure)');
+          });
+        });
+
+      long.it('finds an edit that was committed with the CRLF of the index', async () => {
+        repo.write({ 'app.yaml': 'size: 1\r\n' });
+        git('commit', '--all', '-m', 'CRLF');
+        git('config', 'core.autocrlf', 'true');
+        for (const size of [2, 3]) {
+          repo.write({ 'app.yaml': `size: ${size}\r\n` });
+          await repo.apply('--strict');
+          git('commit', '--all', '-m', 'change');
+        }
+      });
+
+      for (const flags of [[], ['--strict']])
+        long.it(
+          `stops the delayed job of a commit whose revert has run first (${flags[0] ?? 'no flag'})`,
+          async () => {
+            for (const size of [2, 3]) {
+              commit(size);
+              commit(1);
+              expect(await repo.apply(...flags)).to.include('which is recorded');
+              expect(await repo.apply(...flags)).to.equal(UP_TO_DATE);
+              git('checkout', 'HEAD~');
+              await repo.expectNoWrite(1, MISSING, ...flags);
+              git('checkout', 'old');
+              expect(await repo.apply(...flags)).to.equal(UP_TO_DATE);
+              git('checkout', 'main');
+            }
+            await deploy(4);
+          },
+        );
+
+      long.it('records a revert only if the user may write the record', async () => {
+        for (const size of [2, 1]) commit(size);
+        await cluster.run('role', 'set', 'reader', '--read=/');
+        await cluster.run('role', 'set', 'writer', '--write=/app/,/.raftline-apply/app/');
+        await cluster.launch('user', 'set', 'me', '--all').finish('password');
+        for (const name of ['reader', 'writer'])
+          await cluster.launch('user', 'set', name, `--roles=${name}`).finish('password');
+        await cluster.run('access', 'on');
+        const applyAs = (user: string) => {
+          cluster.env = { RAFTLINE_USER: user, RAFTLINE_PASSWORD: 'password' };
+          return repo.apply();
+        };
+        expect(await applyAs('reader')).to.equal(UP_TO_DATE);
+        expect(await applyAs('writer')).to.include('which is recorded');
+      });
+
+      async function deployFromSubmodule(): Promise<void> {
         mkdirSync(repo.path('shared'));
         git('-C', 'shared', 'init', '--initial-branch=main');
         for (const size of [2, 3]) {
@@ -323,6 +423,20 @@ describe(
         repo.replace('raftline.yaml', 'app.yaml', 'module/base.yaml');
         commit(1);
         await repo.apply();
+      }
+
+      long.it('does not hide an old submodule that git refuses to read', async () => {
+        await deployFromSubmodule();
+        await withFailingGit(realpathSync(repo.path('module')), async () => {
+          expect(await repo.apply('--strict')).to.equal(UP_TO_DATE);
+          repo.write({ 'module/base.yaml': 'size: 2\n' });
+          await repo.expectNoWrite(1, 'module (fatal: injected failure)', '--strict');
+          await expectWarning(UNSEEN);
+        });
+      });
+
+      long.it('does not hide an old submodule, and does not stop the current one', async () => {
+        await deployFromSubmodule();
         git('-C', 'module', 'checkout', 'HEAD~');
         await repo.expectNoWrite(1, UNSEEN, '--strict');
         await expectWarning(UNSEEN);

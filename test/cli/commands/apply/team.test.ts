@@ -4,11 +4,13 @@ import { Rng } from '../../../../sim/core/rng.ts';
 import { long, RUNS_FULL_TESTS } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { skipWithoutGit } from './git.ts';
-import { type Clone, createTeam, type Edit, type Knowledge } from './team.ts';
+import { skipWithoutGit, withFailingGit } from './git.ts';
+import { type Clone, cloneForJob, createTeam, type Edit, type Job, type Knowledge } from './team.ts';
 
 const SEEDS = RUNS_FULL_TESTS ? 6 : 2;
 const STEPS = 40;
+const FILTERS = [undefined, 'blob:none', 'tree:0'];
+const FAILING_COMMANDS = ['log', 'log', 'merge-base', 'ls-tree', 'status', 'diff-index', 'rev-list'];
 
 /** What the store holds, and what a run must therefore do. */
 class Expectation {
@@ -29,6 +31,10 @@ class Expectation {
     return twinIndex < 0 || isReverted(run.seen[twinIndex + 1]) ? 'stops' : 'either';
   }
 
+  onRevertRecorded(run: Knowledge): void {
+    this.#applied = run;
+  }
+
   onSuccess(run: Knowledge): void {
     const adoptsRollback = this.isRolledBack && run.seen.includes(this.#applied?.file as Edit);
     if (run.file.size === this.size && !adoptsRollback) return;
@@ -39,17 +45,22 @@ class Expectation {
 }
 
 async function play(cluster: TestCluster, rng: Rng): Promise<void> {
-  const { main, ann, bob, runner } = createTeam(cluster.temporaryDirectory);
+  const { main, ann, bob } = createTeam(cluster.temporaryDirectory);
   const client = cluster.client();
   const expected = new Expectation();
   const story: string[] = [];
-  const jobs: [commit: string, Knowledge][] = [];
+  const jobs: Job[] = [];
   let beforeLastChange = { rev: 0, size: 0 };
   let lastSize = 1;
 
-  async function apply({ directory, knowledge }: Clone): Promise<void> {
-    const run = (...flags: string[]) =>
-      cluster.run('apply', '--strict', '--file', join(directory, 'raftline.yaml'), ...flags);
+  async function apply({ directory, knowledge }: Clone, isTreeless = false): Promise<void> {
+    const failing = rng.chance(0.15) ? rng.pick(FAILING_COMMANDS) : undefined;
+    const run = (...flags: string[]) => {
+      const start = () =>
+        cluster.run('apply', '--strict', '--file', join(directory, 'raftline.yaml'), ...flags);
+      return failing === undefined ? start() : withFailingGit(failing, start);
+    };
+    if (failing !== undefined) story.push(`  git ${failing} fails`);
     const before = { rev: (await client.ping()).rev, size: expected.size };
     const verdict = expected.verdictOn(knowledge);
     let result = await run();
@@ -57,7 +68,12 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
       `  ${basename(directory)} has seen ${knowledge.seen.map(({ size }) => size)}: status ${result.status}`,
     );
     const context = `${story.join('\n')}\n${result.err}`;
-    if (verdict === 'passes') expect(result, context).to.include({ status: 0, err: '' });
+    // Without its history, a run may be stopped for that reason, but not be told to pull what it has.
+    if (verdict === 'passes' && result.status !== 0 && (isTreeless || failing !== undefined))
+      expect(result.err, context)
+        .to.match(/is a partial clone|injected failure/)
+        .and.not.include('pull');
+    else if (verdict === 'passes') expect(result, context).to.include({ status: 0, err: '' });
     if (verdict === 'stops') expect(result, context).to.include({ status: 1 });
     if (result.status !== 0 && rng.chance(0.3)) {
       story.push('  and overwrites');
@@ -68,15 +84,19 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
     expect(await client.get('/app/size'), context).to.include({ value: String(expected.size) });
   }
 
-  async function deploy(): Promise<void> {
-    jobs.push([main.git('rev-parse', 'HEAD'), main.head]);
-    await apply(main);
+  function queueJob(): Job {
+    const job: Job = [main.git('rev-parse', 'HEAD'), main.head];
+    jobs.push(job);
+    return job;
   }
 
-  async function rerunJob(): Promise<void> {
-    runner.checkOut(...rng.pick(jobs.slice(-3)));
-    await apply(runner);
+  function runJob(job: Job): Promise<void> {
+    const filter = rng.pick(FILTERS);
+    return apply(cloneForJob(main, job, filter), filter === 'tree:0');
   }
+
+  const deploy = () => runJob(queueJob());
+  const rerunJob = () => runJob(rng.pick(jobs.slice(-3)));
 
   async function merge(laptop: Clone, mode: '--squash' | '--no-ff'): Promise<void> {
     laptop.commit();
@@ -98,13 +118,28 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
       return apply(laptop);
     },
     commits: laptop => laptop.commit(),
-    applies: apply,
+    applies: laptop => apply(laptop),
     'starts a branch': laptop => laptop.checkOut('origin/main', main.head),
     merges: laptop => merge(laptop, '--no-ff'),
     squashes: laptop => merge(laptop, '--squash'),
     'merges a change to the README'() {
       main.commit();
       return deploy();
+    },
+    async 'reverts a commit whose job is delayed'() {
+      const good = main.head.file.size;
+      main.edit(++lastSize);
+      main.commit();
+      const delayed = queueJob();
+      main.edit(good);
+      main.commit();
+      queueJob();
+      const wasApplied = expected.verdictOn(delayed[1]) === 'passes' && expected.size === good;
+      const args = ['apply', '--strict', '--file', join(main.directory, 'raftline.yaml')];
+      if (!wasApplied) return;
+      expect(await cluster.run(...args), story.join('\n')).to.include({ status: 0, err: '' });
+      expected.onRevertRecorded(main.head);
+      await runJob(delayed);
     },
     'reruns a job': rerunJob,
     async 'rolls back'() {

@@ -1,6 +1,7 @@
 /* A team that edits one file with real git. It knows who has seen which edit from its own actions, and never asks git. */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { Git } from './git.ts';
 
 /** An edit has a new size. A revert is an edit too, and has an earlier size. */
@@ -15,6 +16,8 @@ export interface Knowledge {
   /** The edits that have reached it, in order. */
   readonly seen: readonly Edit[];
 }
+
+export type Job = readonly [commit: string, head: Knowledge];
 
 export class Clone {
   readonly directory: string;
@@ -72,19 +75,31 @@ export class Clone {
   }
 }
 
-/** The main branch, two laptops, and the runner that repeats old jobs. */
-export function createTeam(directory: string): Record<'main' | 'ann' | 'bob' | 'runner', Clone> {
+/** A new clone of one commit, as a CI job makes it. `filter` makes it a partial clone. */
+export function cloneForJob(main: Clone, [commit, head]: Job, filter: string | undefined): Clone {
+  const directory = join(main.directory, '..', `job-${filter?.replace(':', '-') ?? 'full'}`);
+  rmSync(directory, { recursive: true, force: true });
+  const flags = filter === undefined ? [] : [`--filter=${filter}`];
+  main.git('clone', '--no-checkout', ...flags, pathToFileURL(main.directory).href, directory);
+  const job = new Clone(new Git(), directory, head);
+  job.git('checkout', commit);
+  return job;
+}
+
+/** The main branch and two laptops. */
+export function createTeam(directory: string): Record<'main' | 'ann' | 'bob', Clone> {
   const git = new Git();
   const main = new Clone(git, join(directory, 'main'), { file: { size: 0, replaces: undefined }, seen: [] });
   mkdirSync(main.directory);
   writeFileSync(join(main.directory, 'raftline.yaml'), 'name: shop\nlayers:\n  /app/: { file: app.yaml }\n');
   main.edit(1);
   main.git('init', '--initial-branch=main');
+  main.git('config', 'uploadpack.allowFilter', 'true');
   main.git('add', '.');
   main.commit();
   const clone = (name: string) => {
     git.run(directory, 'clone', 'main', name);
     return new Clone(git, join(directory, name), main.head);
   };
-  return { main, ann: clone('ann'), bob: clone('bob'), runner: clone('runner') };
+  return { main, ann: clone('ann'), bob: clone('bob') };
 }

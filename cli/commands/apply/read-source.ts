@@ -1,14 +1,13 @@
 /* Finds the repositories that the files of a run come from. A file in a submodule has its own. */
 import { existsSync, realpathSync, statSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
-import type { TrackedFile, UntrackedFile } from '../../../client/tooling/apply/file-versions.ts';
-import type { RunSource } from '../../../client/tooling/apply/layer-source.ts';
+import { basename, dirname, join, relative } from 'node:path';
 import { type ByRole, mapRoles } from '../../../client/tooling/apply/provenance.ts';
+import type { HistoryGap, RunFile, RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import type { Manifest } from '../../manifest/manifest.ts';
 import { warn } from '../../manifest/problems.ts';
 import type { ApplyInvocation } from './flags.ts';
-import { blobIdOf, GitCheckout, runGit } from './git-checkout.ts';
+import { blobIdOf, describeGap, GitCheckout, isFailure, runGit } from './git-checkout.ts';
 import type { SelectedLayer } from './selection.ts';
 
 export interface GitSource extends RunSource {
@@ -37,23 +36,29 @@ export function readRunSource(
 class SourceReader {
   /** Undefined unless git tracks the manifest in a repository with a commit. */
   readonly checkout: GitCheckout | undefined;
+  /** Why git could not tell whether it does. */
+  readonly #failure: HistoryGap | undefined;
   readonly #manifestPath: string;
-  readonly #checkoutsByRoot = new Map<string, GitCheckout | undefined>();
-  readonly #filesByPath = new Map<string, TrackedFile | UntrackedFile | undefined>();
+  readonly #checkoutsByRoot = new Map<string, GitCheckout | HistoryGap | undefined>();
+  readonly #filesByPath = new Map<string, RunFile | undefined>();
 
   constructor(manifestPath: string) {
     this.#manifestPath = manifestPath;
     const directory = realpathSync(dirname(manifestPath));
-    if (findRoot(directory) === undefined) return;
-    const { status, stdout, stderr, error } = runGit(directory, 'ls-files', '--', basename(manifestPath));
-    if (status !== 0)
+    const root = findRoot(directory);
+    if (root === undefined) return;
+    const listed = runGit(root, ['ls-files', '--', relative(root, join(directory, basename(manifestPath)))]);
+    const opened = isFailure(listed) ? listed : listed === '' ? undefined : this.#openCheckout(directory);
+    if (!isFailure(opened)) this.checkout = opened;
+    else {
+      this.#failure = opened;
       warn(
-        `git cannot read the repository of ${manifestPath} (${error?.message ?? stderr.split('\n')[0]}), so an old checkout would go unnoticed`,
+        `git cannot read the repository of ${manifestPath} (${opened.error}), so an old checkout would go unnoticed`,
       );
-    if (stdout) this.checkout = this.#openCheckout(directory);
+    }
   }
 
-  readFilesOf(layer: SelectedLayer): ByRole<TrackedFile | UntrackedFile> | undefined {
+  readFilesOf(layer: SelectedLayer): ByRole<RunFile> | undefined {
     const paths: ByRole<string> = {
       manifest: this.#manifestPath,
       ...('file' in layer && { layer: layer.file, schema: layer.schemaFile }),
@@ -67,24 +72,26 @@ class SourceReader {
   }
 
   describeMissingHistory(): string | undefined {
+    if (this.#failure !== undefined) return describeGap(this.#failure);
     if (this.checkout === undefined) return `git has no history of ${this.#manifestPath}; commit it first`;
-    const [root] = [...this.#checkoutsByRoot].find(([, checkout]) => checkout?.isShallow) ?? [];
-    return (
-      root &&
-      `${root} is a shallow clone; run git fetch --unshallow there, or check it out with fetch-depth: 0`
-    );
+    for (const checkout of this.#checkoutsByRoot.values())
+      if (checkout instanceof GitCheckout && checkout.gap !== undefined) return describeGap(checkout.gap);
+    return undefined;
   }
 
-  #readFile(path: string): TrackedFile | UntrackedFile | undefined {
+  #readFile(path: string): RunFile | undefined {
     // A pipe can be read only once.
     if (!statSync(path).isFile()) return undefined;
     const bytes = readSmallFile(path);
-    const realPath = this.checkout && realpathSync(path);
-    const tracked = realPath && this.#openCheckout(dirname(realPath))?.findFile(realPath, bytes);
-    return tracked || { blob: blobIdOf(bytes, 'sha1') };
+    const blob = blobIdOf(bytes, 'sha1');
+    if (this.checkout === undefined) return { blob };
+    const realPath = realpathSync(path);
+    const checkout = this.#openCheckout(dirname(realPath));
+    const found = checkout instanceof GitCheckout ? checkout.findFile(realPath, bytes) : checkout;
+    return isFailure(found) ? { blob, failure: found } : (found ?? { blob, isGenerated: true });
   }
 
-  #openCheckout(directory: string): GitCheckout | undefined {
+  #openCheckout(directory: string): GitCheckout | HistoryGap | undefined {
     const root = findRoot(directory);
     if (root === undefined) return undefined;
     if (!this.#checkoutsByRoot.has(root)) this.#checkoutsByRoot.set(root, GitCheckout.open(root));

@@ -1,0 +1,80 @@
+/* What `apply` needs to know about the files of a run and their repositories. The CLI gets it from git. */
+import type { ByRole, Commit } from './provenance.ts';
+
+/** Where the files of this run come from. */
+export interface RunSource {
+  readonly name?: string | undefined;
+  /** Undefined outside git. */
+  readonly checkout?: Checkout | undefined;
+  /** By the prefix of their layer. */
+  readonly files?: ReadonlyMap<string, ByRole<RunFile> | undefined>;
+  /** Whether the run takes over the layers of another name even if it does not change them. */
+  readonly takesOver?: boolean;
+  /** Whether the run writes a provenance only to update its files. A run that is up to date then needs write permission. */
+  readonly refreshesFiles?: boolean;
+}
+
+/** The repository of the manifest. */
+export interface Checkout {
+  readonly head: Commit;
+  compareWith(commit: Commit): CommitRelation;
+}
+
+export interface CommitRelation {
+  /** Whether the history of `HEAD` contains the commit, and otherwise whether `HEAD` is older or newer. */
+  readonly is: 'contains' | 'older' | 'newer';
+  /** Whether the checkout lacks what was applied from that commit. Without the whole history, only the time counts. */
+  readonly lacksCommit: boolean;
+  /** Set if git failed to look for the commit. */
+  readonly failure: HistoryGap | undefined;
+}
+
+export type RunFile = TrackedFile | UntrackedFile;
+
+export interface TrackedFile {
+  /** From the root of the file's own repository. */
+  readonly path: string;
+  readonly blob: string;
+  /** The blob in `HEAD`. */
+  readonly committedBlob: string;
+  /** Set if the file differs from `HEAD`. Further edits in the same working tree have the same id. */
+  readonly editId: string | undefined;
+  readonly history: GitHistory;
+}
+
+export interface UntrackedFile {
+  readonly blob: string;
+  /** Set if its repository does not commit the file. A file outside git is usually a copy from some commit instead. */
+  readonly isGenerated?: true;
+  /** Set if git failed to say whether it tracks the file. */
+  readonly failure?: HistoryGap;
+}
+
+export function isTracked(file: RunFile | undefined): file is TrackedFile {
+  return file !== undefined && 'history' in file;
+}
+
+/** The history of `HEAD` in one repository. */
+export interface GitHistory {
+  readonly head: { readonly id: string };
+  lookUp(commit: string): { readonly is: 'seen' | 'unseen' } | HistoryGap;
+  /** Oldest first. With a `gap`, some or all of the changes are missing. */
+  logOf(path: string): { readonly changes: readonly FileChange[]; readonly gap: HistoryGap | undefined };
+}
+
+/** Why the history of a repository cannot show that it lacks something. */
+export interface HistoryGap {
+  readonly is: 'unknown';
+  readonly cause: 'shallow' | 'partial' | 'unreadable';
+  readonly root: string;
+  /** What git said when it failed. */
+  readonly error?: string;
+}
+
+/** A commit in which a file differs from all its parents. */
+export interface FileChange {
+  readonly blob: string;
+  readonly parentBlobs: readonly string[];
+  /** The committer date, in Unix milliseconds. */
+  readonly date: number;
+}
