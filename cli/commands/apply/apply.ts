@@ -73,8 +73,8 @@ no secret key.
 It writes nothing and exits with 2 if a file has a problem, such as plain text in place of a token, or a violation of the schema once
 the layer is merged over its bases. It writes nothing and exits with 1 if it would undo a change that was made in the store. Put that
 change into the file, or pass --overwrite. The same holds for a layer that was last applied under another name. If this checkout has not
-seen the file that was last applied, --strict exits with 1, as it does in a shallow clone or outside git. Without --strict, that is
-a warning, unless the manifest has a name and the checkout lacks the applied commit too.
+seen the file that was last applied, --strict exits with 1, as it does if git cannot tell, in a shallow clone or outside git.
+Without --strict, that is a warning, unless the manifest has a name and the checkout lacks the applied commit too.
 
 To recognise such changes, it keeps a record of each layer under ${RECORD_PREFIX}. So applying /app/ needs write permission for /app/
 and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both. Only a changed policy needs all permissions.
