@@ -7,6 +7,7 @@ import { Store } from '../../src/state/store.ts';
 import { DecisionTracer } from './sandbox/decision-tracer.ts';
 import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from './sandbox/scene.ts';
 import { webStage } from './sandbox/stages.ts';
+import { sentenceFor } from './story-sentences.ts';
 
 /** The duration of a step, and the fraction of that duration during which messages move. */
 const STEP_MS = 1_000;
@@ -14,9 +15,10 @@ const MESSAGE_TRAVEL_FRACTION = 0.85;
 
 /** A line of a scenario, as the page shows it. */
 interface StoryLine {
+  /** A comment for the reader, or the sentence that describes the command. */
   readonly text: string;
-  /** A comment for the reader, not a command. */
-  readonly isComment: boolean;
+  /** Undefined for a comment. */
+  readonly command?: string;
 }
 
 /**
@@ -43,7 +45,11 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   constructor(stage: number, text: string) {
     const [title = '', ...lines] = text.trimEnd().split('\n');
     this.title = title.replace(/^# /, '');
-    this.lines = lines.map(line => ({ text: line.replace(/^# /, ''), isComment: line.startsWith('#') }));
+    this.lines = lines.flatMap((line): StoryLine[] => {
+      if (line.startsWith('#')) return [{ text: line.replace(/^# /, '') }];
+      const sentence = sentenceFor(line);
+      return sentence === undefined ? [] : [{ text: sentence, command: line }];
+    });
     this.#stage = stage;
     [this.scene, this.#stepIterator] = this.#restart();
     while (this.#nextStep());
@@ -110,11 +116,11 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
 
   /** Plays the scenario and yields after each animation step. Messages move in one step and arrive in the next. */
   *#play(scene: Scene, scenario: Scenario): Generator<void> {
-    for (const [lineIndex, { text, isComment }] of this.lines.entries()) {
-      if (isComment || text.trim() === '') continue;
+    for (const [lineIndex, { text, command: line }] of this.lines.entries()) {
+      if (line === undefined) continue;
       this.line = lineIndex;
-      scene.addEvent('told', text.trim());
-      const [command, from, to, count] = text.trim().split(/\s+/);
+      scene.addEvent('told', text);
+      const [command, from, to, count] = line.trim().split(/\s+/);
       const { cluster } = scenario;
       if (command === 'deliver' && from === undefined && cluster !== undefined) {
         while (this.#launchMessages(scene, cluster, () => true)) {
@@ -134,7 +140,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
           yield;
         }
       }
-      scenario.run(text);
+      scenario.run(line);
       if (scenario.cluster === undefined) continue;
       this.#updateScene(scene, scenario.cluster);
       yield;

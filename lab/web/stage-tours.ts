@@ -8,11 +8,15 @@ import {
   logAt,
   runningNodes,
   type Tour,
+  type TourStep,
   valueAt,
 } from './tour.ts';
 
 /** How long a replay at the next stage shows a write that waits for a majority. */
 const VISIBLE_WAIT_MS = 1_000;
+
+const hasRefusedRead: TourStep['until'] = (scene, since) =>
+  countReplies(scene, since, { node: since.leader, op: 'get', ok: false }) > 0;
 
 export const TOURS: readonly Tour[] = [
   {
@@ -171,18 +175,49 @@ export const TOURS: readonly Tour[] = [
   },
   {
     stage: 5,
-    title: 'A dead leader that nobody replaces',
+    title: 'Reads that are never stale, and a leader that nobody replaces',
+    setup: ['set /app/db pg'],
     intro:
       'The small rings are heartbeats. With them the leader shows that it is alive, and counts the answers.',
     steps: [
       {
-        text: 'Kill the leader.',
+        text: 'Ask the leader for a key that it has.',
+        question: {
+          text: 'When does the leader answer?',
+          answers: ['At once', 'After a round of heartbeats'],
+          correctIndex: 1,
+        },
+        tables: ['keys', 'replies'],
+        commands: ({ leader }) => [`@${leader} get /app/db`],
+        until: (scene, since) => countReplies(scene, since, { op: 'get', value: 'pg' }) > 0,
+        outcome:
+          'The leader answered only after a majority had answered its heartbeats. That confirms that it still leads, so its value is current.',
+      },
+      {
+        text: 'Cut the leader off from the others, and ask it again.',
+        question: {
+          text: 'The leader still has the key. What does it answer?',
+          answers: ['The value', 'An error'],
+          correctIndex: 1,
+        },
+        tables: ['keys', 'replies'],
+        commands: ({ leader, followers }) => [
+          `partition ${leader} | ${followers.join(',')}`,
+          `@${leader} get /app/db`,
+        ],
+        until: hasRefusedRead,
+        untilAtNextStage: (scene, since) => hasRefusedRead(scene, since) && hasNewLeader(scene, since),
+        outcome:
+          'No majority confirms the read, so the client gets an error. For all that this leader knows, it has been deposed, and its value is stale.',
+      },
+      {
+        text: 'Kill the leader, and repair the network.',
         question: {
           text: 'Can the other nodes notice it?',
           answers: ['Yes, by the heartbeats', 'No'],
           correctIndex: 0,
         },
-        commands: ({ leader }) => [`kill ${leader}`],
+        commands: ({ leader }) => [`kill ${leader}`, 'heal'],
         until: (scene, { leader }) =>
           scene.nodes.get(leader)?.process === 'killed' &&
           !scene.inFlight.some(({ from }) => from === leader),
@@ -206,7 +241,7 @@ export const TOURS: readonly Tour[] = [
       tables: ['truth', 'replies'],
       until: hasNewLeader,
       outcome:
-        'The same at stage 6: after a timeout one of the others asked for votes, and a majority made it the leader of a new term.',
+        'The same at stage 6: the others really deposed the leader that was cut off, and it served no read. When its successor died, another node asked for votes after a timeout, and a majority made it the leader of a new term.',
     },
   },
   {

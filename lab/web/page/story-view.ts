@@ -56,16 +56,16 @@ function renderStoryList(): HTMLSelectElement {
 function renderProgress(player: ScenarioPlayer): HTMLElement[] {
   // A comment in a scenario comes before the commands that it explains.
   const before = player.lines.slice(0, player.line);
-  const last = before.findLastIndex(({ isComment }) => isComment);
-  const first = before.findLastIndex(({ isComment }, index) => index < last && !isComment) + 1;
+  const last = before.findLastIndex(({ command }) => command === undefined);
+  const first = before.findLastIndex(({ command }, index) => index < last && command !== undefined) + 1;
   const comments = before.slice(first, last + 1).map(({ text }) => text);
   if (player.failure !== undefined) comments.push(player.failure);
   const commands = player.lines
     .map((line, index) => ({ ...line, at: index }))
-    .filter(({ isComment }) => !isComment);
+    .filter(({ command }) => command !== undefined);
   const currentIndex = commands.findIndex(({ at }) => at === player.line);
   const lines = commands
-    .slice(Math.max(0, currentIndex - 2), currentIndex + 4)
+    .slice(Math.max(0, currentIndex - 1), currentIndex + 2)
     .map(({ text, at }) => html('li', { class: at === player.line ? 'it' : undefined }, text));
   const comment = comments.join(' ') || 'This is a scenario of the tests. It runs the production code.';
   return [html('p', { class: 'seen' }, comment), html('ol', { class: 'lines' }, ...lines)];

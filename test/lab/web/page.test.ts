@@ -443,10 +443,10 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.locator('#guide h2:has-text("isolated node")').waitFor();
       const list = await page.locator('#guide select').elementHandle();
       await page.locator('.track').fill('0');
-      await page.locator('#guide .it:text-is("cluster n1 n2 n3")').waitFor();
-      await page.locator('#events li:first-child:has-text("cluster n1 n2 n3")').waitFor();
+      await page.locator('#guide .it:text-is("A cluster starts with n1, n2 and n3.")').waitFor();
+      await page.locator('#events li:first-child:has-text("A cluster starts with n1, n2 and n3.")').waitFor();
       await page.locator('.track').fill('5000');
-      await page.locator('#guide .it:not(:text-is("cluster n1 n2 n3"))').waitFor();
+      await page.locator('#guide .it:not(:text-is("A cluster starts with n1, n2 and n3."))').waitFor();
       await list?.selectOption('figure-7');
       await page.locator('#guide h2:has-text("Figure 7")').waitFor();
     });

@@ -104,10 +104,10 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
   }
 
   it('the log of a killed node stays visible', async () => {
-    await page.evaluate(`location.hash = 'tour-5'`);
-    await page.locator('#guide h2:has-text("Stage 5:")').waitFor();
+    await page.evaluate(`location.hash = 'tour-6'`);
+    await page.locator('#guide h2:has-text("Stage 6:")').waitFor();
     await page.locator('#guide .ask button').first().click();
     await page.locator('#guide .main').click();
-    await page.locator('.log.down[aria-label^="n1 is down"] .committed').first().waitFor();
+    await page.locator('.log.down[aria-label*=" is down"] .committed').first().waitFor();
   });
 });

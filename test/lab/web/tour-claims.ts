@@ -141,7 +141,18 @@ export const CLAIMS: Readonly<Record<string, readonly Claims[]>> = {
     },
     { 'n5 answers with the old value': saw(/n5 answers get \/app\/db: pg/) },
   ],
-  'A dead leader that nobody replaces': [
+  'Reads that are never stale, and a leader that nobody replaces': [
+    {
+      'The leader answered': saw(/n1 answers get \/app\/db: pg/),
+      'only after a majority had answered its heartbeats': run =>
+        sent(run, 'heartbeat-answer').filter(
+          ({ sent, arrives }) => sent > run.since.at && arrives <= run.scene.now,
+        ).length >= 2,
+    },
+    {
+      'No majority confirms the read': ({ scene }) => !rolesOf(scene).majority.includes('n1'),
+      'the client gets an error': saw(/n1 answers get \/app\/db: [A-Z]/),
+    },
     {
       'The heartbeats have stopped': ({ scene }) => !scene.inFlight.some(({ type }) => type === 'heartbeat'),
     },
@@ -288,7 +299,12 @@ export const NEXT_STAGE_CLAIMS: Readonly<Record<number, Claims>> = {
       sent(run, 'read-index').some(({ from, isLost }) => from === 'n5' && isLost),
     'the error TIMEOUT': saw(/n5 answers get \/app\/db: TIMEOUT/),
   },
-  5: { 'after a timeout': wonAfterTimeout, 'a majority made it the leader of a new term': wasElectedByThree },
+  5: {
+    'the others really deposed the leader that was cut off': run => count(run, /leads term/) >= 2,
+    'it served no read': run => count(run, /answers get \/app\/db: [A-Z]/) === 1,
+    'after a timeout': wonAfterTimeout,
+    'a majority made it the leader of a new term': wasElectedByThree,
+  },
   6: {
     'a snapshot has replaced the start of each log': ({ scene }) =>
       runningNodes(scene).every(({ view }) => (view?.log?.base ?? 0) > 0),
