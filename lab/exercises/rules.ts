@@ -49,8 +49,12 @@ const RULES: readonly (readonly [rule: string, ...properties: string[]])[] = [
   ],
   ['The commit index never decreases (Figure 2).', 'monotonic commit', 'the commit index never decreases'],
   ['Terms never decrease (§5.1).', 'monotonic term', 'terms never decrease'],
-  ['Once all faults are repaired, every node receives every entry (§5.3).', 'replication after recovery'],
-  ['Once all faults are repaired, one stable leader is elected (§5.2).', 'one leader after recovery'],
+  ['A healthy majority elects one stable leader (§5.2).', 'one leader after recovery'],
+  [
+    'A healthy majority commits, and each of its nodes receives every entry (§5.3).',
+    'replication after recovery',
+  ],
+  ['A membership change is finished or abandoned, whichever node leads (§6).', 'membership after recovery'],
 ];
 
 /** States the Raft rule that a failed test violated; undefined if it is no rule from the paper. */

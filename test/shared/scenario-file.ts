@@ -2,7 +2,8 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { exactTrace } from '../../lab/exercises/choices.ts';
-import type { MakeCore } from '../../sim/core/core-cluster.ts';
+import type { CoreCluster, MakeCore } from '../../sim/core/core-cluster.ts';
+import { checkRecovery, isDispensable, repair } from '../../sim/core/recovery.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
 import { wrongReaction } from './reactions.ts';
 
@@ -26,6 +27,7 @@ export function testScenarioFiles(testFile: string, makeCore: MakeCore): void {
     it(trace === undefined ? rule : exactTrace(rule), () => {
       // The whole script runs first, so that a harmless difference in the trace does not hide a later violation.
       const actual = checkScenario(makeCore, relative('', path), script);
+      checkRecoveryAfter(makeCore, relative('', path), script);
       if (process.env.UPDATE_SCENARIOS === '1')
         writeFileSync(path, `${script.trimEnd()}${SEPARATOR}${actual}\n`);
       else if (actual !== trace?.trim()) checkScenario(makeCore, relative('', path), script, trace);
@@ -64,6 +66,31 @@ export function checkScenario(makeCore: MakeCore, path: string, script: string, 
   }
   if (expectedParts !== undefined && expectedParts.length > parts.length) throw outdatedTrace(path);
   return parts.join('\n');
+}
+
+/** After a script, the cluster must recover once it is repaired, and also if any node that it can spare stays down. */
+function checkRecoveryAfter(makeCore: MakeCore, path: string, script: string): void {
+  const playAndRepair = () => {
+    const scenario = new Scenario(makeCore);
+    for (const line of script.split('\n')) scenario.run(line);
+    const state = scenario.describeNodes().join('\n');
+    const cluster = scenario.cluster as CoreCluster;
+    repair(cluster);
+    return { cluster, state };
+  };
+  const { cluster: whole, state } = playAndRepair();
+  for (const down of [undefined, ...whole.ids.filter(id => isDispensable(whole, id))]) {
+    const cluster = down === undefined ? whole : playAndRepair().cluster;
+    try {
+      if (down !== undefined) cluster.crash(down);
+      checkRecovery(cluster);
+    } catch (error) {
+      const message = `none: all faults are repaired${down === undefined ? '' : `, and ${down} crashes`}`;
+      const expected = 'elects a leader, completes or abandons any change, and commits';
+      const reaction = { state, message, expected, actual: `throws ${String(error)}` };
+      throw Object.assign(wrongReaction(reaction, error), { scenario: path });
+    }
+  }
 }
 
 /** A command's part of a trace, without the echo of the command. */

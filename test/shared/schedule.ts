@@ -1,5 +1,5 @@
-import { violated } from '../../sim/checks/violation.ts';
 import { CoreCluster, type CoreClusterOptions } from '../../sim/core/core-cluster.ts';
+import { checkRecovery, repair } from '../../sim/core/recovery.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import { Random } from '../../tools/shared/random.ts';
@@ -30,7 +30,8 @@ export function runSchedules(faults: Faults, options: CoreClusterOptions): void 
     setThresholds({ minEvictionBytes: 1_024 * 1_024, appendBatchBytes: 256 * 1_024 });
     try {
       schedule.run(STEPS_PER_SCHEDULE);
-      schedule.settle();
+      repair(schedule.cluster);
+      checkRecovery(schedule.cluster);
     } catch (error) {
       throw Object.assign(new Error(`seed ${seed}: ${(error as Error).message}`), { cause: error });
     } finally {
@@ -63,10 +64,7 @@ function randomThresholds(random: Random): StepThresholds {
   };
 }
 
-/**
- * Runs random steps on a cluster that checks its invariants, then heals all faults. The same seed gives the same
- * history.
- */
+/** Runs random steps on a cluster that checks its invariants. The same seed gives the same history. */
 class Schedule {
   readonly cluster: CoreCluster;
   readonly #random: Random;
@@ -89,30 +87,6 @@ class Schedule {
 
   run(steps: number): void {
     for (let step = 0; step < steps; step += 1) this.#step();
-  }
-
-  /** Heals all faults and advances time until a new command of the leader is applied everywhere. */
-  settle(): void {
-    const { cluster } = this;
-    cluster.installsLate = false;
-    cluster.heal();
-    for (const id of cluster.ids) {
-      if (!cluster.isRunning(id)) cluster.restart(id);
-      cluster.releaseDisk(id);
-    }
-    for (let ticks = 0; ticks < 20 * cluster.timing.electionTicks; ticks += 1) {
-      cluster.tickAll();
-      cluster.deliverAll();
-    }
-    const [leader, ...others] = cluster.leaders;
-    if (leader === undefined || others.length > 0)
-      violated('one leader after recovery', `the leaders are ${cluster.leaders.join(', ') || 'none'}`);
-    cluster.propose(leader, 'last');
-    cluster.deliverAll();
-    for (const id of Object.keys(cluster.core(leader).state.configuration.nodes)) {
-      if (cluster.applied(id).at(-1) !== 'last')
-        violated('replication after recovery', `${id} has not applied the last command`);
-    }
   }
 
   #step(): void {
