@@ -10,6 +10,7 @@ const MAX_LINE_CHARS = 110;
 const BODY_INDENT = '    ';
 /** One statement of a method, with the comment above it and its continuation lines. */
 const STATEMENT = /(?: {4}\/\/.*\n)* {4}\S.*\n(?:(?: {4}\/\/.*\n)* {4}(?:[ })\]]|else\b).*\n)*/g;
+const CODE_LINE = /^ +(?!\/\/)\S.*/gm;
 const PLACEHOLDER_IMPORT = "import { notWritten } from '../../lab/exercises/not-written.ts';\n";
 
 /** A method that the learner writes. */
@@ -31,22 +32,42 @@ export function withoutMethods(source: string, tasks: readonly MethodTask[]): st
   return PLACEHOLDER_IMPORT + tasks.reduce(withoutMethod, source);
 }
 
-function withoutMethod(source: string, { method, rule, before = [], after = [] }: MethodTask): string {
-  const pattern = new RegExp(`^(  (?:get )?${method}\\(.*? \\{\\n)(.*?)^  \\}$`, 'ms');
-  const [, signature = '', body] = pattern.exec(source) ?? [];
-  if (body === undefined) throw new Error(`the chapter has no method ${method}`);
+function withoutMethod(source: string, task: MethodTask): string {
+  const { signature, body, offset, before, after } = findMethod(source, task);
+  const parts = [
+    ...before.map(([code]) => code),
+    ruleComment(task.rule, BODY_INDENT),
+    `${BODY_INDENT}${signature.endsWith(': void {\n') ? '' : 'return '}notWritten('${task.method}');\n`,
+    ...after.map(([code]) => code),
+  ];
+  return source.slice(0, offset) + parts.join('') + source.slice(offset + body.length);
+}
+
+/** The numbers of the lines of code that the learner's code replaces. */
+export function linesToWrite(source: string, tasks: readonly MethodTask[]): number[] {
+  return tasks.flatMap(task => {
+    const { body, offset, before, after } = findMethod(source, task);
+    const given = [...before, ...after];
+    return [...body.matchAll(CODE_LINE)]
+      .filter(
+        line => !given.some(({ 0: code, index }) => line.index >= index && line.index < index + code.length),
+      )
+      .map(line => source.slice(0, offset + line.index).split('\n').length);
+  });
+}
+
+/** `offset` is that of the body in the source. The given statements are matches in the body. */
+function findMethod(source: string, { method, before = [], after = [] }: MethodTask) {
+  const match = new RegExp(`^(  (?:get )?${method}\\(.*? \\{\\n)(.*?)^  \\}$`, 'ms').exec(source);
+  if (match === null) throw new Error(`the chapter has no method ${method}`);
+  const [, signature = '', body = ''] = match;
   const statementWith = (text: string) => {
-    const statement = body.match(STATEMENT)?.find(code => code.includes(text));
+    const statement = [...body.matchAll(STATEMENT)].find(([code]) => code.includes(text));
     if (statement === undefined) throw new Error(`${method} has no statement with "${text}"`);
     return statement;
   };
-  const parts = [
-    ...before.map(statementWith),
-    ruleComment(rule, BODY_INDENT),
-    `${BODY_INDENT}${signature.endsWith(': void {\n') ? '' : 'return '}notWritten('${method}');\n`,
-    ...after.map(statementWith),
-  ];
-  return source.replace(pattern, () => `${signature}${parts.join('')}  }`);
+  const offset = match.index + signature.length;
+  return { signature, body, offset, before: before.map(statementWith), after: after.map(statementWith) };
 }
 
 /** The tasks whose placeholders are still in the learner's file, each with its line number. */

@@ -15,3 +15,9 @@ export const exactTrace = (title: string): string => `${title} ${EXACT_TRACE}`;
 export function countsAsRule(fullTitle: string, violatedProperty?: string): boolean {
   return violatedProperty !== undefined || ![OUR_CHOICE, EXACT_TRACE].some(mark => fullTitle.includes(mark));
 }
+
+/** The property whose violation has failed a test. A test may wrap the original error, to add its seed or its step. */
+export function violatedPropertyOf(error: unknown): string | undefined {
+  const { property, cause } = (error ?? {}) as { readonly property?: string; readonly cause?: unknown };
+  return property ?? (cause === undefined ? undefined : violatedPropertyOf(cause));
+}

@@ -6,8 +6,9 @@ import { colourise } from '../../cli/program/output.ts';
 import { messageOf } from '../../sim/checks/violation.ts';
 import { stageNumberOf } from '../../stages/stages.ts';
 import { EXERCISES } from './catalog.ts';
+import { linesToWrite } from './chapter.ts';
 import { judgeChapter } from './chapter-judge.ts';
-import { type Exercise, fileOf, scenarioOf, stageOf } from './exercise.ts';
+import { type Exercise, fileOf, scenarioOf, sourceOf, stageOf } from './exercise.ts';
 import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';
 import { type ReplayServer, serveReplay } from './replay.ts';
 import { describeFailures, MAX_LINE_CHARS } from './report.ts';
@@ -42,7 +43,9 @@ function listExercises(exercises: readonly Exercise[]): void {
     'The paper is at https://raft.github.io/raft.pdf, and the thesis at https://github.com/ongardie/dissertation.',
   );
   const isDone = (exercise: Exercise) => workspace.isDone(exercise);
-  const lines = alignColumns(exercises.map(({ name, kind, title }) => [name, kind, title]));
+  const lines = alignColumns(
+    exercises.map(exercise => [exercise.name, exercise.kind, titleWithSize(exercise)]),
+  );
   for (const [index, exercise] of exercises.entries()) {
     if (exercise.name[0] !== exercises[index - 1]?.name[0]) print();
     print(`${isDone(exercise) ? colourise('good', 'done') : '    '}  ${lines[index]}`);
@@ -51,6 +54,12 @@ function listExercises(exercises: readonly Exercise[]): void {
   const count = exercises.filter(isDone).length;
   print();
   print(`${count} of ${exercises.length} are done.${next ? ` Next: npm run learn ${next.name}` : ''}`);
+}
+
+function titleWithSize(exercise: Exercise): string {
+  if (exercise.kind !== 'write the chapter') return exercise.title;
+  const { title, tasks } = exercise;
+  return `${title} (${tasks.length} methods, ${linesToWrite(sourceOf(exercise), tasks).length} lines in our solution)`;
 }
 
 function printIntroduction(exercise: Exercise): void {

@@ -14,8 +14,11 @@ const LABEL_CHARS = 10;
  * violate. Other assertions need their test's source to be understood, so they are shown only if there is nothing else.
  */
 export function describeFailures(failures: readonly TestResult[]): readonly string[] {
-  const reactions = failures.filter(({ reaction }) => reaction !== undefined);
-  const others = mostInformative(failures.filter(({ reaction }) => reaction === undefined));
+  const distinct = failures.filter(
+    (failure, index) => !failures.slice(0, index).some(earlier => isSameFailure(earlier, failure)),
+  );
+  const reactions = distinct.filter(({ reaction }) => reaction !== undefined);
+  const others = mostInformative(distinct.filter(({ reaction }) => reaction === undefined));
   const violation = others.filter(failure => ruleOf(failure) !== undefined).slice(0, 1);
   const shown =
     reactions.length === 0
@@ -30,7 +33,15 @@ export function describeFailures(failures: readonly TestResult[]): readonly stri
     : lines;
 }
 
+/** A test may run at several stages, and many tests may end with one exception, or with one violation. */
+function isSameFailure(a: TestResult, b: TestResult): boolean {
+  const findingOf = ({ property, reaction, message }: TestResult) =>
+    property ?? (reaction?.actual.startsWith('throws ') ? reaction.actual : message);
+  return a.title === b.title || findingOf(a) === findingOf(b);
+}
+
 function describeReaction(failure: TestResult, reaction: ReactionReport): readonly string[] {
+  const rule = ruleOf(failure);
   const texts = {
     ...reaction,
     state: reaction.state.replaceAll('\n', '; '),
@@ -39,6 +50,7 @@ function describeReaction(failure: TestResult, reaction: ReactionReport): readon
   return [
     ...paragraph(failure.title, '  '),
     ...REACTION_LABELS.flatMap(label => paragraph(texts[label], `    ${`${label}:`.padEnd(LABEL_CHARS)}`)),
+    ...(rule === undefined ? [] : paragraph(rule, `    ${'rule:'.padEnd(LABEL_CHARS)}`)),
   ];
 }
 

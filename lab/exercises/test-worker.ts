@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parentPort, workerData } from 'node:worker_threads';
 import Mocha from 'mocha';
-import type { Violation } from '../../sim/checks/violation.ts';
-import { countsAsRule } from './choices.ts';
+import { countsAsRule, violatedPropertyOf } from './choices.ts';
 import type { TestSelection } from './exercise.ts';
+import { describeError, withoutAdvice } from './findings.ts';
 
 /** The compiled program with the learner's file in it, and the tests to run there. */
 export interface WorkerJob {
@@ -53,8 +53,6 @@ export type WorkerReport =
 
 type SimulatorScenarios = typeof import('../../sim/scenarios/scenarios.ts');
 
-const MAX_VALUE_CHARS = 300;
-
 const report = (event: WorkerReport) => parentPort?.postMessage(event);
 
 async function playScenario(tree: string, name: string): Promise<void> {
@@ -80,18 +78,18 @@ async function runFile(tree: string, selection: Extract<TestSelection, { file: s
   let hasReportedFailure = false;
   const reportResult = (test: Mocha.Runnable, error?: Error & Pick<TestResult, 'reaction' | 'history'>) => {
     const { title } = test;
-    const property = (causeOf(error) as Partial<Violation> | undefined)?.property;
+    const property = violatedPropertyOf(error);
     if ((workerData as WorkerJob).countsOnlyRules && !countsAsRule(test.fullTitle(), property)) return;
     hasReportedFailure ||= error !== undefined;
     const file = `test/${selection.file}.test.ts`;
     report({
       title,
       file,
-      message: error && messageOf(error),
+      message: error && describeError(error),
       property,
       isChoice: !countsAsRule(test.fullTitle()),
       location: locationOf(error),
-      reaction: error?.reaction,
+      reaction: error?.reaction && { ...error.reaction, actual: withoutAdvice(error.reaction.actual, error) },
       history: error?.history,
     });
   };
@@ -123,16 +121,6 @@ function selectTests(suite: Mocha.Suite, selection: Extract<TestSelection, { fil
   if (titles !== undefined)
     suite.tests = suite.tests.filter(test => titles.some(part => test.fullTitle().includes(part)));
   return suite.suites.reduce((sum, inner) => sum + selectTests(inner, selection), suite.tests.length);
-}
-
-/** Expands the values that chai abbreviates as `{ ok: true, …(4) }`. */
-function messageOf(error: Error): string {
-  const { message, actual, expected } = error as Error & { actual?: unknown; expected?: unknown };
-  const [prefix = '', ...rest] = message.split(/(?:^|: )expected /);
-  if (rest.length === 0 || !message.includes('…(')) return message || String(error);
-  const texts = [actual, expected].map(value => JSON.stringify(value) ?? String(value));
-  if (texts.some(text => text.length > MAX_VALUE_CHARS)) return message;
-  return `${prefix && `${prefix}: `}got ${texts[0]}, and not ${texts[1]}`;
 }
 
 /** A randomized test wraps the original error to add its seed. */

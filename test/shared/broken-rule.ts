@@ -2,7 +2,8 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { wrap } from '../../cli/program/layout.ts';
-import { countsAsRule } from '../../lab/exercises/choices.ts';
+import { countsAsRule, violatedPropertyOf } from '../../lab/exercises/choices.ts';
+import { subjectOf, withoutAdvice } from '../../lab/exercises/findings.ts';
 import { MAX_LINE_CHARS } from '../../lab/exercises/report.ts';
 import { ruleOf } from '../../lab/exercises/rules.ts';
 import type { ReactionReport } from '../../lab/exercises/test-worker.ts';
@@ -46,7 +47,7 @@ const KINDS: readonly ((failure: Failure) => boolean)[] = [
 
 /** False if the failure shows only that the code differs from ours. */
 export function breaksRule({ suite = '', title, error }: Failure): boolean {
-  return countsAsRule(`${suite} ${title}`, error.property ?? causeOf(error)?.property);
+  return countsAsRule(`${suite} ${title}`, violatedPropertyOf(error));
 }
 
 /** Within a file, the order stays: its first tests are the basic ones. */
@@ -71,6 +72,7 @@ export function describeBrokenRule(allFailures: readonly Failure[]): string[] {
     subject: failure.suite || undefined,
     ...(error.reaction ?? {
       steps: isInTestFile ? sourceUpTo(path, Number(line)) : undefined,
+      checked: subjectOf(error),
       ...outcomeOf(error),
     }),
     thrown: RAFT_FRAME.exec(`${causeOf(error)?.stack}\n${error.stack}`)?.[0],
@@ -79,7 +81,9 @@ export function describeBrokenRule(allFailures: readonly Failure[]): string[] {
   return [
     ...(history === undefined ? [] : [...history, '']),
     failures.length === 1 ? 'The broken rule:' : `The most basic of the ${failures.length} failures:`,
-    ...Object.entries(fields).flatMap(([label, text]) => (text === undefined ? [] : labelled(label, text))),
+    ...Object.entries(fields).flatMap(([label, text]) =>
+      text === undefined ? [] : labelled(label, withoutAdvice(text, error)),
+    ),
     ...otherTitles.slice(0, MAX_OTHER_RULES).flatMap(other => labelled('also', other)),
   ];
 }
@@ -94,13 +98,13 @@ function causeOf({ cause }: Error): Failure['error'] | undefined {
 }
 
 function violatedRule({ error }: Failure): string | undefined {
-  return ruleOf({ property: error.property ?? causeOf(error)?.property });
+  return ruleOf({ property: violatedPropertyOf(error) });
 }
 
 /** Chai's message states the comparison, but abbreviates large values. */
 function outcomeOf({ message, expected, actual }: Failure['error']): Record<string, string> {
   const isEquality = /to (deeply )?equal|, but got /.test(message) && expected !== undefined;
-  if (!isEquality) return { actual: message };
+  if (!isEquality) return { actual: message.replace(/^.+?: (?=expected )/, '') };
   const property = /property '(\w+)' of/.exec(message)?.[1];
   const format = (value: unknown) => {
     // Mocha has turned values of the same type into texts, with a line for each member.

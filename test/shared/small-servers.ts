@@ -208,11 +208,13 @@ export async function expectToServeClients(cluster: SmallServers, id: string): P
   const client = await connect(address);
   try {
     const { mod } = await client.set('/app/db', 'pg');
-    expect(await client.get('/app/db')).to.include({ value: 'pg', mod });
+    expect(await client.get('/app/db'), 'the reply to get').to.include({ value: 'pg', mod });
     const conflict = await client.set('/app/db', 'x', { if: { mod: mod + 1 } }).catch(error => error);
-    expect(conflict).to.include({ code: 'CONFLICT' });
-    expect(await client.request('list', { prefix: '/app/' })).to.deep.include({ keys: ['/app/db'] });
-    expect(await client.remove('/app/db')).to.include({ removed: 1 });
+    expect(conflict, 'the error of a stale write').to.include({ code: 'CONFLICT' });
+    expect(await client.request('list', { prefix: '/app/' }), 'the reply to list').to.deep.include({
+      keys: ['/app/db'],
+    });
+    expect(await client.remove('/app/db'), 'the reply to remove').to.include({ removed: 1 });
   } finally {
     await client.close();
   }
@@ -223,9 +225,9 @@ export async function expectToServeClients(cluster: SmallServers, id: string): P
   };
   await run('set', '/cli/a', '1');
   await cluster.waitForValue(id, '/cli/a', '1');
-  expect(await run('get', '/cli/a')).to.equal('1\n');
-  expect(await run('list', '/cli/')).to.include('/cli/a');
-  expect(await run('status'))
+  expect(await run('get', '/cli/a'), 'the result of raftline get').to.equal('1\n');
+  expect(await run('list', '/cli/'), 'the result of raftline list').to.include('/cli/a');
+  expect(await run('status'), 'the result of raftline status')
     .to.include(`${id} at ${address}`)
     .and.not.include('undefined');
   await run('ping');

@@ -188,9 +188,18 @@ const SNAPSHOTS: ChapterExercise = {
   title: 'write InstallSnapshot',
   paper: '§7; Figure 13',
   story:
-    'Write both sides of InstallSnapshot. The host reads and writes the files. Pipelining, resumed transfers and the retention of the log for followers are given.',
+    'Write the compaction of the log, and both sides of InstallSnapshot. The host reads and writes the files. Pipelining, resumed transfers and the retention of the log for followers are given.',
   file: 'stages/7-compaction/snapshots.ts',
   tasks: [
+    {
+      method: 'compact',
+      rule: 'record the snapshot in `state`. The log stays until `compactLog` is called.',
+    },
+    {
+      method: 'compactLog',
+      rule: 'discard entries through `state`: none after `throughIndex`, and if possible none after any of the `retainedIndexes`.',
+      before: ['const { progress', 'const neededIndexes', 'const retainedIndexes'],
+    },
     {
       method: 'needsSnapshot',
       rule: 'the host has a whole snapshot, and asks whether to install it. Meanwhile, this node may have caught up, or have become the leader.',
@@ -214,6 +223,11 @@ const SNAPSHOTS: ChapterExercise = {
       before: ['const { snapshot', '= progress', 'const shouldResume', 'if (shouldResume'],
     },
     { method: '#sendChunk', rule: "the arguments of InstallSnapshot. Leave the host's fields empty." },
+    {
+      method: '#onAppendAccepted',
+      rule: 'the follower is receiving `progress.pendingSnapshot`, and acknowledges an entry that this log no longer continues. Either the response is late, or the follower now has all of that snapshot: then `progress.acknowledge` it, and send a newer one. Log replication must not see the message.',
+      before: ['const progress', 'log.base.index'],
+    },
   ],
   tests: testsIn('7-compaction', 'reactions', 'install-snapshot', 'safety-errors'),
   safetyTests: safetyTestsIn('7-compaction'),
@@ -229,7 +243,7 @@ const MEMBERSHIP: ChapterExercise = {
   title: 'write joint consensus',
   paper: '§6; thesis §4.1 to §4.3',
   story:
-    'Write the two phases of a membership change. The catch-up of new voters, the grace period of removed nodes and the handover of a removed leader are given.',
+    'Write a membership change, from the request to the retirement of a removed leader. The timing of the catch-up, the grace period of removed nodes and the choice of a successor are given.',
   file: 'stages/8-membership/membership.ts',
   tasks: [
     {
@@ -247,6 +261,11 @@ const MEMBERSHIP: ChapterExercise = {
       rule: "return the first that applies: 'not-leading'; 'no-op' until the entry at `state.termStartIndex` is committed; 'change' while an earlier change is pending or incomplete; 'transfer' during a leadership transfer.",
     },
     {
+      method: 'proposeChange',
+      rule: 'the nodes that gain a vote must first catch up, unless `force` is set. Record the `#pendingChange`, with a `newRound` for each node to wait for. `#enterJointIfCaughtUp` goes on from there.',
+      before: ['const { configuration', 'cannot change', 'has no voters', 'haveSameVoters', 'const newRound'],
+    },
+    {
       method: '#appendConfiguration',
       rule: 'propose the configuration as a command of this `size`. The leader replicates to the nodes in `progress`, and must not forget what it knows about them.',
       before: ['const { progress', 'const size'],
@@ -254,12 +273,16 @@ const MEMBERSHIP: ChapterExercise = {
     },
     {
       method: '#enterJointIfCaughtUp',
-      rule: 'the new voters have caught up. The change is no longer pending, and its first phase begins.',
-      before: ['=== undefined', 'const { progress', '.rounds', 'laggingVoters'],
+      rule: 'once there are no `laggingVoters`, and no leadership transfer is under way, the change is no longer pending, and its first phase begins.',
+      before: ['=== undefined', 'const { progress', '.rounds'],
+    },
+    {
+      method: 'stepDownIfRemoved',
+      rule: 'a leader that `#isRetiring` steps down through `#election`. It may first wait while `state.transfer` has not sent its TimeoutNow.',
     },
   ],
   tests: testsIn('8-membership', 'reactions', 'paper', 'membership'),
-  safetyTests: safetyTestsIn('8-membership'),
+  safetyTests: [...testsIn('8-membership', 'leader-crashes'), ...safetyTestsIn('8-membership')],
   serverTests: testsIn('8-membership', 'server'),
   hints: [
     'The leader keeps no record of the phase. The latest configuration, and whether it is committed, tell it.',

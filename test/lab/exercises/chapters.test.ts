@@ -2,11 +2,13 @@ import { rmSync } from 'node:fs';
 import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
 import { CHAPTER_EXERCISES } from '../../../lab/exercises/catalog/chapters.ts';
-import { openTasks, withoutMethods } from '../../../lab/exercises/chapter.ts';
+import { linesToWrite, openTasks, withoutMethods } from '../../../lab/exercises/chapter.ts';
 import { judgeChapter } from '../../../lab/exercises/chapter-judge.ts';
 import { brokenSourceOf, type ChapterExercise, directoryOf } from '../../../lab/exercises/exercise.ts';
 import { BUILD_COPIES_DIR, judge } from '../../../lab/exercises/judge.ts';
 import { full, long } from '../../shared/long.ts';
+import { CHAPTER_MISTAKES, type ChapterMistake } from './chapter-mistakes.ts';
+import { OTHER_SOLUTIONS } from './other-solutions.ts';
 import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
 
 const REPLICATION = CHAPTER_EXERCISES[0] as ChapterExercise;
@@ -14,6 +16,18 @@ const ELECTION = CHAPTER_EXERCISES[2] as ChapterExercise;
 
 function attemptWith(exercise: ChapterExercise, bodies = PLAIN_SOLUTIONS[exercise.name] ?? {}) {
   return { text: chapterWith(exercise, bodies), directory: directoryOf(exercise), path: exercise.file };
+}
+
+const exerciseNamed = (chapter: string) =>
+  CHAPTER_EXERCISES.find(({ name }) => name === chapter) as ChapterExercise;
+
+function attemptWithMistake(chapter: string, edits: ChapterMistake['edits']) {
+  const attempt = attemptWith(exerciseNamed(chapter));
+  const text = edits.reduce((code, [find, replace]) => {
+    expect(code).to.include(find);
+    return code.replace(find, replace);
+  }, attempt.text);
+  return { ...attempt, text };
 }
 
 async function grade(exercise: ChapterExercise, attempt = attemptWith(exercise)) {
@@ -36,6 +50,7 @@ describe('a whole chapter as an exercise', function () {
       `  /** Votes. */\n  #vote(): void {\n${given}    // YOUR RULE: vote.\n    notWritten('#vote');\n  }\n`,
     );
     expect(() => withoutMethods(source, [{ method: '#renamed', rule: '' }])).to.throw('no method #renamed');
+    expect(linesToWrite(source, [{ method: '#vote', rule: '', before: ['skip'] }])).to.deep.equal([4]);
   });
 
   for (const exercise of CHAPTER_EXERCISES) {
@@ -43,17 +58,47 @@ describe('a whole chapter as an exercise', function () {
       expect(openTasks(brokenSourceOf(exercise), exercise.tasks)).to.have.length(exercise.tasks.length);
     });
 
-    long.it(`the rules of ${exercise.name} accept a solution without our optimisations`, async () => {
-      const verdict = await judge(exercise, attemptWith(exercise));
-      expect(verdict).to.deep.include({ error: undefined, failures: [] });
-      expect(verdict.tests).to.be.above(20);
-    });
+    for (const [name, solutions] of [
+      ['a solution without our optimisations', PLAIN_SOLUTIONS],
+      ['a solution with other choices', OTHER_SOLUTIONS],
+    ] as const) {
+      long.it(`the rules of ${exercise.name} accept ${name}`, async () => {
+        const verdict = await judge(exercise, attemptWith(exercise, solutions[exercise.name]));
+        expect(verdict).to.deep.include({ error: undefined, failures: [] });
+        expect(verdict.tests).to.be.above(20);
+      });
 
-    full.it(`the safety checks and the servers of ${exercise.name} accept that solution too`, async () => {
-      const { isSolved, output } = await grade(exercise);
-      expect(isSolved, output).to.equal(true);
+      full.it(`the safety checks and the servers of ${exercise.name} accept ${name}`, async () => {
+        const { isSolved, output } = await grade(exercise, attemptWith(exercise, solutions[exercise.name]));
+        expect(isSolved, output).to.equal(true);
+      });
+    }
+  }
+
+  it('every planted mistake fits the plain solution of its chapter', () => {
+    for (const { chapter, edits } of CHAPTER_MISTAKES) attemptWithMistake(chapter, edits);
+  });
+
+  for (const { chapter, title, edits, rule } of CHAPTER_MISTAKES) {
+    full.it(`${chapter} names the rule if the code ${title}`, async () => {
+      const { isSolved, output } = await grade(exerciseNamed(chapter), attemptWithMistake(chapter, edits));
+      expect(isSolved).to.equal(false);
+      expect(output.replace(/\s+/g, ' '))
+        .to.include(rule)
+        .and.not.match(/data directory|ReferenceError|TypeError/);
     });
   }
+
+  long.it('a chapter that is safe but gets stuck fails the check of its progress', async () => {
+    const { chapter, edits } = CHAPTER_MISTAKES.find(({ title }) =>
+      title.startsWith('finishes a joint'),
+    ) as ChapterMistake;
+    const exercise = { ...exerciseNamed(chapter), tests: [{ file: 'stages/8-membership/scenarios' }] };
+    const { output } = await grade(exercise, attemptWithMistake(chapter, edits));
+    expect(output.replace(/\s+/g, ' '))
+      .to.match(/the leader n\d is still in the joint configuration/)
+      .and.include('A membership change is finished or abandoned, whichever node leads (§6).');
+  });
 
   long.it('an unfinished chapter gets its count of rules, its mistakes and the next method', async () => {
     const body = PLAIN_SOLUTIONS[REPLICATION.name]?.['#onAppendEntries'] ?? '';

@@ -1,6 +1,6 @@
 import { brokenSourceOf, type Exercise } from '../../../lab/exercises/exercise.ts';
 
-type Bodies = Readonly<Record<string, string>>;
+export type Bodies = Readonly<Record<string, string>>;
 
 /** The learner's file, with these bodies in place of their placeholders. */
 export function chapterWith(exercise: Exercise, bodies: Bodies): string {
@@ -119,6 +119,13 @@ export const PLAIN_SOLUTIONS: Readonly<Record<string, Bodies>> = {
     '#becomeLeader': "this.#state.role = 'leader'; this.#state.leader = this.#state.id; this.#onElected();",
   },
   '7/chapter': {
+    compact: 'this.#state.compact(snapshot);',
+    compactLog: 'this.#state.compactLog(throughIndex); return log.base;',
+    '#onAppendAccepted': `
+      if (matchIndex < (progress.pendingSnapshot?.snapshot.index ?? 0)) return true;
+      progress.acknowledge(matchIndex);
+      this.startSending(progress);
+      return true;`,
     needsSnapshot: "return this.#state.role === 'follower' && this.#state.commitIndex < index;",
     '#onInstallSnapshot': `
       if (message.lastIndex > this.#state.commitIndex) this.#state.receiveChunk(message);
@@ -154,7 +161,14 @@ export const PLAIN_SOLUTIONS: Readonly<Record<string, Bodies>> = {
     '#appendConfiguration': `
       this.#replication.propose([{ command: configuration, size }]);
       for (const id of this.#state.peers) progress.set(id, progress.get(id) ?? new Progress(1));`,
+    proposeChange: `
+      const rounds = new Map<string, CatchUpRound>();
+      for (const id of to.voters) if (!force && !from.voters.includes(id)) rounds.set(id, newRound());
+      this.#pendingChange = { to, rounds };
+      this.#enterJointIfCaughtUp();`,
+    stepDownIfRemoved: 'if (this.#isRetiring) this.#election.stepDown();',
     '#enterJointIfCaughtUp': `
+      if (this.laggingVoters?.length || this.#state.transfer) return;
       this.#appendConfiguration(jointConfiguration(configuration, this.#pendingChange.to));
       this.cancelChange();`,
   },

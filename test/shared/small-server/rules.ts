@@ -102,7 +102,10 @@ function naiveRules(start: Start): void {
     await cluster.set('/a', '1', ['n1']);
     cluster.pause('n2');
     const write = { op: 'set', key: '/a', value: '2' };
-    expect((await cluster.request('n1', write)).error).to.include({ code: 'NO_QUORUM', definite: false });
+    expect((await cluster.request('n1', write)).error, 'the error from n1').to.include({
+      code: 'NO_QUORUM',
+      definite: false,
+    });
   });
 
   slow.it('a waiting write fails as soon as the connection to its follower closes', async () => {
@@ -119,13 +122,15 @@ function naiveRules(start: Start): void {
   slow.it('only the leader takes a write, and acknowledges it only once a majority has it', async () => {
     const cluster = await start(2);
     await cluster.set('/a', '1', ['n1']);
-    expect(await cluster.localValue('n2', '/a')).to.equal('1');
+    expect(await cluster.localValue('n2', '/a'), 'the value of /a at n2').to.equal('1');
     await expectReplyAfterHalfClose(cluster, 'n1');
     const write = { op: 'set', key: '/a', value: '2' };
-    expect((await cluster.request('n2', write)).error).to.include({ code: 'NOT_LEADER' });
+    expect((await cluster.request('n2', write)).error, 'the error from n2').to.include({
+      code: 'NOT_LEADER',
+    });
     await cluster.kill('n2');
-    expect((await cluster.request('n1', write)).error).to.include({ code: 'NO_QUORUM' });
-    expect(await cluster.localValue('n1', '/a')).to.equal('1');
+    expect((await cluster.request('n1', write)).error, 'the error from n1').to.include({ code: 'NO_QUORUM' });
+    expect(await cluster.localValue('n1', '/a'), 'the value of /a at n1').to.equal('1');
   });
 }
 
@@ -141,7 +146,7 @@ function logRules(start: Start, stage: number): void {
       type: 'appended',
       match: 1,
     });
-    expect(await cluster.localValue('n2', '/a')).to.equal('durable');
+    expect(await cluster.localValue('n2', '/a'), 'the value of /a at n2').to.equal('durable');
     cluster.cutPowerAtNextSync('n2');
     n1.send(appendOf(2, 'lost'));
     await expectSilenceUntilCrash(n1);
@@ -198,7 +203,9 @@ async function startLeader(start: Start) {
 function clockRules(start: Start): void {
   slow.it('an idle leader sends a heartbeat in every interval (§5.2)', async () => {
     const { cluster, takeSent } = await startLeader(start);
-    expect(cluster.output).to.include(`n1 would tick every ${DEFAULT_TIMING.tick} ms`);
+    expect(cluster.output, 'the output of the servers').to.include(
+      `n1 would tick every ${DEFAULT_TIMING.tick} ms`,
+    );
     for (let ticks = 0; ticks < DEFAULT_TIMING.heartbeatTicks; ticks += 1) await cluster.tick('n1');
     expect(await takeSent(), 'the messages of one interval').to.include('heartbeat');
   });
@@ -229,7 +236,9 @@ function readRules(start: Start): void {
     const early = await promptReplyTo(cluster, 'n2', { op: 'get', key: '/a' });
     expect(early ?? {}, 'the reply before the read index is applied').not.to.include({ ok: true });
     n1.send(appendOf(2, 'new'));
-    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: 'new' });
+    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2']), 'the reply of n2 to a read').to.include({
+      value: 'new',
+    });
   });
 }
 
@@ -255,7 +264,10 @@ function voteRules(start: Start): void {
     async () => {
       const { cluster, n1, n3, restartAfterPowerFailure } = await startWithScriptedPeers(start);
       n1.send(voteRequestOf(5));
-      expect(await n1.next('vote')).to.include({ term: 5, granted: true });
+      expect(await n1.next('vote'), 'the response to the RequestVote of n1').to.include({
+        term: 5,
+        granted: true,
+      });
       await restartAfterPowerFailure();
       n3.send(voteRequestOf(5));
       expect(await n3.next('vote'), 'a second vote in term 5').to.include({ term: 5, granted: false });

@@ -34,16 +34,16 @@ describe('stage 4: the consistency check of AppendEntries (§5.3)', () => {
 
   it('a follower rejects an empty AppendEntries whose previous entry has another term, and commits nothing', () => {
     const state = follower();
-    expect(repliesTo(state, { prevIndex: 3, prevTerm: 3, commit: 3 })[0]).to.include({
+    expect(repliesTo(state, { prevIndex: 3, prevTerm: 3, commit: 3 })[0], 'the response of n1').to.include({
       type: 'append-refused',
       term: 3,
       prevIndex: 3,
     });
-    expect(state.commitIndex).to.equal(2);
+    expect(state.commitIndex, 'the commit index of n1').to.equal(2);
   });
 
   it('a follower rejects an empty AppendEntries whose previous entry it lacks', () => {
-    expect(repliesTo(follower(), { prevIndex: 4, prevTerm: 2 })[0]).to.include({
+    expect(repliesTo(follower(), { prevIndex: 4, prevTerm: 2 })[0], 'the response of n1').to.include({
       type: 'append-refused',
       term: 3,
       prevIndex: 4,

@@ -78,31 +78,37 @@ class Server {
 describe('stage 4: the Raft paper’s rules for followers', () => {
   it('a follower rejects AppendEntries if it has no entry at prevLogIndex (Figure 2, AppendEntries 2)', () => {
     const server = new Server([1, 1]);
-    expect(server.receive(3, 1, [1])).to.include({ type: 'append-refused', prevIndex: 3 });
-    expect(server.terms).to.deep.equal([1, 1]);
+    expect(server.receive(3, 1, [1]), 'the response of n1').to.include({
+      type: 'append-refused',
+      prevIndex: 3,
+    });
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 1]);
   });
 
   it('a follower rejects AppendEntries if its entry at prevLogIndex does not match prevLogTerm (Figure 2, AppendEntries 2)', () => {
     const server = new Server([1, 1, 2]);
-    expect(server.receive(3, 3, [3])).to.include({ type: 'append-refused', prevIndex: 3 });
-    expect(server.terms).to.deep.equal([1, 1, 2]);
+    expect(server.receive(3, 3, [3]), 'the response of n1').to.include({
+      type: 'append-refused',
+      prevIndex: 3,
+    });
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 1, 2]);
   });
 
   it('the hint of a rejection never lies beyond the rejected entry', () => {
-    expect(new Server([1, 1, 2, 2], { term: 3 }).receive(3, 3, [3]))
+    expect(new Server([1, 1, 2, 2], { term: 3 }).receive(3, 3, [3]), 'the rejection of n1')
       .to.have.property('hint')
       .within(0, 3);
   });
 
   it('an empty log accepts the first entry (§5.3)', () => {
     const server = new Server([], { term: 1 });
-    expect(server.receive(0, 0, [1])).to.include({ type: 'appended', match: 1 });
+    expect(server.receive(0, 0, [1]), 'the response of n1').to.include({ type: 'appended', match: 1 });
   });
 
   it('a follower removes a conflicting entry and all that follow it (Figure 2, AppendEntries 3)', () => {
     const server = new Server([1, 2, 2, 2], { term: 3 });
-    expect(server.receive(1, 1, [3])).to.include({ type: 'appended', match: 2 });
-    expect(server.terms).to.deep.equal([1, 3]);
+    expect(server.receive(1, 1, [3]), 'the response of n1').to.include({ type: 'appended', match: 2 });
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 3]);
   });
 
   it(ourChoice('a node stops, and keeps its log, if a leader contradicts a committed entry (§5.4)'), () => {
@@ -133,28 +139,28 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
 
   it('a follower appends the entries that it lacks (Figure 2, AppendEntries 4)', () => {
     const server = new Server([1], { term: 2 });
-    expect(server.receive(1, 1, [1, 2, 2])).to.include({ type: 'appended', match: 4 });
-    expect(server.terms).to.deep.equal([1, 1, 2, 2]);
+    expect(server.receive(1, 1, [1, 2, 2]), 'the response of n1').to.include({ type: 'appended', match: 4 });
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 1, 2, 2]);
   });
 
   it('a stale AppendEntries whose entries are all in the log truncates nothing (Figure 2, AppendEntries 3)', () => {
     const server = new Server([1, 1, 1, 1]);
-    expect(server.receive(0, 0, [1, 1])).to.include({ type: 'appended', match: 2 });
-    expect(server.terms).to.deep.equal([1, 1, 1, 1]);
-    expect(server.receive(1, 1, [])).to.include({ type: 'appended', match: 1 });
-    expect(server.terms).to.deep.equal([1, 1, 1, 1]);
+    expect(server.receive(0, 0, [1, 1]), 'the response of n1').to.include({ type: 'appended', match: 2 });
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 1, 1, 1]);
+    expect(server.receive(1, 1, []), 'the response of n1').to.include({ type: 'appended', match: 1 });
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 1, 1, 1]);
   });
 
   it('a follower adopts the commit index of the leader (Figure 2, AppendEntries 5)', () => {
     const server = new Server([1, 1, 1]);
     server.receive(3, 1, [1], 2);
-    expect(server.state.commitIndex).to.equal(2);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(2);
   });
 
   it('a follower commits no entry beyond the last one in the AppendEntries (Figure 2, AppendEntries 5)', () => {
     const server = new Server([1, 2, 2], { term: 3 });
     server.receive(1, 1, [], 3);
-    expect(server.state.commitIndex).to.equal(1);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(1);
   });
 
   it('a follower acknowledges entries only when they are durable (Figure 2, “updated on stable storage before responding”)', () => {
@@ -170,9 +176,9 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
     } as const;
     server.replication.step('n2', append);
     const { messages, messagesAfterSync, entries } = server.state.ready();
-    expect(messages).to.deep.equal([]);
-    expect(entries).to.have.length(1);
-    expect(messagesAfterSync).to.have.length(1);
+    expect(messages, 'the messages that n1 sends before its fsync').to.deep.equal([]);
+    expect(entries, 'the entries that n1 writes').to.have.length(1);
+    expect(messagesAfterSync, 'the messages that n1 sends after its fsync').to.have.length(1);
   });
 
   it(
@@ -188,19 +194,22 @@ describe('stage 4: the Raft paper’s rules for followers', () => {
 describe('stage 4: the Raft paper’s rules for leaders', () => {
   it('a new leader initializes nextIndex to its last log index + 1 (Figure 2, nextIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
-    expect(server.sent('n2')[0]).to.include({ prevIndex: 3, prevTerm: 1 });
+    expect(server.sent('n2')[0], 'the first AppendEntries to n2').to.include({ prevIndex: 3, prevTerm: 1 });
   });
 
   it('a new leader initializes the matchIndex of every follower to 0 (Figure 2, matchIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
-    expect([...server.state.progress.values()].map(({ matchIndex: match }) => match)).to.deep.equal([0, 0]);
+    expect(
+      [...server.state.progress.values()].map(({ matchIndex: match }) => match),
+      'the matchIndex of n2 and of n3',
+    ).to.deep.equal([0, 0]);
   });
 
   it('a re-elected leader resets the progress of its followers (Figure 2, “reinitialized after election”)', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 2);
     server.lead();
-    expect(server.state.progress.get('n2')?.matchIndex).to.equal(0);
+    expect(server.state.progress.get('n2')?.matchIndex, 'the matchIndex of n2').to.equal(0);
   });
 
   it(ourChoice('a leader ignores an acknowledgement of entries that it does not have itself'), () => {
@@ -213,13 +222,13 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
   it('a leader appends each command to its log with its own term (Figure 2, leaders)', () => {
     const server = new Server([1, 1], { term: 4 }).lead();
     server.propose(2);
-    expect(server.terms).to.deep.equal([1, 1, 4, 4]);
+    expect(server.terms, 'the terms in the log of n1').to.deep.equal([1, 1, 4, 4]);
   });
 
   it('a proposal returns the index of its first entry, by which the host finds its result', () => {
     const { replication } = new Server([1, 1]).lead();
     const proposal = { command: 'x', size: 64 };
-    expect(replication.propose([proposal, proposal])).to.equal(3);
+    expect(replication.propose([proposal, proposal]), 'the index that propose returns').to.equal(3);
   });
 
   it('a leader sends each follower the entries that it lacks, with prevLogIndex and prevLogTerm (Figure 2, leaders)', () => {
@@ -227,15 +236,18 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     server.acknowledge('n2', 1);
     server.propose();
     const [append] = server.sent('n3');
-    expect(append).to.include({ prevIndex: 2, prevTerm: 2, term: 3 });
-    expect(append?.entries.map(({ index }) => index)).to.deep.equal([3]);
+    expect(append, 'the AppendEntries to n3').to.include({ prevIndex: 2, prevTerm: 2, term: 3 });
+    expect(
+      append?.entries.map(({ index }) => index),
+      'the indexes of the entries sent to n3',
+    ).to.deep.equal([3]);
   });
 
   it('a stale acknowledgement does not lower the matchIndex of a follower (Figure 2, matchIndex)', () => {
     const server = new Server([1, 1, 1]).lead();
     server.acknowledge('n2', 3);
     server.acknowledge('n2', 1);
-    expect(server.state.progress.get('n2')?.matchIndex).to.equal(3);
+    expect(server.state.progress.get('n2')?.matchIndex, 'the matchIndex of n2').to.equal(3);
   });
 
   it('after a rejection, a leader decrements nextIndex and retries (Figure 2, leaders)', () => {
@@ -297,18 +309,18 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     server.propose();
     server.sync();
     server.acknowledge('n2', 2);
-    expect(server.state.commitIndex).to.equal(1);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(1);
     server.acknowledge('n3', 2);
-    expect(server.state.commitIndex).to.equal(2);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(2);
   });
 
   it('a leader counts itself only for entries that are durable on its own disk', () => {
     const server = new Server([1], { commit: 1 }).lead();
     server.propose();
     server.acknowledge('n2', 2);
-    expect(server.state.commitIndex).to.equal(1);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(1);
     server.sync();
-    expect(server.state.commitIndex).to.equal(2);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(2);
   });
 
   it(
@@ -328,7 +340,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     const server = new Server([1, 2, 2], { term: 4, commit: 1 }).lead();
     server.acknowledge('n2', 3);
     server.acknowledge('n3', 3);
-    expect(server.state.commitIndex).to.equal(1);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(1);
   });
 
   it('committing an entry of the current term commits all entries before it (§5.4.2)', () => {
@@ -336,9 +348,12 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     server.propose();
     server.sync();
     server.acknowledge('n2', 4);
-    expect(server.state.commitIndex).to.equal(4);
+    expect(server.state.commitIndex, 'the commit index of n1').to.equal(4);
     server.state.lastApplied = server.state.applyingIndex;
-    expect(server.state.ready().committed.map(({ index }) => index)).to.deep.equal([2, 3, 4]);
+    expect(
+      server.state.ready().committed.map(({ index }) => index),
+      'the indexes that n1 applies',
+    ).to.deep.equal([2, 3, 4]);
   });
 
   it('a leader sends its commit index with the next message (§5.3)', () => {
@@ -348,7 +363,7 @@ describe('stage 4: the Raft paper’s rules for leaders', () => {
     server.sync();
     server.sent('n2');
     server.acknowledge('n2', 2);
-    expect(server.sent('n2')[0]).to.include({ commit: 2 });
+    expect(server.sent('n2')[0], 'the next AppendEntries to n2').to.include({ commit: 2 });
   });
 });
 
@@ -360,9 +375,10 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     const cluster = makeCluster();
     cluster.propose('n1', 'a');
     cluster.propose('n1', 'b', 'c');
-    expect(cluster.applied('n1')).to.deep.equal([]);
+    expect(cluster.applied('n1'), 'the commands that n1 has applied').to.deep.equal([]);
     cluster.deliverAll();
-    for (const id of NODES) expect(cluster.applied(id), id).to.deep.equal(['a', 'b', 'c']);
+    for (const id of NODES)
+      expect(cluster.applied(id), `the commands that ${id} has applied`).to.deep.equal(['a', 'b', 'c']);
   });
 
   it('term, vote, log and commit index survive a crash (Figure 2, persistent state)', () => {
@@ -373,9 +389,9 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     cluster.crash('n2');
     cluster.restart('n2');
     const { term, votedFor } = cluster.core('n2').state;
-    expect({ term, votedFor }).to.deep.equal(before.vote);
-    expect(cluster.entries('n2')).to.deep.equal(before.entries);
-    expect(cluster.applied('n2')).to.deep.equal(['a', 'b']);
+    expect({ term, votedFor }, 'the term and vote of n2 after its restart').to.deep.equal(before.vote);
+    expect(cluster.entries('n2'), 'the log of n2').to.deep.equal(before.entries);
+    expect(cluster.applied('n2'), 'the commands that n2 has applied').to.deep.equal(['a', 'b']);
   });
 
   it('a minority of slow or crashed nodes does not delay commits (§2, §5.3)', () => {
@@ -383,7 +399,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     cluster.crash('n3');
     cluster.propose('n1', 'a');
     cluster.deliverAll();
-    expect(cluster.applied('n1')).to.deep.equal(['a']);
+    expect(cluster.applied('n1'), 'the commands that n1 has applied').to.deep.equal(['a']);
   });
 
   it('no entry is committed without a majority (§5.3)', () => {
@@ -392,7 +408,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     cluster.crash('n3');
     cluster.propose('n1', 'a');
     cluster.deliverAll();
-    expect(cluster.applied('n1')).to.deep.equal([]);
+    expect(cluster.applied('n1'), 'the commands that n1 has applied').to.deep.equal([]);
   });
 
   it('a leader retries until every node has all entries (§5.3)', () => {
@@ -402,7 +418,7 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     cluster.deliverAll();
     cluster.restart('n3');
     cluster.deliverAll();
-    expect(cluster.applied('n3')).to.deep.equal(['a', 'b', 'c']);
+    expect(cluster.applied('n3'), 'the commands that n3 has applied').to.deep.equal(['a', 'b', 'c']);
   });
 
   it('a duplicated message is idempotent (§5.5)', () => {
@@ -412,8 +428,8 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     cluster.deliverRound();
     cluster.duplicate('n2', 'n1');
     cluster.deliverAll();
-    expect(cluster.entries('n2')).to.have.length(1);
-    expect(cluster.applied('n1')).to.deep.equal(['a']);
+    expect(cluster.entries('n2'), 'the log of n2').to.have.length(1);
+    expect(cluster.applied('n1'), 'the commands that n1 has applied').to.deep.equal(['a']);
   });
 
   it('messages that arrive in any order lead to the same log (§5.3)', () => {
@@ -422,6 +438,6 @@ describe('stage 4: the Raft paper’s rules for a whole cluster', () => {
     for (const command of ['a', 'b', 'c', 'd']) cluster.propose('n1', command);
     cluster.reverse('n1', 'n2');
     cluster.deliverAll();
-    expect(cluster.applied('n2')).to.deep.equal(['a', 'b', 'c', 'd']);
+    expect(cluster.applied('n2'), 'the commands that n2 has applied').to.deep.equal(['a', 'b', 'c', 'd']);
   });
 });

@@ -29,7 +29,7 @@ describe('the small server of stage 4', () => {
       await cluster.start('n2');
       await cluster.cutPower('n2');
       await cluster.start('n2');
-      expect(await cluster.request('n2', { op: 'status' })).to.deep.include({
+      expect(await cluster.request('n2', { op: 'status' }), 'the status of n2').to.deep.include({
         log: { first: 1, last: 1 },
         commit: 0,
       });
@@ -40,8 +40,8 @@ describe('the small server of stage 4', () => {
     const cluster = await start(2);
     await cluster.kill('n2');
     const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '1' });
-    expect(error).to.include({ code: 'TIMEOUT', definite: false });
-    expect(await cluster.localValue('n1', '/a')).to.equal(null);
+    expect(error, 'the error from n1').to.include({ code: 'TIMEOUT', definite: false });
+    expect(await cluster.localValue('n1', '/a'), 'the value of /a at n1').to.equal(null);
     await cluster.start('n2');
     await cluster.waitForValue('n2', '/a', '1');
   });
@@ -66,7 +66,7 @@ describe('the Ready loop of the small servers', () => {
     const raft = new Raft(initialState([1, 1], { voters: ['n1'] }), 'n1');
     new ReadyLoop(raft, { send: () => {}, persist: () => {}, apply: ({ index }) => applied.push(index) });
     await new Promise(setImmediate);
-    expect(applied).to.deep.equal([1, 2]);
+    expect(applied, 'the indexes that n1 has applied').to.deep.equal([1, 2]);
   });
 
   it('a follower persists an entry, then acknowledges it, and then applies it', async () => {
@@ -86,7 +86,7 @@ describe('the Ready loop of the small servers', () => {
       commit: 1,
     });
     await loop.runUntil(() => raft.state.lastApplied === 1);
-    expect(effects).to.deep.equal(['persist 1', 'appended', 'apply 1']);
+    expect(effects, 'what n1 does, in order').to.deep.equal(['persist 1', 'appended', 'apply 1']);
   });
 });
 
@@ -103,10 +103,13 @@ describe('the log file of the small servers', () => {
     const vote = { term: 2, votedFor: 'n1' };
     file.append({ vote, entries: [entry(1, 1), entry(2, 1), entry(3, 1)] });
     appendFileSync(file.path, '{"entries":[{"ind');
-    expect(file.recover()).to.have.length(1);
+    expect(file.recover(), 'the records of the log file').to.have.length(1);
     file.append({ vote: undefined, entries: [entry(2, 2)] });
     const nodes = [{ id: 'n1', address: '127.0.0.1:1' }] as const;
     const flags = { stage: 6, id: 'n1', nodes, voters: ['n1'], data, listen: { host: '127.0.0.1', port: 1 } };
-    expect(replay(flags, file.recover())).to.deep.include({ vote, entries: [entry(1, 1), entry(2, 2)] });
+    expect(replay(flags, file.recover()), 'the recovered state').to.deep.include({
+      vote,
+      entries: [entry(1, 1), entry(2, 2)],
+    });
   });
 });

@@ -17,11 +17,11 @@ describe('stage 5: what a node learns from heartbeats', () => {
     const node = start('n2');
     node.tick(3);
     node.receive('n3', { type: 'read-index', number: 1 });
-    expect(node.raft.heartbeats.ticksSinceLeader).to.equal(3);
+    expect(node.raft.heartbeats.ticksSinceLeader, 'the ticksSinceLeader of n1').to.equal(3);
   });
 
   it('a leader reports no time since last leader contact', () => {
-    expect(start('n1').raft.heartbeats.ticksSinceLeader).to.equal(undefined);
+    expect(start('n1').raft.heartbeats.ticksSinceLeader, 'the ticksSinceLeader of n1').to.equal(undefined);
   });
 
   it(ourChoice('a follower reports in its heartbeat replies that it is out of memory'), () => {
@@ -81,7 +81,10 @@ describe('stage 5: what a node learns from heartbeats', () => {
   it('a leader knows which followers were active in the last election timeout', () => {
     const node = start('n1');
     node.tick(2 * electionTicks, ['n2']);
-    expect([...node.state.progress.values()].map(({ wasActive }) => wasActive)).to.deep.equal([true, false]);
+    expect(
+      [...node.state.progress.values()].map(({ wasActive }) => wasActive),
+      'whether n1 has heard from n2, and from n3',
+    ).to.deep.equal([true, false]);
   });
 
   it(

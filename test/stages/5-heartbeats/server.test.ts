@@ -22,8 +22,10 @@ describe('the small server of stage 5', () => {
       const { error } = await cluster.request('n1', { op: 'set', key: '/a', value: '2' });
       return error?.code === 'NO_QUORUM' && error.definite;
     });
-    expect((await cluster.request('n1', { op: 'get', key: '/a' })).error).to.include({ code: 'NO_QUORUM' });
-    expect(await cluster.localValue('n1', '/a')).to.equal('1');
+    expect((await cluster.request('n1', { op: 'get', key: '/a' })).error, 'the error from n1').to.include({
+      code: 'NO_QUORUM',
+    });
+    expect(await cluster.localValue('n1', '/a'), 'the value of /a at n1').to.equal('1');
   });
 
   slow.it('a follower names its leader until that has been silent for an election timeout', async () => {
@@ -32,8 +34,11 @@ describe('the small server of stage 5', () => {
       for (let count = 0; count < ticks; count += 1) await cluster.tick('n2');
       return (await cluster.request('n2', { op: 'status' })).leader?.id;
     };
-    expect(await leaderAfter(DEFAULT_TIMING.electionTicks - 1)).to.equal('n1');
-    expect(await leaderAfter(2)).to.equal(undefined);
+    expect(
+      await leaderAfter(DEFAULT_TIMING.electionTicks - 1),
+      'the leader that the follower names before its timeout',
+    ).to.equal('n1');
+    expect(await leaderAfter(2), 'the leader that the follower names after its timeout').to.equal(undefined);
   });
 
   slow.it('a follower notices that its leader is dead, but nobody replaces the leader', async () => {
@@ -43,8 +48,11 @@ describe('the small server of stage 5', () => {
     await cluster.kill('n1');
     await eventually('n2 names no leader', async () => (await leaderAtN2()) === undefined);
     const { error } = await cluster.request('n2', { op: 'set', key: '/a', value: '2' });
-    expect(error).to.include({ code: 'NO_LEADER', definite: true });
-    expect(await cluster.request('n2', { op: 'status' })).to.include({ role: 'follower', term: 1 });
+    expect(error, 'the error from n2').to.include({ code: 'NO_LEADER', definite: true });
+    expect(await cluster.request('n2', { op: 'status' }), 'the status of n2').to.include({
+      role: 'follower',
+      term: 1,
+    });
     await cluster.start('n1');
     await eventually('n2 names its leader again', async () => (await leaderAtN2()) === 'n1');
   });
@@ -77,6 +85,6 @@ describe('the reads of the small servers', () => {
     const entries = [{ index: 1, term: 1, command: null, size: 32 }];
     raft.step('n2', { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, entries, commit: 1 });
     loop.schedule();
-    expect(await appliedAtRead).to.equal(1);
+    expect(await appliedAtRead, 'the applied index when the read is served').to.equal(1);
   });
 });

@@ -24,13 +24,16 @@ describe('stage 6: votes and terms', () => {
     const node = start(initialState([], { term: 5 }));
     node.receive('n2', { type: 'append', term: 4, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
     node.receive('n2', { ...HEARTBEAT, term: 4 });
-    expect(node.runReady().map(({ type }) => type)).to.deep.equal(['append-refused', 'heartbeat-answer']);
+    expect(
+      node.runReady().map(({ type }) => type),
+      'the messages that n1 sends',
+    ).to.deep.equal(['append-refused', 'heartbeat-answer']);
   });
 
   it('a candidate that receives a granted vote from a later term adopts that term and becomes a follower (§5.1)', () => {
     const node = start().campaign();
     node.receive('n2', { type: 'vote', term: 7, pre: false, granted: true });
-    expect(node.state).to.include({ role: 'follower', term: 7 });
+    expect(node.state, 'the state of n1').to.include({ role: 'follower', term: 7 });
   });
 
   it(ourChoice('a node that knows the leader of its term grants no vote in that term'), () => {
@@ -60,7 +63,7 @@ describe('stage 6: votes and terms', () => {
   it('a follower without a leader sends no ReadIndex request', () => {
     const node = start();
     node.raft.heartbeats.requestReadIndex(1);
-    expect(node.runReady()).to.deep.equal([]);
+    expect(node.runReady(), 'the messages that n1 sends').to.deep.equal([]);
   });
 });
 
@@ -113,8 +116,8 @@ describe('stage 6: leader state is reset between terms', () => {
     node.receive('n3', { type: 'read-index', number: 2 });
     node.depose().lead();
     for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'heartbeat-answer', round: 1_000 });
-    expect(node.sent('read-index-answer')).to.deep.equal([]);
-    expect(node.reads).to.deep.equal([]);
+    expect(node.sent('read-index-answer'), 'the read-index-answer messages that n1 sends').to.deep.equal([]);
+    expect(node.reads, 'the reads that n1 may serve').to.deep.equal([]);
   });
 
   it(
@@ -129,9 +132,12 @@ describe('stage 6: leader state is reset between terms', () => {
   it("a follower's read waits for a heartbeat round if two nodes are no majority", () => {
     const node = start(initialState([], { voters: ['n1', 'n2', 'n3', 'n4'] })).lead();
     node.receive('n3', { type: 'read-index', number: 7 });
-    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    expect(node.sent('read-index-answer'), 'the read-index-answer messages that n1 sends').to.deep.equal([]);
     for (const peer of ['n2', 'n3']) node.receive(peer, { type: 'heartbeat-answer', round: 1_000 });
-    expect(node.sent('read-index-answer', 'n3')).to.have.length(1);
+    expect(
+      node.sent('read-index-answer', 'n3'),
+      'the read-index-answer messages that n1 sends',
+    ).to.have.length(1);
   });
 
   it(ourChoice('a follower that has entries in flight gets the commit index with its read index'), () => {
@@ -151,11 +157,11 @@ describe('stage 6: leader state is reset between terms', () => {
   it("a follower's read waits for the new leader's no-op", () => {
     const node = start().elect();
     node.receive('n3', { type: 'read-index', number: 7 });
-    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    expect(node.sent('read-index-answer'), 'the read-index-answer messages that n1 sends').to.deep.equal([]);
     node.acknowledge('n2');
     node.runReady();
     node.receive('n2', { type: 'heartbeat-answer', round: 1_000 });
-    expect(node.sent('read-index-answer')).to.deep.equal([
+    expect(node.sent('read-index-answer'), 'the read-index-answer messages that n1 sends').to.deep.equal([
       { type: 'read-index-answer', term: 1, number: 7, index: 1 },
     ]);
   });
@@ -163,7 +169,7 @@ describe('stage 6: leader state is reset between terms', () => {
   it('a follower grants no read index', () => {
     const node = start().lead().depose();
     node.receive('n3', { type: 'read-index', number: 7 });
-    expect(node.sent('read-index-answer')).to.deep.equal([]);
+    expect(node.sent('read-index-answer'), 'the read-index-answer messages that n1 sends').to.deep.equal([]);
   });
 
   it(ourChoice('a re-elected leader gets a full election timeout to hear from a majority'), () => {

@@ -31,7 +31,7 @@ function clusterWithLeader(
   const cluster = clusterOf(disks, nodes);
   cluster.timeOut('n1');
   cluster.deliverAll();
-  expect(cluster.leaders).to.deep.equal(['n1']);
+  expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n1']);
   return cluster;
 }
 
@@ -85,21 +85,25 @@ function onlyVoter(maxTicks = 1_000): Raft {
 
 describe('stage 6: terms (§5.1)', () => {
   it('the first term is 0 (Figure 2, currentTerm)', () => {
-    expect(clusterOf().core('n1').state.term).to.equal(0);
+    expect(clusterOf().core('n1').state.term, 'the term of n1').to.equal(0);
   });
 
   it('a node that learns of a later term adopts it and becomes a follower (Figure 2, all servers)', () => {
     const cluster = clusterWithLeader();
     cluster.step('n2', 'n1', { type: 'append-refused', term: 9, prevIndex: 0, hint: 0, hintTerm: 0 });
-    expect(cluster.core('n1').state).to.include({ term: 9, role: 'follower', votedFor: null });
+    expect(cluster.core('n1').state, 'the state of n1').to.include({
+      term: 9,
+      role: 'follower',
+      votedFor: null,
+    });
   });
 
   it('a candidate that learns of a later term becomes a follower (§5.1)', () => {
     const cluster = clusterOf();
     campaign(cluster, 'n1');
-    expect(cluster.core('n1').state.role).to.equal('candidate');
+    expect(cluster.core('n1').state.role, 'the role of n1').to.equal('candidate');
     cluster.step('n2', 'n1', { type: 'vote', term: 5, pre: false, granted: false });
-    expect(cluster.core('n1').state).to.include({ term: 5, role: 'follower' });
+    expect(cluster.core('n1').state, 'the state of n1').to.include({ term: 5, role: 'follower' });
   });
 
   for (const message of [
@@ -113,9 +117,9 @@ describe('stage 6: terms (§5.1)', () => {
       const cluster = clusterOf({ n2: diskWith([], { term: 4 }) });
       cluster.step('n1', 'n2', message);
       const [reply] = cluster.queue('n2', 'n1');
-      expect(reply?.term).to.equal(4);
-      expect(cluster.core('n2').state).to.include({ term: 4, leader: null });
-      expect(reply).to.not.include({ granted: true });
+      expect(reply?.term, 'the term in the response of n2').to.equal(4);
+      expect(cluster.core('n2').state, 'the state of n2').to.include({ term: 4, leader: null });
+      expect(reply, 'the response of n2').to.not.include({ granted: true });
     });
   }
 
@@ -134,15 +138,23 @@ describe('stage 6: terms (§5.1)', () => {
 describe('stage 6: votes (§5.2, §5.4.1)', () => {
   it('a node votes for the first candidate of a term, and for no other (Figure 2, RequestVote 2)', () => {
     const cluster = clusterOf();
-    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))?.granted).to.equal(true);
-    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0]))?.granted).to.equal(false);
-    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))?.granted, 'whether n2 votes for n1').to.equal(
+      true,
+    );
+    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0]))?.granted, 'whether n2 votes for n3').to.equal(
+      false,
+    );
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))?.granted, 'whether n2 votes for n1').to.equal(
+      true,
+    );
   });
 
   it('a node can vote again in the next term (§5.2)', () => {
     const cluster = clusterOf();
     requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
-    expect(requestVote(cluster, 'n3', voteRequest(2, [0, 0]))?.granted).to.equal(true);
+    expect(requestVote(cluster, 'n3', voteRequest(2, [0, 0]))?.granted, 'whether n2 votes for n3').to.equal(
+      true,
+    );
   });
 
   it('a node remembers its vote after a crash (Figure 2, votedFor)', () => {
@@ -150,15 +162,21 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
     cluster.crash('n2');
     cluster.restart('n2');
-    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0]))?.granted).to.equal(false);
+    expect(requestVote(cluster, 'n3', voteRequest(1, [0, 0]))?.granted, 'whether n2 votes for n3').to.equal(
+      false,
+    );
   });
 
   it('a vote is sent only when it is durable (Figure 2, “updated on stable storage before responding”)', () => {
     const cluster = clusterOf();
     cluster.holdDisk('n2');
-    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0]))).to.equal(undefined);
+    expect(requestVote(cluster, 'n1', voteRequest(1, [0, 0])), 'the response of n2 to n1').to.equal(
+      undefined,
+    );
     cluster.sync('n2');
-    expect(cluster.queue('n2', 'n1')).to.deep.equal([{ type: 'vote', term: 1, pre: false, granted: true }]);
+    expect(cluster.queue('n2', 'n1'), 'the messages from n2 to n1').to.deep.equal([
+      { type: 'vote', term: 1, pre: false, granted: true },
+    ]);
   });
 
   for (const [description, last, granted] of [
@@ -171,15 +189,21 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     for (const pre of [false, true]) {
       it(`${description}${pre ? ', also in a pre-vote' : ''} (§5.4.1)`, () => {
         const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-        expect(requestVote(cluster, 'n1', voteRequest(5, last, pre))?.granted).to.equal(granted);
+        expect(
+          requestVote(cluster, 'n1', voteRequest(5, last, pre))?.granted,
+          'whether n2 votes for n1',
+        ).to.equal(granted);
       });
     }
   }
 
   it('a node that rejects a candidate with an outdated log still adopts its term (§5.1)', () => {
     const cluster = clusterOf({ n2: diskWith([1, 2, 3]) });
-    expect(requestVote(cluster, 'n1', voteRequest(5, [1, 1]))).to.include({ granted: false, term: 5 });
-    expect(cluster.core('n2').state).to.include({ term: 5, votedFor: null });
+    expect(requestVote(cluster, 'n1', voteRequest(5, [1, 1])), 'the response of n2 to n1').to.include({
+      granted: false,
+      term: 5,
+    });
+    expect(cluster.core('n2').state, 'the state of n2').to.include({ term: 5, votedFor: null });
   });
 
   it('granting a vote restarts the election timeout of the voter (Figure 2, followers)', () => {
@@ -187,7 +211,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     cluster.tick('n2', electionTimeoutOf('n2') - 1);
     requestVote(cluster, 'n1', voteRequest(1, [0, 0]));
     cluster.tick('n2', electionTimeoutOf('n2') - 1);
-    expect(cluster.core('n2').state.role).to.equal('follower');
+    expect(cluster.core('n2').state.role, 'the role of n2').to.equal('follower');
   });
 
   it('denying a vote does not restart the election timeout (Figure 2, followers)', () => {
@@ -195,7 +219,7 @@ describe('stage 6: votes (§5.2, §5.4.1)', () => {
     cluster.tick('n2', electionTimeoutOf('n2') - 1);
     requestVote(cluster, 'n1', voteRequest(5, [1, 1]));
     cluster.tick('n2', 1);
-    expect(cluster.core('n2').state.role).to.be.oneOf(['pre-candidate', 'candidate']);
+    expect(cluster.core('n2').state.role, 'the role of n2').to.be.oneOf(['pre-candidate', 'candidate']);
   });
 });
 
@@ -206,15 +230,19 @@ describe('stage 6: elections (§5.2)', () => {
       cluster.tickAll();
       cluster.deliverAll();
     }
-    expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1, leader: 'n1' });
+    expect(cluster.core('n2').state, 'the state of n2').to.include({
+      role: 'follower',
+      term: 1,
+      leader: 'n1',
+    });
   });
 
   it('a follower that hears from no leader for an election timeout starts to campaign (Figure 2, followers)', () => {
     const cluster = clusterOf();
     cluster.tick('n1', cluster.timing.electionTicks - 1);
-    expect(cluster.core('n1').state.role).to.equal('follower');
+    expect(cluster.core('n1').state.role, 'the role of n1').to.equal('follower');
     cluster.timeOut('n1');
-    expect(cluster.core('n1').state.role).to.be.oneOf(['pre-candidate', 'candidate']);
+    expect(cluster.core('n1').state.role, 'the role of n1').to.be.oneOf(['pre-candidate', 'candidate']);
   });
 
   it('AppendEntries resets the election timeout like a heartbeat (Figure 2, followers)', () => {
@@ -224,15 +252,21 @@ describe('stage 6: elections (§5.2)', () => {
       cluster.propose('n1', `c${tick}`);
       cluster.deliverAll();
     }
-    expect(cluster.core('n2').state).to.include({ role: 'follower', term: 1 });
+    expect(cluster.core('n2').state, 'the state of n2').to.include({ role: 'follower', term: 1 });
   });
 
   it('a candidate increments its term, votes for itself and sends RequestVote to all peers (Figure 2, candidates)', () => {
     const cluster = clusterOf({ n1: diskWith([1, 2]), n2: diskWith([1]), n3: diskWith([1]) });
     campaign(cluster, 'n1');
-    expect(cluster.core('n1').state).to.include({ term: 3, role: 'candidate', votedFor: 'n1' });
+    expect(cluster.core('n1').state, 'the state of n1').to.include({
+      term: 3,
+      role: 'candidate',
+      votedFor: 'n1',
+    });
     for (const voter of ['n2', 'n3']) {
-      expect(cluster.queue('n1', voter)).to.deep.equal([voteRequest(3, [2, 2])]);
+      expect(cluster.queue('n1', voter), `the messages from n1 to ${voter}`).to.deep.equal([
+        voteRequest(3, [2, 2]),
+      ]);
     }
   });
 
@@ -243,21 +277,21 @@ describe('stage 6: elections (§5.2)', () => {
     const { state } = cluster.core('n1');
     if (state.role === 'pre-candidate') cluster.sync('n1');
     cluster.deliverUntil('n1 is a candidate', () => state.role === 'candidate');
-    expect(cluster.core('n1').state).to.include({ role: 'candidate', term: 1 });
-    expect(cluster.queue('n1')).to.deep.equal([]);
+    expect(cluster.core('n1').state, 'the state of n1').to.include({ role: 'candidate', term: 1 });
+    expect(cluster.queue('n1'), 'the messages that n1 has sent').to.deep.equal([]);
     cluster.sync('n1');
-    expect(cluster.queue('n1')).to.have.length(2);
+    expect(cluster.queue('n1'), 'the messages that n1 has sent').to.have.length(2);
   });
 
   it('a candidate counts its own vote only once the vote is durable (Figure 2, persistent state)', () => {
     const raft = onlyVoter();
     raft.onDurable(0); // the vote is not even written yet
-    expect(raft.state.role).to.equal('candidate');
+    expect(raft.state.role, 'the role of n1').to.equal('candidate');
     const { mark } = raft.ready();
     raft.onDurable(mark - 1);
-    expect(raft.state.role).to.equal('candidate');
+    expect(raft.state.role, 'the role of n1').to.equal('candidate');
     raft.onDurable(mark);
-    expect(raft.state.role).to.equal('leader');
+    expect(raft.state.role, 'the role of n1').to.equal('leader');
   });
 
   it(
@@ -281,7 +315,7 @@ describe('stage 6: elections (§5.2)', () => {
     const { term } = raft.state;
     raft.step('n2', { type: 'append', term: term + 1, prevIndex: 0, prevTerm: 0, entries: [], commit: 0 });
     raft.onDurable(raft.ready().mark);
-    expect(raft.state).to.include({ role: 'follower', term: term + 1, leader: 'n2' });
+    expect(raft.state, 'the state of n1').to.include({ role: 'follower', term: term + 1, leader: 'n2' });
   });
 
   it('a candidate with the votes of a majority becomes the leader (Figure 2, candidates)', () => {
@@ -289,9 +323,9 @@ describe('stage 6: elections (§5.2)', () => {
     campaign(cluster, 'n1');
     cluster.deliverRound();
     cluster.deliver('n2', 'n1');
-    expect(cluster.core('n1').state.role).to.equal('candidate');
+    expect(cluster.core('n1').state.role, 'the role of n1').to.equal('candidate');
     cluster.deliver('n3', 'n1');
-    expect(cluster.core('n1').state.role).to.equal('leader');
+    expect(cluster.core('n1').state.role, 'the role of n1').to.equal('leader');
   });
 
   it('a duplicated vote counts once (§5.2)', () => {
@@ -300,14 +334,18 @@ describe('stage 6: elections (§5.2)', () => {
     cluster.deliverRound();
     cluster.duplicate('n2', 'n1');
     cluster.deliver('n2', 'n1');
-    expect(cluster.core('n1').state.role).to.equal('candidate');
+    expect(cluster.core('n1').state.role, 'the role of n1').to.equal('candidate');
   });
 
   it('a candidate follows another leader of its term (Figure 2, candidates)', () => {
     const cluster = clusterOf();
     campaign(cluster, 'n1');
     cluster.step('n2', 'n1', { type: 'heartbeat', term: 1, commit: 0, round: 1 });
-    expect(cluster.core('n1').state).to.include({ role: 'follower', leader: 'n2', term: 1 });
+    expect(cluster.core('n1').state, 'the state of n1').to.include({
+      role: 'follower',
+      leader: 'n2',
+      term: 1,
+    });
   });
 
   it('a candidate that gets no replies starts a new election (Figure 2, candidates)', () => {
@@ -316,7 +354,7 @@ describe('stage 6: elections (§5.2)', () => {
     for (const voter of ['n2', 'n3']) cluster.drop('n1', voter);
     cluster.timeOut('n1');
     cluster.deliverAll();
-    expect(cluster.core('n1').state).to.include({ role: 'leader', term: 2 });
+    expect(cluster.core('n1').state, 'the state of n1').to.include({ role: 'leader', term: 2 });
   });
 
   it('after a split vote, the random timeouts let one candidate win (§5.2)', () => {
@@ -326,12 +364,12 @@ describe('stage 6: elections (§5.2)', () => {
     cluster.deliver('n1', 'n3');
     cluster.deliver('n2', 'n4');
     cluster.deliverAll();
-    expect(cluster.leaders).to.deep.equal([]);
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal([]);
     for (let ticks = 0; cluster.leaders.length === 0 && ticks < 40; ticks += 1) {
       cluster.tickAll();
       cluster.deliverAll();
     }
-    expect(cluster.leaders).to.deep.equal(['n1']);
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n1']);
   });
 
   it('nodes that lose their leader at the same moment soon elect another, because their timeouts are random (§5.2)', () => {
@@ -358,29 +396,37 @@ describe('stage 6: elections (§5.2)', () => {
       for (; cluster.core('n1').state.role === 'follower' && ticks < 1_000; ticks += 1) cluster.tick('n1');
       return ticks / cluster.timing.electionTicks;
     });
-    expect(Math.min(...timeouts)).to.be.at.least(1);
+    expect(Math.min(...timeouts), 'the shortest timeout, in multiples of electionTicks').to.be.at.least(1);
     // The timer may fire at its last tick, or at the one after.
-    expect(Math.max(...timeouts)).to.be.at.most(2 + 1 / DEFAULT_TIMING.electionTicks);
-    expect(new Set(timeouts)).to.have.property('size', timeouts.length);
+    expect(Math.max(...timeouts), 'the longest timeout, in multiples of electionTicks').to.be.at.most(
+      2 + 1 / DEFAULT_TIMING.electionTicks,
+    );
+    expect(new Set(timeouts), 'the different timeouts for five random values').to.have.property(
+      'size',
+      timeouts.length,
+    );
   });
 
   it('a new leader sends heartbeats to all others at once (Figure 2, leaders)', () => {
     const cluster = clusterOf();
     cluster.timeOut('n1');
     cluster.deliverUntil('n1 is elected', () => cluster.leaders.length > 0);
-    expect(cluster.leaders).to.deep.equal(['n1']);
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n1']);
     for (const id of ['n2', 'n3']) {
-      expect(cluster.queue('n1', id).map(({ type }) => type)).to.include('heartbeat');
+      expect(
+        cluster.queue('n1', id).map(({ type }) => type),
+        `the messages from n1 to ${id}`,
+      ).to.include('heartbeat');
     }
   });
 
   it('a new leader appends a no-op, which commits all entries before it (§8, §5.4.2)', () => {
     const disk = diskWith([1, 1]);
     const cluster = clusterWithLeader({ n1: disk, n2: disk, n3: disk });
-    expect(cluster.terms('n1')).to.deep.equal([1, 1, 2]);
+    expect(cluster.terms('n1'), 'the terms in the log of n1').to.deep.equal([1, 1, 2]);
     expect(cluster.core('n1').state.termStartIndex, 'the index of the no-op').to.equal(3);
-    expect(cluster.core('n1').state.commitIndex).to.equal(3);
-    expect(cluster.applied('n1')).to.deep.equal(['1:1', '2:1', null]);
+    expect(cluster.core('n1').state.commitIndex, 'the commit index of n1').to.equal(3);
+    expect(cluster.applied('n1'), 'the commands that n1 has applied').to.deep.equal(['1:1', '2:1', null]);
   });
 
   it('a crashed leader is replaced, and its committed entries remain (§5.4)', () => {
@@ -392,16 +438,20 @@ describe('stage 6: elections (§5.2)', () => {
       cluster.tickAll();
       cluster.deliverAll();
     }
-    expect(cluster.leaders).to.have.length(1);
+    expect(cluster.leaders, 'the nodes that lead').to.have.length(1);
     const [leader = ''] = cluster.leaders;
-    expect(cluster.applied(leader)).to.include('a');
+    expect(cluster.applied(leader), `the commands that the new leader ${leader} has applied`).to.include('a');
   });
 
   it('a leader that restarts is a follower in its former term (§5.2)', () => {
     const cluster = clusterWithLeader();
     cluster.crash('n1');
     cluster.restart('n1');
-    expect(cluster.core('n1').state).to.include({ role: 'follower', term: 1, votedFor: 'n1' });
+    expect(cluster.core('n1').state, 'the state of n1').to.include({
+      role: 'follower',
+      term: 1,
+      votedFor: 'n1',
+    });
   });
 });
 

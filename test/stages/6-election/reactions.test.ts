@@ -22,7 +22,8 @@ const describeVote = (isGranted: boolean) => (isGranted ? 'grants its vote' : 'd
 function requestVote(node: Node, request: RequestVote): string {
   node.receive('n2', request);
   const [response] = node.sent('vote', 'n2');
-  return response === undefined ? 'does not respond' : describeVote(response.granted);
+  if (response === undefined) return 'does not respond';
+  return response.pre ? 'responds as if to a PreVote' : describeVote(response.granted);
 }
 
 /** Ticks until the node starts its next PreVote phase, and returns the number of ticks. */
@@ -338,5 +339,34 @@ describe('stage 6: the responses that count in a campaign', () => {
       node.receive('n2', { type: 'vote', term, pre, granted });
       return `is a ${node.state.role}`;
     });
+  }
+});
+
+describe('stage 6: what restarts the election timer (Figure 2, followers)', () => {
+  const WAITED_TICKS = electionTicks - 1;
+  const heartbeat = { type: 'heartbeat', commit: 0, round: 1 } as const;
+  const append = { type: 'append', prevIndex: 0, prevTerm: 0, entries: [], commit: 0 } as const;
+  const describeTimer = (isRestarted: boolean) => (isRestarted ? 'restarts its timer' : 'lets its timer run');
+  for (const [title, name, message, term, isRestarted] of [
+    ['a heartbeat of the current leader restarts the timer', 'a heartbeat', heartbeat, 2, true],
+    ['AppendEntries of the current leader restarts the timer', 'AppendEntries', append, 2, true],
+    ['a heartbeat of an earlier term does not restart the timer', 'a heartbeat', heartbeat, 1, false],
+    ['AppendEntries of an earlier term does not restart the timer', 'AppendEntries', append, 1, false],
+    ['RequestVote of an earlier term does not restart the timer', 'RequestVote', voteRequest(1), 1, false],
+  ] as const) {
+    itReacts(
+      `${title} (§5.2)`,
+      {
+        state: `n1 is a follower in term 2, and has heard nothing for ${WAITED_TICKS} ticks`,
+        message: `${name} of term ${term} from n2`,
+        expected: describeTimer(isRestarted),
+      },
+      () => {
+        const node = nodeWith([], { term: 2 });
+        node.tick(WAITED_TICKS);
+        node.receive('n2', { ...message, term });
+        return describeTimer(ticksUntilCampaign(node) >= WAITED_TICKS);
+      },
+    );
   }
 });

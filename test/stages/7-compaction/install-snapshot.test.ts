@@ -65,7 +65,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
   /** Like `compactedLeader`, but the host has already sent n3 the first 100 bytes of the snapshot. */
   function sendingLeader(): Node {
     const node = compactedLeader();
-    expect(retryTransfer(node)).to.deep.equal(['5 from 0']);
+    expect(retryTransfer(node), 'the snapshot and offset that n1 sends to n3').to.deep.equal(['5 from 0']);
     node.raft.snapshots.onChunksSent('n3', 5, 100);
     return node;
   }
@@ -108,24 +108,24 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = sendingLeader();
       compactPastN3(node);
       node.receive('n3', { type: 'appended', match: 5 });
-      expect(progressOfN3(node)).to.include({ mode: 'snapshot', matchIndex: 5 });
-      expect(chunks(node)).to.deep.equal(['8 from 0']);
+      expect(progressOfN3(node), 'the progress of n3 at n1').to.include({ mode: 'snapshot', matchIndex: 5 });
+      expect(chunks(node), 'the snapshot and offset that n1 sends to n3').to.deep.equal(['8 from 0']);
     });
 
     it('a follower that already has more than the snapshot in flight continues with the log', () => {
       const node = sendingLeader();
       takeSnapshot(node, 3);
       node.receive('n3', { type: 'appended', match: 7 });
-      expect(progressOfN3(node)).to.include({ mode: 'stream', matchIndex: 7 });
-      expect(chunks(node)).to.deep.equal([]);
+      expect(progressOfN3(node), 'the progress of n3 at n1').to.include({ mode: 'stream', matchIndex: 7 });
+      expect(chunks(node), 'the snapshot and offset that n1 sends to n3').to.deep.equal([]);
     });
 
     it('a follower that has more than the snapshot in flight, but less than the log base, gets a newer snapshot', () => {
       const node = sendingLeader();
       compactPastN3(node);
       node.receive('n3', { type: 'appended', match: 7 });
-      expect(progressOfN3(node)).to.include({ mode: 'snapshot', matchIndex: 7 });
-      expect(chunks(node)).to.deep.equal(['8 from 0']);
+      expect(progressOfN3(node), 'the progress of n3 at n1').to.include({ mode: 'snapshot', matchIndex: 7 });
+      expect(chunks(node), 'the snapshot and offset that n1 sends to n3').to.deep.equal(['8 from 0']);
     });
 
     it(
@@ -245,7 +245,7 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
     it('a follower tells its leader how much of a snapshot it has (Figure 13, step 4)', () => {
       const node = start().depose();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
-      expect(node.sent('installed', 'n2')).to.deep.equal([
+      expect(node.sent('installed', 'n2'), 'the installed messages that n1 sends').to.deep.equal([
         { type: 'installed', term: 2, lastIndex: 9, lastTerm: 1, offset: 100 },
       ]);
     });
@@ -254,14 +254,17 @@ for (const [stage, Raft] of [[7, Raft7] as const, [8, Raft8] as const]) {
       const node = start();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
       node.raft.snapshots.restore({ index: 9, term: 1 }, node.state.configuration);
-      expect(node.runReady()).to.deep.equal([]);
+      expect(node.runReady(), 'the messages that n1 sends').to.deep.equal([]);
     });
 
     it('a node that has become the leader neither accepts nor acknowledges a snapshot', () => {
       const node = start().lead();
       node.raft.snapshots.acknowledgeChunks({ index: 9, term: 1 }, 100);
-      expect(node.sent('installed')).to.deep.equal([]);
-      expect(node.raft.snapshots.needsSnapshot({ index: 9, term: 1 })).to.equal(false);
+      expect(node.sent('installed'), 'the installed messages that n1 sends').to.deep.equal([]);
+      expect(
+        node.raft.snapshots.needsSnapshot({ index: 9, term: 1 }),
+        'whether the leader n1 needs a snapshot',
+      ).to.equal(false);
     });
   });
 }

@@ -121,6 +121,21 @@ describe('stage 7: a follower acknowledges only what is known to match the leade
         }),
     ],
     [
+      'a snapshot that ends at the commit index is acknowledged at once',
+      describeSnapshot(3, 1),
+      [3],
+      node =>
+        node.receive('n2', {
+          type: 'install',
+          lastIndex: 3,
+          lastTerm: 1,
+          offset: 0,
+          chunk: [],
+          bytes: 0,
+          hash: '',
+        }),
+    ],
+    [
       'an AppendEntries about compacted entries is acknowledged only up to the commit index',
       'AppendEntries with prevIndex 1, prevTerm 1 and no entries',
       [1, 2, 3],
@@ -142,4 +157,73 @@ describe('stage 7: a follower acknowledges only what is known to match the leade
       return matches.includes(response.match) ? expected : `acknowledges entry ${response.match}`;
     });
   }
+});
+
+describe('stage 7: what `restore` tells the host (Figure 13, steps 6 and 7)', () => {
+  for (const [title, index, term, logContinues] of [
+    ['the log on disk continues after a snapshot that ends with one of its entries', 2, 1, true],
+    ['the log on disk is reset to a snapshot that conflicts with it', 2, 2, false],
+    ['the log on disk is reset to a snapshot that ends beyond it', 5, 1, false],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: 'a follower has 3 durable entries of term 1',
+        message: `the host calls restore with ${describeSnapshot(index, term)}`,
+        expected: `returns ${logContinues}`,
+      },
+      () => {
+        const state = new State(initialState([1, 1, 1], { term: 2 }));
+        return `returns ${new Snapshots(state).restore({ index, term }, state.configuration)}`;
+      },
+    );
+  }
+});
+
+describe('stage 7: a change of leader during a transfer (§7)', () => {
+  itReacts(
+    'an installed snapshot is acknowledged to the current leader',
+    {
+      state: 'n1 got a snapshot from n2 in term 1, and has since heard from n3, the leader of term 2',
+      message: `the host calls restore with ${describeSnapshot(4, 1)}`,
+      expected: 'acknowledges it to [n3] in term 2',
+    },
+    () => {
+      const node = new ScriptedNode(new Raft(initialState([1]), DEFAULT_TIMING, () => 0));
+      node.receive('n2', {
+        type: 'install',
+        lastIndex: 4,
+        lastTerm: 1,
+        offset: 0,
+        chunk: [],
+        bytes: 0,
+        hash: '',
+      });
+      node.receive('n3', { type: 'heartbeat', term: 2, commit: 0, round: 1 });
+      node.runReady();
+      node.raft.snapshots.restore({ index: 4, term: 1 }, node.state.configuration);
+      const { messages, messagesAfterSync } = node.raft.ready();
+      const sent = [...messages, ...messagesAfterSync].filter(({ message }) => message.type === 'appended');
+      return `acknowledges it to ${listOf(sent.map(({ to }) => to))} in term ${sent[0]?.message.term}`;
+    },
+  );
+});
+
+describe('stage 7: compaction (§7)', () => {
+  itReacts(
+    'a node discards the entries that the host names, and no more',
+    {
+      state: 'a follower has applied 5 entries, and has taken a snapshot of them',
+      message: 'the host asks to discard the entries up to 3',
+      expected: 'has a snapshot up to entry 5 and a log after entry 3, and returns entry 3',
+    },
+    () => {
+      const state = new State(initialState([1, 1, 1, 1, 1], { commit: 5 }));
+      const snapshots = new Snapshots(state);
+      state.ready();
+      snapshots.compact({ index: 5, term: 1 });
+      const { index } = snapshots.compactLog(3, { minIndex: 0, isHeldFor: () => false });
+      return `has a snapshot up to entry ${state.snapshot.index} and a log after entry ${state.log.base.index}, and returns entry ${index}`;
+    },
+  );
 });

@@ -43,6 +43,6 @@ describe('stage 7: the snapshot of a leader', () => {
     const { state, snapshots } = cluster.core('n1');
     snapshots?.compactLog(state.snapshot.index, { minIndex: state.snapshot.index, isHeldFor: () => false });
     cluster.deliverAll();
-    expect(cluster.applied('n3')).to.deep.equal(cluster.applied('n1'));
+    expect(cluster.applied('n3'), 'the commands that n3 has applied').to.deep.equal(cluster.applied('n1'));
   });
 });

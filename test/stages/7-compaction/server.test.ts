@@ -18,8 +18,11 @@ describe('the small server of stage 7', () => {
       const before = await cluster.succeed(list);
       await cluster.cutPower('n1');
       await cluster.start('n1');
-      expect(await cluster.succeed(list)).to.deep.equal(before);
-      expect(await cluster.succeed({ op: 'status' })).to.have.nested.property('log.first', 101);
+      expect(await cluster.succeed(list), 'the keys after the restart').to.deep.equal(before);
+      expect(await cluster.succeed({ op: 'status' }), 'the status after the restart').to.have.nested.property(
+        'log.first',
+        101,
+      );
     },
   );
 
@@ -34,12 +37,14 @@ describe('the small server of stage 7', () => {
     for (let count = 1; count <= 250; count += 1) await cluster.set('/a', String(count), running);
     await cluster.start('n3');
     const list = { op: 'list', values: true };
-    expect(await cluster.succeed(list, ['n3'])).to.deep.equal(await cluster.succeed(list, running));
+    expect(await cluster.succeed(list, ['n3']), 'the keys at n3').to.deep.equal(
+      await cluster.succeed(list, running),
+    );
   });
 
   long.it('the membership cannot be changed', async () => {
     const cluster = await start(1);
     const { error } = await cluster.request('n1', { op: 'change-membership', members: ['n1'] });
-    expect(error).to.include({ code: 'UNKNOWN_OP' });
+    expect(error, 'the error for an unknown operation').to.include({ code: 'UNKNOWN_OP' });
   });
 });

@@ -43,29 +43,38 @@ function deposeWith(node: Node, command: Configuration): Node {
 describe('stage 8: what a node derives from its configurations', () => {
   it('a follower stays connected to the members of the committed configuration and of all later ones', () => {
     const node = startWith([configurationWithVoters(['n1', 'n2']), configurationWithVoters(['n1', 'n4'])], 1);
-    expect(node.raft.membership.peerAddresses).to.have.all.keys('n2', 'n4');
+    expect(node.raft.membership.peerAddresses, 'the peerAddresses of n1').to.have.all.keys('n2', 'n4');
   });
 
   it('a node’s `memberSince` is the index of the latest configuration that includes it', () => {
-    expect(startWith([FOUR_VOTERS, THREE_VOTERS, WITHOUT_N1], 0).raft.membership.memberSince).to.equal(2);
+    expect(
+      startWith([FOUR_VOTERS, THREE_VOTERS, WITHOUT_N1], 0).raft.membership.memberSince,
+      'the memberSince of n1',
+    ).to.equal(2);
   });
 
   it('a member is removed only when its removal is committed', () => {
     const isRemoved = (commit: number) => startWith([WITHOUT_N1], commit).raft.membership.isRemoved;
-    expect([0, 1].map(isRemoved)).to.deep.equal([false, true]);
+    expect([0, 1].map(isRemoved), 'whether n1 is removed before the commit, and after it').to.deep.equal([
+      false,
+      true,
+    ]);
   });
 
   it('a node that is in no configuration counts as removed only if it was once a member', () => {
     const isRemoved = (wasMember: boolean) =>
       start({ configuration: WITHOUT_N1, wasMember }).raft.membership.isRemoved;
-    expect([false, true].map(isRemoved)).to.deep.equal([false, true]);
+    expect(
+      [false, true].map(isRemoved),
+      'whether n1 is removed if it never was a member, and if it was',
+    ).to.deep.equal([false, true]);
   });
 
   it('a message from a non-leader does not undo a node’s removal', () => {
     const node = start();
     node.raft.membership.markRemoved();
     node.receive('n2', { type: 'vote', pre: true, granted: false });
-    expect(node.raft.membership.isRemoved).to.equal(true);
+    expect(node.raft.membership.isRemoved, 'the isRemoved of n1').to.equal(true);
   });
 });
 
@@ -94,10 +103,12 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
   }
 
   it('proposing a configuration without voters throws an invariant error', () => {
-    expect(() =>
-      start()
-        .lead()
-        .raft.membership.proposeChange({ ...THREE_VOTERS, voters: [] }, true),
+    expect(
+      () =>
+        start()
+          .lead()
+          .raft.membership.proposeChange({ ...THREE_VOTERS, voters: [] }, true),
+      'a change to no voters at n1',
     ).to.throw('has no voters');
   });
 
@@ -117,15 +128,15 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.acknowledge('n4');
     node.propose();
     node.tick(2, ['n2', 'n4']);
-    expect(node.raft.membership.laggingVoters).to.deep.equal(['n4']);
+    expect(node.raft.membership.laggingVoters, 'the laggingVoters of n1').to.deep.equal(['n4']);
     node.acknowledge('n4');
     node.runReady();
-    expect(node.state.configuration.old).to.deep.equal(THREE_VOTERS.voters);
+    expect(node.state.configuration.old, 'the old voters of n1').to.deep.equal(THREE_VOTERS.voters);
   });
 
   it('a learner that was caught up counts as lagging after an election timeout without progress', () => {
-    expect(waitsForN4After(electionTicks - 1)).to.equal(false);
-    expect(waitsForN4After(electionTicks)).to.equal(true);
+    expect(waitsForN4After(electionTicks - 1), 'whether n4 lags just before the timeout').to.equal(false);
+    expect(waitsForN4After(electionTicks), 'whether n4 lags at the timeout').to.equal(true);
   });
 
   it(
@@ -158,11 +169,13 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.raft.election.transferLeadership('n2');
     node.acknowledge('n4');
     node.runReady();
-    expect(node.state.configuration.old).to.equal(undefined);
+    expect(node.state.configuration.old, 'the old voters of n1').to.equal(undefined);
   });
 
   it('a re-elected leader has dropped the pending membership change of its earlier term', () => {
-    expect(promotingLeader().depose().lead().state.configuration).to.deep.equal(THREE_AND_LEARNER);
+    expect(promotingLeader().depose().lead().state.configuration, 'the configuration of n1').to.deep.equal(
+      THREE_AND_LEARNER,
+    );
   });
 });
 
@@ -216,7 +229,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   it('a re-elected leader keeps replicating to a node that it removed earlier, if another leader re-added the node', () => {
     const node = deposeWith(removingN4(), THREE_AND_LEARNER).lead();
     node.tick(2 * REMOVAL_NOTICE_TICKS, ['n2']);
-    expect(node.state.progress.has('n4')).to.equal(true);
+    expect(node.state.progress.has('n4'), 'whether n1 replicates to n4').to.equal(true);
   });
 
   it(ourChoice('a removed leader waits at most one election timeout for its successor to catch up'), () => {
@@ -228,7 +241,7 @@ describe('stage 8: removing a member (thesis §4.2.2)', () => {
   });
 
   it('a leader that was removed and added again can lead again', () => {
-    expect(deposeWith(retiringLeader(), THREE_VOTERS).lead().state.role).to.equal('leader');
+    expect(deposeWith(retiringLeader(), THREE_VOTERS).lead().state.role, 'the role of n1').to.equal('leader');
   });
 });
 

@@ -44,8 +44,8 @@ describe('stage 8: configurations in the log (§6)', () => {
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4'], true);
     cluster.deliver('n1', 'n2');
     const { configuration, commitIndex: commit, configurationIndex } = cluster.core('n2').state;
-    expect(configuration.old).to.deep.equal(THREE_NODES);
-    expect(commit).to.be.lessThan(configurationIndex);
+    expect(configuration.old, 'the old voters of n2').to.deep.equal(THREE_NODES);
+    expect(commit, 'the commit index of n2').to.be.lessThan(configurationIndex);
   });
 
   it('a configuration whose entry is truncated is reverted, even if two are truncated at once', () => {
@@ -54,10 +54,17 @@ describe('stage 8: configurations in the log (§6)', () => {
     const entries = [entry(1, 1, null), entry(2, 1, withLearner('n4')), entry(3, 1, joint)];
     const head = { type: 'append', prevIndex: 0, prevTerm: 0, commit: 0 } as const;
     cluster.step('n1', 'n2', { ...head, term: 1, entries });
-    expect(cluster.core('n2').state.quorum.voters).to.have.members(['n1', 'n2', 'n3', 'n4']);
+    expect(cluster.core('n2').state.quorum.voters, 'the voters of n2').to.have.members([
+      'n1',
+      'n2',
+      'n3',
+      'n4',
+    ]);
     cluster.step('n3', 'n2', { ...head, term: 2, prevIndex: 1, prevTerm: 1, entries: [entry(2, 2, null)] });
-    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(THREE_NODES));
-    expect(cluster.core('n2').state.peers).to.deep.equal(['n1', 'n3']);
+    expect(cluster.core('n2').state.configuration, 'the configuration of n2').to.deep.equal(
+      configurationWithVoters(THREE_NODES),
+    );
+    expect(cluster.core('n2').state.peers, 'the peers of n2').to.deep.equal(['n1', 'n3']);
   });
 
   it('a configuration survives a restart with its log entry', () => {
@@ -66,7 +73,7 @@ describe('stage 8: configurations in the log (§6)', () => {
     cluster.deliverAll();
     cluster.crash('n4');
     cluster.restart('n4');
-    expect(votersAt(cluster, 'n4')).to.deep.equal(['n2', 'n3', 'n4']);
+    expect(votersAt(cluster, 'n4'), 'the voters of n4').to.deep.equal(['n2', 'n3', 'n4']);
   });
 
   it('in the joint configuration, entries are replicated to the old and the new servers', () => {
@@ -76,18 +83,21 @@ describe('stage 8: configurations in the log (§6)', () => {
     cluster.propose('n1', 'x');
     cluster.deliver('n1', 'n2');
     cluster.deliver('n1', 'n4');
-    for (const id of ['n2', 'n4']) expect(cluster.entries(id).at(-1)?.command).to.equal('x');
+    for (const id of ['n2', 'n4'])
+      expect(cluster.entries(id).at(-1)?.command, `the last command in the log of ${id}`).to.equal('x');
   });
 
   it('the final configuration is appended only when the joint one is committed', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n4'], ['n1', 'n4']);
-    expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE_NODES);
+    expect(cluster.core('n1').state.configuration.old, 'the old voters of n1').to.deep.equal(THREE_NODES);
     cluster.deliver('n1', 'n4');
     cluster.deliver('n4', 'n1');
-    expect(cluster.core('n1').state.configuration.old).to.deep.equal(THREE_NODES);
+    expect(cluster.core('n1').state.configuration.old, 'the old voters of n1').to.deep.equal(THREE_NODES);
     cluster.deliverAll();
-    expect(cluster.core('n1').state.configuration).to.deep.equal(configurationWithVoters(['n1', 'n4']));
+    expect(cluster.core('n1').state.configuration, 'the configuration of n1').to.deep.equal(
+      configurationWithVoters(['n1', 'n4']),
+    );
   });
 
   it(ourChoice('a change that keeps the same voters needs no joint configuration'), () => {
@@ -102,13 +112,14 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     const cluster = clusterOf();
     cluster.timeOut('n1');
     for (let round = 0; round < 4; round += 1) cluster.deliverRound();
-    expect(cluster.leaders).to.deep.equal(['n1']);
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal('no-op');
-    expect(() => cluster.changeMembership('n1', THREE_NODES, [...THREE_NODES, 'n4'])).to.throw(
-      'broken invariant',
-    );
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n1']);
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal('no-op');
+    expect(
+      () => cluster.changeMembership('n1', THREE_NODES, [...THREE_NODES, 'n4']),
+      'a change at n1 before its no-op is committed',
+    ).to.throw('broken invariant');
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal(undefined);
   });
 
   it('a membership change waits until the previous one is completed and committed', () => {
@@ -117,14 +128,14 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     cluster.propose('n1', 'x');
     cluster.deliverAll();
     cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4']);
-    expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal('change');
+    expect(cluster.core('n1').membership?.laggingVoters, 'the laggingVoters of n1').to.deep.equal(['n4']);
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal('change');
     cluster.core('n1').membership?.cancelChange();
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal(undefined);
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal('change');
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal('change');
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal(undefined);
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal(undefined);
   });
 
   it('a membership change starts only when the previous change’s final configuration is committed (§6)', () => {
@@ -132,13 +143,13 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2']);
     const { state, membership } = cluster.core('n1');
     cluster.deliverUntil('the joint configuration ends', () => {
-      expect(membership?.changeBlocker).to.equal('change');
+      expect(membership?.changeBlocker, 'the changeBlocker of n1').to.equal('change');
       return state.configuration.old === undefined;
     });
-    expect(state.commitIndex).to.be.below(state.configurationIndex);
-    expect(membership?.changeBlocker).to.equal('change');
+    expect(state.commitIndex, 'the commit index of n1').to.be.below(state.configurationIndex);
+    expect(membership?.changeBlocker, 'the changeBlocker of n1').to.equal('change');
     cluster.deliverAll();
-    expect(membership?.changeBlocker).to.equal(undefined);
+    expect(membership?.changeBlocker, 'the changeBlocker of n1').to.equal(undefined);
   });
 
   it('no membership change starts while a joint configuration is in effect', () => {
@@ -148,7 +159,7 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
     const { term, configurationIndex: joint } = state;
     cluster.core('n1').step('n2', { type: 'appended', term, match: joint });
     expect(state.commitIndex, 'the joint configuration is committed').to.equal(joint);
-    expect(membership?.changeBlocker).to.equal('change');
+    expect(membership?.changeBlocker, 'the changeBlocker of n1').to.equal('change');
   });
 
   it(ourChoice('a new leader appends the final configuration only after its own no-op is committed'), () => {
@@ -174,10 +185,10 @@ describe('stage 8: one change at a time (§6, thesis §4.1)', () => {
 
   it('only a leader can start a membership change, and not during a leadership transfer', () => {
     const cluster = clusterWithLeader();
-    expect(cluster.core('n2').membership?.changeBlocker).to.equal('not-leading');
+    expect(cluster.core('n2').membership?.changeBlocker, 'the changeBlocker of n2').to.equal('not-leading');
     cluster.isolate('n3');
     cluster.transfer('n1', 'n3');
-    expect(cluster.core('n1').membership?.changeBlocker).to.equal('transfer');
+    expect(cluster.core('n1').membership?.changeBlocker, 'the changeBlocker of n1').to.equal('transfer');
   });
 });
 
@@ -190,16 +201,16 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4']);
     cluster.tick('n1', cluster.timing.electionTicks);
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.laggingVoters).to.deep.equal(['n4']);
+    expect(cluster.core('n1').membership?.laggingVoters, 'the laggingVoters of n1').to.deep.equal(['n4']);
     cluster.heal();
     cluster.deliverAll();
     // That catch-up round took longer than an election timeout, so the promotion needs another round.
-    expect(votersAt(cluster, 'n1')).to.deep.equal(THREE_NODES);
+    expect(votersAt(cluster, 'n1'), 'the voters of n1').to.deep.equal(THREE_NODES);
     cluster.propose('n1', 'c');
     cluster.deliverAll();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(votersAt(cluster, 'n1')).to.deep.equal([...THREE_NODES, 'n4']);
+    expect(votersAt(cluster, 'n1'), 'the voters of n1').to.deep.equal([...THREE_NODES, 'n4']);
   });
 
   it(ourChoice('a forced change does not wait until new voters have caught up'), () => {
@@ -217,7 +228,7 @@ describe('stage 8: new voters catch up first (thesis §4.2.1)', () => {
     cluster.propose('n1', 'x');
     cluster.changeMembership('n1', [...THREE_NODES, 'n4'], [...THREE_NODES, 'n4']);
     cluster.deliverAll();
-    expect(cluster.applied('n2')).to.include('x');
+    expect(cluster.applied('n2'), 'the commands that n2 has applied').to.include('x');
   });
 });
 
@@ -228,38 +239,48 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     const last = cluster.core('n4').state.log.last;
     const request = { type: 'request-vote', term: 2, pre: false, transfer: false } as const;
     cluster.step('n5', 'n4', { ...request, lastIndex: last.index, lastTerm: last.term });
-    expect(cluster.queue('n4', 'n5')).to.deep.equal([{ type: 'vote', term: 2, pre: false, granted: true }]);
+    expect(cluster.queue('n4', 'n5'), 'the messages from n4 to n5').to.deep.equal([
+      { type: 'vote', term: 2, pre: false, granted: true },
+    ]);
   });
 
   it('a server accepts entries from a leader that is not in its configuration', () => {
     const cluster = clusterOf();
     const head = { type: 'append', term: 1, prevIndex: 0, prevTerm: 0, commit: 0 } as const;
     cluster.step('n5', 'n2', { ...head, entries: [entry(1, 1, 'x')] });
-    expect(cluster.entries('n2').map(({ command }) => command)).to.deep.equal(['x']);
-    expect(cluster.core('n2').state.leader).to.equal('n5');
+    expect(
+      cluster.entries('n2').map(({ command }) => command),
+      'the commands in the log of n2',
+    ).to.deep.equal(['x']);
+    expect(cluster.core('n2').state.leader, 'the leader of n2').to.equal('n5');
   });
 
   it('a learner never starts an election, not even at the request of the leader', () => {
     const cluster = clusterWithLeader();
     cluster.step('n1', 'n4', { type: 'timeout-now', term: 1 });
     cluster.tick('n4', 100);
-    expect(cluster.core('n4').state).to.include({ role: 'follower', term: 1 });
-    expect(cluster.queue('n4').filter(({ type }) => type === 'request-vote')).to.deep.equal([]);
+    expect(cluster.core('n4').state, 'the state of n4').to.include({ role: 'follower', term: 1 });
+    expect(
+      cluster.queue('n4').filter(({ type }) => type === 'request-vote'),
+      'the requests for votes from the learner n4',
+    ).to.deep.equal([]);
   });
 
   it('a leader does not transfer leadership to a learner', () => {
     const cluster = clusterWithLeader();
     cluster.transfer('n1', 'n4');
-    expect(cluster.core('n1').state.transfer).to.equal(undefined);
+    expect(cluster.core('n1').state.transfer, 'the leadership transfer of n1').to.equal(undefined);
   });
 
   it('a node without a configuration starts no election, but votes', () => {
     const cluster = clusterOf();
     cluster.tick('n5', 100);
-    expect(cluster.queue('n5')).to.deep.equal([]);
+    expect(cluster.queue('n5'), 'the messages that n5 has sent').to.deep.equal([]);
     const request = { type: 'request-vote', term: 3, pre: false, transfer: false } as const;
     cluster.step('n1', 'n5', { ...request, lastIndex: 0, lastTerm: 0 });
-    expect(cluster.queue('n5', 'n1')).to.deep.equal([{ type: 'vote', term: 3, pre: false, granted: true }]);
+    expect(cluster.queue('n5', 'n1'), 'the messages from n5 to n1').to.deep.equal([
+      { type: 'vote', term: 3, pre: false, granted: true },
+    ]);
   });
 
   it('a server that is being removed can start an election until its removal is committed (thesis §4.2.2)', () => {
@@ -271,15 +292,17 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     cluster.deliverRound();
     // The joint configuration is committed, and only n1 has the final one. n1 has the longer log, so it would not vote
     // for n2.
-    expect(votersAt(cluster, 'n1')).to.deep.equal(['n2']);
+    expect(votersAt(cluster, 'n1'), 'the voters of n1').to.deep.equal(['n2']);
     cluster.crash('n1');
     cluster.drop('n1', 'n2');
     cluster.restart('n1');
     cluster.tick('n2', cluster.timing.electionTicks);
     cluster.timeOut('n1');
     cluster.deliverAll();
-    expect(cluster.leaders).to.deep.equal(['n2']);
-    expect(cluster.core('n2').state.configuration).to.deep.equal(configurationWithVoters(['n2']));
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n2']);
+    expect(cluster.core('n2').state.configuration, 'the configuration of n2').to.deep.equal(
+      configurationWithVoters(['n2']),
+    );
   });
 
   it('a removed server cannot depose a leader that is still in contact with its followers (thesis §4.2.3)', () => {
@@ -292,8 +315,8 @@ describe('stage 8: votes and candidates (thesis §4.1, §4.2)', () => {
     cluster.timeOut('n3');
     cluster.deliver('n3', 'n1');
     cluster.deliver('n3', 'n2');
-    expect(cluster.core('n1').state).to.include({ role: 'leader', term: 1 });
-    expect(cluster.core('n2').state.term).to.equal(1);
+    expect(cluster.core('n1').state, 'the state of n1').to.include({ role: 'leader', term: 1 });
+    expect(cluster.core('n2').state.term, 'the term of n2').to.equal(1);
   });
 
   it(
@@ -322,18 +345,18 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
     const { configurationIndex } = cluster.core('n1').state;
     cluster.isolate('n3');
     cluster.deliverAll();
-    expect(cluster.core('n1').state.commitIndex).to.be.lessThan(configurationIndex);
-    expect(cluster.leaders).to.deep.equal(['n1']);
+    expect(cluster.core('n1').state.commitIndex, 'the commit index of n1').to.be.lessThan(configurationIndex);
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n1']);
   });
 
   it('a removed leader steps down when its removal is committed, and its successor starts an election at once', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n2', 'n3'], ['n2', 'n3', 'n4']);
     cluster.deliverAll();
-    expect(cluster.core('n1').state.role).to.equal('follower');
-    expect(cluster.core('n1').membership?.isRemoved).to.equal(true);
-    expect(cluster.leaders).to.have.length(1);
-    expect(cluster.leaders).to.not.include('n1');
+    expect(cluster.core('n1').state.role, 'the role of n1').to.equal('follower');
+    expect(cluster.core('n1').membership?.isRemoved, 'the isRemoved of n1').to.equal(true);
+    expect(cluster.leaders, 'the nodes that lead').to.have.length(1);
+    expect(cluster.leaders, 'the nodes that lead').to.not.include('n1');
   });
 
   it('reads and commits need both majorities in the joint configuration', () => {
@@ -343,11 +366,14 @@ describe('stage 8: a leader that removes itself (§6, thesis §4.2.2)', () => {
     cluster.read('n1', 1);
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.grantedReads('n1')).to.deep.equal([]);
+    expect(cluster.grantedReads('n1'), 'the reads that n1 may serve').to.deep.equal([]);
     cluster.heal();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.grantedReads('n1').map(({ number }) => number)).to.deep.equal([1]);
+    expect(
+      cluster.grantedReads('n1').map(({ number }) => number),
+      'the reads that n1 may serve',
+    ).to.deep.equal([1]);
   });
 });
 
@@ -389,20 +415,26 @@ describe('stage 8: removed nodes', () => {
     cluster.cut('n1', 'n4');
     cluster.changeMembership('n1', THREE_NODES, [...THREE_NODES, 'n4']);
     cluster.deliverAll();
-    expect(cluster.core('n1').state.progress.get('n4')?.matchIndex).to.equal(0);
+    expect(cluster.core('n1').state.progress.get('n4')?.matchIndex, 'the matchIndex of n4').to.equal(0);
     cluster.heal();
     cluster.tick('n1', cluster.timing.heartbeatTicks);
     cluster.deliverAll();
-    expect(cluster.entries('n4')).to.deep.equal(cluster.entries('n1'));
+    expect(cluster.entries('n4'), 'the log of n4').to.deep.equal(cluster.entries('n1'));
   });
 
   it('a leader knows from its log that a removed node was a member', () => {
     const cluster = clusterWithLeader();
     cluster.changeMembership('n1', ['n1', 'n2'], ['n1', 'n2', 'n4']);
     cluster.deliverAll();
-    expect(cluster.core('n1').membership?.isOrWasMember('n3')).to.equal(true);
-    expect(cluster.core('n1').membership?.isOrWasMember('n5')).to.equal(false);
+    expect(
+      cluster.core('n1').membership?.isOrWasMember('n3'),
+      'whether n1 knows n3 as a former member',
+    ).to.equal(true);
+    expect(
+      cluster.core('n1').membership?.isOrWasMember('n5'),
+      'whether n1 knows n5 as a former member',
+    ).to.equal(false);
     const empty = configurationOf({ nodes: {}, voters: [] });
-    expect(empty).to.deep.equal({ op: 'configure', nodes: {}, voters: [] });
+    expect(empty, 'an empty configuration').to.deep.equal({ op: 'configure', nodes: {}, voters: [] });
   });
 });

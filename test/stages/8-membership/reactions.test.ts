@@ -163,3 +163,110 @@ describe('stage 8: whose log counts for a commit (exercise 8/removed-leader)', (
     );
   }
 });
+
+/** n1 after a restart in term 1, with these configurations in its log after the first one. */
+function restartedWith(
+  first: Configuration,
+  later: readonly Configuration[],
+  commit: number,
+): ScriptedNode<Raft> {
+  const entries = later.map((command, offset) => ({ index: offset + 1, term: 1, command, size: 64 }));
+  const initial = { ...initialState([], { term: 1 }), configuration: first, entries, commit };
+  return new ScriptedNode(new Raft(initial, DEFAULT_TIMING, () => 0));
+}
+
+describe('stage 8: who may campaign (§6, thesis §4.2.2)', () => {
+  const describeCampaign = (campaigns: boolean) => (campaigns ? 'asks for votes' : 'asks for no votes');
+  const VOTER = configurationWithVoters(nodeIds(4));
+  const LEARNER = { ...VOTER, voters: ['n2', 'n3', 'n4'] };
+  const JOINING = { ...VOTER, old: LEARNER.voters };
+  const LEAVING = { ...LEARNER, old: VOTER.voters };
+  for (const [title, committed, latest, campaigns] of [
+    ['a node campaigns by its latest configuration, even if that is not committed', LEARNER, JOINING, true],
+    ['a new voter campaigns in a committed joint configuration', JOINING, undefined, true],
+    ['an old voter campaigns in a committed joint configuration', LEAVING, undefined, true],
+    ['a node campaigns until the configuration without its vote is committed', LEAVING, LEARNER, true],
+    [
+      'a node stops campaigning once the configuration without its vote is committed',
+      LEARNER,
+      undefined,
+      false,
+    ],
+  ] as const) {
+    const uncommitted =
+      latest === undefined ? '' : `, and after it, not committed, ${describeConfiguration(latest)}`;
+    itReacts(
+      title,
+      {
+        state: `n1 once was a voter; it has committed ${describeConfiguration(committed)}${uncommitted}`,
+        message: 'none: its election timeout passes',
+        expected: describeCampaign(campaigns),
+      },
+      () => {
+        const node = restartedWith(VOTER, latest === undefined ? [committed] : [committed, latest], 1);
+        node.tick(2 * DEFAULT_TIMING.electionTicks);
+        return describeCampaign(node.state.role !== 'follower');
+      },
+    );
+  }
+});
+
+describe('stage 8: a new leader takes over a change from its log (§6)', () => {
+  const FINAL = configurationWithVoters(nodeIds(4));
+  const joint = { ...FINAL, old: nodeIds(3) };
+  const first = { ...FINAL, voters: nodeIds(3) };
+  for (const commit of [0, 1]) {
+    const state = `n1 was elected in term 2, and its log has ${describeConfiguration(joint)} of term 1, ${commit === 1 ? '' : 'not '}committed`;
+    itReacts(
+      `a new leader finishes the ${commit === 1 ? 'committed' : 'uncommitted'} joint configuration of an earlier term (§6)`,
+      {
+        state,
+        message: 'every node acknowledges the whole log',
+        expected: `has ${describeConfiguration(FINAL)}`,
+      },
+      () => `has ${describeConfiguration(restartedWith(first, [joint], commit).lead().state.configuration)}`,
+    );
+  }
+
+  itReacts(
+    'a new leader starts no change before the change of an earlier leader is complete (§6)',
+    {
+      state: `n1 was elected with ${describeConfiguration(joint)} in its log, and has just committed its no-op`,
+      message: 'a request for another membership change',
+      expected: "has the changeBlocker 'change'",
+    },
+    () => {
+      const node = restartedWith(first, [joint], 0).elect();
+      node.runReady();
+      node.acknowledge(...node.state.peers);
+      return `has the changeBlocker '${node.raft.membership.changeBlocker}'`;
+    },
+  );
+});
+
+describe('stage 8: a leader that removes itself (§6)', () => {
+  for (const [title, isCommitted, role] of [
+    ['a removed leader leads until the new configuration is committed (§6)', false, 'leader'],
+    ['a removed leader steps down once the new configuration is committed (§6)', true, 'follower'],
+  ] as const) {
+    itReacts(
+      title,
+      {
+        state: 'n1 leads, has committed the joint configuration, and has appended the voters [n2, n3]',
+        message: `for two election timeouts, n2 and n3 respond to heartbeats, and ${isCommitted ? '' : 'do not '}acknowledge that entry; they acknowledge no later write`,
+        expected: `is a ${role}`,
+      },
+      () => {
+        const node = leader();
+        node.raft.membership.proposeChange(configurationWithVoters(['n2', 'n3']), true);
+        node.runReady();
+        node.acknowledge('n2', 'n3');
+        node.runReady();
+        if (isCommitted) node.acknowledge('n2', 'n3');
+        node.propose();
+        node.tick(2 * DEFAULT_TIMING.electionTicks, ['n2', 'n3']);
+        return `is a ${node.state.role}`;
+      },
+    );
+  }
+});

@@ -20,11 +20,13 @@ describe('the small server of stage 8', () => {
     await cluster.set('/a', '1');
     await cluster.start('n2');
     const { members } = await cluster.succeed({ op: 'add-learner', node });
-    expect(members[1]).to.include({ ...node, role: 'learner' });
+    expect(members[1], 'the new member').to.include({ ...node, role: 'learner' });
     await cluster.succeed({ op: 'change-membership', members: ['n2'] }, ['n1', 'n2']);
     await cluster.leader(['n2']);
     await cluster.kill('n1');
-    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2'])).to.include({ value: '1' });
+    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n2']), 'the reply of n2 to a read').to.include({
+      value: '1',
+    });
   });
 
   slow.it('a leader connects to a learner that has never contacted it', async () => {
@@ -33,7 +35,7 @@ describe('the small server of stage 8', () => {
     await cluster.succeed({ op: 'add-learner', node });
     const learner = cluster.script('n2');
     await learner.link(node.address, cluster.addressOf('n1'));
-    expect(await learner.next('append')).to.include({ term: 1 });
+    expect(await learner.next('append'), 'the AppendEntries to the learner').to.include({ term: 1 });
   });
 
   it('a node answers a candidate whose address is only in entries that it lacks', async () => {
@@ -41,7 +43,7 @@ describe('the small server of stage 8', () => {
     const n4 = cluster.script('n4');
     await n4.dial(cluster.addressOf('n3'));
     n4.send(voteRequestOf(2));
-    expect(await n4.next('vote')).to.include({ granted: true });
+    expect(await n4.next('vote'), 'the response to the RequestVote of n4').to.include({ granted: true });
   });
 
   slow.it(
@@ -51,7 +53,7 @@ describe('the small server of stage 8', () => {
       n1.send(appendOf(1, 'x'));
       await n1.next('appended');
       await n1.close();
-      expect(await n3.next('request-vote')).to.include({ pre: true, term: 2 });
+      expect(await n3.next('request-vote'), 'the RequestVote to n3').to.include({ pre: true, term: 2 });
     },
   );
 
@@ -61,7 +63,7 @@ describe('the small server of stage 8', () => {
     await n1.next('appended');
     n1.disconnect();
     await n1.link(cluster.addressOf('n1'), cluster.addressOf('n2'));
-    expect(await cluster.request('n2', { op: 'status' })).to.nested.include({
+    expect(await cluster.request('n2', { op: 'status' }), 'the status of n2').to.nested.include({
       role: 'follower',
       'leader.id': 'n1',
     });
@@ -79,7 +81,9 @@ describe('the small server of stage 8', () => {
     await cluster.succeed({ op: 'change-membership', members: ['n2', 'n3', 'n4'] }, ['n1', 'n2', 'n4']);
     await Promise.all(['n1', 'n2'].map(id => cluster.kill(id)));
     await cluster.start('n3');
-    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n3'])).to.include({ value: '1' });
+    expect(await cluster.succeed({ op: 'get', key: '/a' }, ['n3']), 'the reply of n3 to a read').to.include({
+      value: '1',
+    });
   });
 
   slow.it('an invalid change is rejected, and one whose new voter is down is withdrawn', async () => {
@@ -110,6 +114,8 @@ describe('the small server of stage 8', () => {
       { op: 'change-membership', members: ['n1'] },
       { op: 'set', key: '/a', value: '2' },
     ])
-      expect(await cluster.request('n1', request)).to.include({ ok: false });
+      expect(await cluster.request('n1', request), `the reply of n1 to ${request.op}`).to.include({
+        ok: false,
+      });
   });
 });
