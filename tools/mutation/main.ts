@@ -6,7 +6,7 @@ import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
 import { CoverageCache, measureCoverage, type Profile } from './coverage.ts';
 import { JUDGE_USAGE, measureJudge } from './judge.ts';
-import { TARGETS, type Target } from './targets.ts';
+import { CHAPTER_TARGETS, TARGETS, type Target } from './targets.ts';
 import { TestRunner, type Verdict } from './test-runner.ts';
 import { TestSelection } from './test-selection.ts';
 import { TestThread, type ThreadOptions } from './test-thread.ts';
@@ -20,6 +20,7 @@ const USAGE = `usage: npm run mutate -- [TARGET…] [FLAGS]
 
 Injects small bugs (mutants) into the code of each target, one at a time, and prints those that no test detects.
 Exits with 1 if a test fails without a mutant, or a score is below its target: ${TARGETS.map(({ name, minPercent }) => `${name} ${minPercent}%`).join(', ')}.
+The target chapters mutates what a student writes, runs the tests that grade it, and allows no survivor without a reason.
 
   --sample N [--seed N]   a random sample of N mutants of each target (default: all mutants; seed 1)
   --file TEXT             only the files with this text in their path
@@ -29,7 +30,6 @@ Exits with 1 if a test fails without a mutant, or a score is below its target: $
   --jobs N                the number of threads (default: one for each core)
   --help                  shows this help`;
 
-const EQUIVALENTS_FILE = 'tools/mutation/equivalent.json';
 const STATE_DIRECTORY = join(ROOT, '.raftline', 'mutation');
 const PROGRESS_INTERVAL = 250;
 
@@ -45,14 +45,16 @@ interface Options {
 
 const print = (line: string) => process.stdout.write(`${line}\n`);
 const keyOf = ({ file, name }: SourceMutant) => `${file} ${name}`;
+const reasonsFile = ({ exercise }: Target) =>
+  `tools/mutation/${exercise ? 'still-correct' : 'equivalent'}.json`;
 const survivorsFile = ({ name }: Target) => join(STATE_DIRECTORY, `${name}-survivors.json`);
 
-/** The keys of the mutants that cannot change behaviour. The file gives the reason for each. */
-function readEquivalents({ sources }: Target): Set<string> {
-  const files: Record<string, object> = JSON.parse(readFileSync(join(ROOT, EQUIVALENTS_FILE), 'utf8'));
+/** The keys of the mutants that cannot change behaviour, or in a chapter are still correct. The file gives the reasons. */
+function readEquivalents(target: Target): Set<string> {
+  const files: Record<string, object> = JSON.parse(readFileSync(join(ROOT, reasonsFile(target)), 'utf8'));
   return new Set(
     Object.entries(files)
-      .filter(([file]) => sources.test(file))
+      .filter(([file]) => target.sources.test(file))
       .flatMap(([file, reasons]) => Object.keys(reasons).map(name => `${file} ${name}`)),
   );
 }
@@ -131,14 +133,16 @@ async function profileTests(
 async function mutate(target: Target, workspace: Workspace, options: Options): Promise<boolean | undefined> {
   const allMutants = workspace.instrument();
   const equivalents = readEquivalents(target);
-  const allKeys = new Set(allMutants.map(keyOf));
-  for (const key of equivalents) if (!allKeys.has(key)) print(`stale entry in ${EQUIVALENTS_FILE}: ${key}`);
-  const mutants = select(target, allMutants, options);
+  const candidates = allMutants.filter(mutant => workspace.isInTarget(mutant));
+  const allKeys = new Set(candidates.map(keyOf));
+  for (const key of equivalents)
+    if (!allKeys.has(key)) print(`stale entry in ${reasonsFile(target)}: ${key}`);
+  const mutants = select(target, candidates, options);
   if (mutants.length === 0) return undefined;
   const { profiles, failedFiles } = await profileTests(target, workspace, allMutants.length, options);
   const selection = new TestSelection(profiles, options.budget * 1_000_000);
   workspace.instrument(new Set(mutants.map(({ id }) => id)));
-  print(`${target.name}: ${mutants.length} of ${allMutants.length} mutants, ${profiles.length} tests`);
+  print(`${target.name}: ${mutants.length} of ${candidates.length} mutants, ${profiles.length} tests`);
 
   const counts: Record<Verdict | 'equivalent', number> = {
     killed: 0,
@@ -164,7 +168,7 @@ async function mutate(target: Target, workspace: Workspace, options: Options): P
         print(`${verdict} ${description}`);
       } else if (!hasSurvived && isEquivalent) {
         isEquivalentsListCorrect = false;
-        print(`killed, but listed in ${EQUIVALENTS_FILE}: ${description}`);
+        print(`killed, but listed in ${reasonsFile(target)}: ${description}`);
       }
     };
   });
@@ -187,10 +191,11 @@ async function mutate(target: Target, workspace: Workspace, options: Options): P
   return percent >= target.minPercent && isEquivalentsListCorrect && failedFiles.size === 0;
 }
 
-function targetNamed(name: string): Target {
+function targetsNamed(name: string): readonly Target[] {
+  if (name === 'chapters') return CHAPTER_TARGETS;
   const target = TARGETS.find(target => target.name === name);
   if (target === undefined) throw new UsageError(`unknown target "${name}"`);
-  return target;
+  return [target];
 }
 
 async function main(): Promise<number> {
@@ -223,7 +228,9 @@ async function main(): Promise<number> {
   // Without a handler, a signal would skip the removal of the workspaces.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(2));
   const results: (boolean | undefined)[] = [];
-  for (const target of positionals.length > 0 ? positionals.map(targetNamed) : TARGETS) {
+  for (const target of positionals.length > 0
+    ? positionals.flatMap(targetsNamed)
+    : [...TARGETS, ...CHAPTER_TARGETS]) {
     const workspace = new Workspace(target);
     process.once('exit', () => workspace.remove());
     results.push(await mutate(target, workspace, options));

@@ -14,9 +14,14 @@ export class RealTimeError extends Error {}
 
 /**
  * Returns the tests whose result does not depend on real time: the quick synchronous ones, and optionally all in
- * simulated suites. test/shared sets `isSimulated` and `isLong`.
+ * simulated suites. test/shared sets `isSimulated` and `isLong`. The tests that grade a chapter use no real time, even
+ * if they are `async`.
  */
-export async function loadTests(file: string, includesSimulated: boolean): Promise<Test[]> {
+export async function loadTests(
+  file: string,
+  includesSimulated: boolean,
+  isGrading = false,
+): Promise<Test[]> {
   const mocha = new Mocha().addFile(file);
   await mocha.loadFilesAsync();
   const tests: Test[] = [];
@@ -27,7 +32,7 @@ export async function loadTests(file: string, includesSimulated: boolean): Promi
     const tearDown = ['afterEach', 'afterAll'].flatMap(kind => hooksOf(suites.toReversed(), kind));
     const isLong = [test, ...suites].some(declared => 'isLong' in declared);
     const isUsable = (runnable: Mocha.Runnable) =>
-      (includesSimulated && isSimulated(runnable)) || isSynchronous(runnable);
+      isGrading || (includesSimulated && isSimulated(runnable)) || isSynchronous(runnable);
     if (test.isPending() || ![...setUp, test].every(isUsable)) return;
     if (isLong && !(includesSimulated && isSimulated(test))) return;
     const isShared = isSimulated(test) && checksSharedSetUp(suites);
@@ -39,7 +44,7 @@ export async function loadTests(file: string, includesSimulated: boolean): Promi
       try {
         for (const runnable of [...setUp, ...group]) {
           const result = call(runnable, test);
-          if (result instanceof Promise && !isSimulated(runnable)) abort(new RealTimeError());
+          if (result instanceof Promise && !isGrading && !isSimulated(runnable)) abort(new RealTimeError());
           await result;
         }
       } finally {

@@ -1,4 +1,6 @@
 /** The code that is mutated, the tests that run against it, and the score that they must reach. */
+import { CHAPTER_EXERCISES } from '../../lab/exercises/catalog/chapters.ts';
+import { type ChapterExercise, stageOf } from '../../lab/exercises/exercise.ts';
 
 export interface Target {
   readonly name: string;
@@ -10,6 +12,8 @@ export interface Target {
   readonly includesSimulated: boolean;
   /** The share of non-equivalent mutants that must be killed. */
   readonly minPercent: number;
+  /** If set, only the code that a student writes is mutated, and only the failures that this exercise counts are kills. */
+  readonly exercise?: ChapterExercise;
 }
 
 const CORE_TEST_FILES =
@@ -64,3 +68,18 @@ export const TARGETS: readonly Target[] = [
     minPercent: 80,
   },
 ];
+
+/** Together these are the target `chapters`. Their tests are those that grade an exercise, without its real servers. */
+export const CHAPTER_TARGETS: readonly Target[] = CHAPTER_EXERCISES.map(exercise => {
+  const files = [...exercise.tests, ...exercise.safetyTests].flatMap(tests =>
+    'file' in tests ? [tests.file] : [],
+  );
+  return {
+    name: `chapter-${stageOf(exercise)}`,
+    sources: new RegExp(`^${exercise.file}$`),
+    testFiles: new RegExp(`^test/(${files.join('|')})\\.test`),
+    includesSimulated: false,
+    minPercent: 100,
+    exercise,
+  };
+});

@@ -20,6 +20,7 @@ const THREAD_ENDED: TrialResult = {
 
 export interface ThreadOptions {
   readonly includesSimulated: boolean;
+  readonly isGrading?: boolean;
   /** The parent of the thread's temporary directory. */
   readonly directory: string;
   /** The number of threads, which Node.js can only measure together. */
@@ -33,8 +34,8 @@ export class TestThread {
 
   constructor(options: ThreadOptions) {
     this.#options = options;
-    const { includesSimulated } = options;
-    this.#data = { includesSimulated, position: new Int32Array(new SharedArrayBuffer(4)) };
+    const { includesSimulated, isGrading = false } = options;
+    this.#data = { includesSimulated, isGrading, position: new Int32Array(new SharedArrayBuffer(4)) };
   }
 
   /** The titles of the usable tests of a file. */

@@ -5,6 +5,7 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
+import { countsAsRule, violatedPropertyOf } from '../../lab/exercises/choices.ts';
 import { loadTests, RealTimeError, type Test } from './mocha-tests.ts';
 import { activate, deactivate, step } from './switches.ts';
 
@@ -13,6 +14,8 @@ const STEPS_PER_EVENT = 50;
 
 export interface WorkerData {
   readonly includesSimulated: boolean;
+  /** Whether the tests run as `npm run learn` runs them for a whole chapter. */
+  readonly isGrading: boolean;
   /** Has the position of the running test in its trial. It can be read while the thread is busy, or after it has died. */
   readonly position: Int32Array;
 }
@@ -41,7 +44,7 @@ export interface TrialResult {
   readonly isDirty: boolean;
 }
 
-const { includesSimulated, position } = workerData as WorkerData;
+const { includesSimulated, isGrading, position } = workerData as WorkerData;
 const testsByFile = new Map<string, Test[]>();
 let abort: (error: unknown) => void = () => {};
 let children: ChildProcess[] = [];
@@ -58,7 +61,7 @@ fs.writeSync = (fd: number, data: string | NodeJS.ArrayBufferView, ...rest: unkn
 syncBuiltinESMExports();
 
 async function testsOf(file: string): Promise<Test[]> {
-  const tests = testsByFile.get(file) ?? (await loadTests(file, includesSimulated));
+  const tests = testsByFile.get(file) ?? (await loadTests(file, includesSimulated, isGrading));
   testsByFile.set(file, tests);
   return tests;
 }
@@ -75,7 +78,9 @@ async function runTest({ file, index, maxSteps }: TestRun, { mutant, reached }: 
       isDirty = true;
       resolve();
     };
-    const ended = Promise.resolve(test?.run(abort)).catch(error => errors.push(error));
+    const ended = Promise.resolve(test?.run(abort)).catch(error => {
+      if (!isGrading || countsAsRule(test?.title ?? '', violatedPropertyOf(error))) errors.push(error);
+    });
     // Node.js reports an unhandled rejection only in the next turn of the event loop.
     void ended.then(() => setImmediate()).then(resolve);
   });

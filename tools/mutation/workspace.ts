@@ -16,6 +16,8 @@ import { SourceMap } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { linesToWrite } from '../../lab/exercises/chapter.ts';
+import { sourceOf } from '../../lab/exercises/exercise.ts';
 import { instrument } from './instrument.ts';
 import type { Target } from './targets.ts';
 import type { ThreadOptions } from './test-thread.ts';
@@ -36,8 +38,11 @@ export class Workspace {
   readonly modules: ReadonlyMap<string, string>;
   readonly testFiles: readonly string[];
   readonly #includesSimulated: boolean;
+  /** The lines that are mutated; undefined for all. */
+  readonly #lines: readonly number[] | undefined;
 
-  constructor({ sources, testFiles, testImports = /./, includesSimulated }: Target) {
+  constructor({ sources, testFiles, testImports = /./, includesSimulated, exercise }: Target) {
+    this.#lines = exercise && linesToWrite(sourceOf(exercise), exercise.tasks);
     this.#includesSimulated = includesSimulated;
     const isNeeded = (path: string) => !/\.(map|d\.ts)$/.test(path);
     cpSync(join(ROOT, 'dist'), join(this.root, 'dist'), { recursive: true, filter: isNeeded });
@@ -70,8 +75,13 @@ export class Workspace {
     return mutants;
   }
 
+  isInTarget({ line }: SourceMutant): boolean {
+    return this.#lines?.includes(line) ?? true;
+  }
+
   threadOptions(jobs: number): ThreadOptions {
-    return { includesSimulated: this.#includesSimulated, directory: this.root, jobs };
+    const isGrading = this.#lines !== undefined;
+    return { includesSimulated: this.#includesSimulated, isGrading, directory: this.root, jobs };
   }
 
   remove(): void {
