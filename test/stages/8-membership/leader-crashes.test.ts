@@ -50,15 +50,14 @@ function crashAfter(
 }
 
 slow.describe('stage 8: the leader crashes at each step of a change (§6)', () => {
-  for (const [from, to] of [
-    [nodeIds(3), nodeIds(4)],
-    [nodeIds(3), nodeIds(2)],
-    [nodeIds(3), ['n2', 'n3']],
-    [nodeIds(3), ['n3', 'n4', 'n5']],
-    [nodeIds(2), ['n2']],
+  for (const [from, to, isLeaderNeeded] of [
+    [nodeIds(3), nodeIds(4), false],
+    [nodeIds(3), nodeIds(2), true],
+    [nodeIds(3), ['n2', 'n3'], false],
+    [nodeIds(3), ['n3', 'n4', 'n5'], false],
+    [nodeIds(2), ['n2'], true],
   ] as const) {
-    const isNeeded = from.length === 2 || (to.length === 2 && to.includes('n1'));
-    for (const isBack of isNeeded ? [true] : [true, false]) {
+    for (const isBack of isLeaderNeeded ? [true] : [true, false]) {
       const fate = isBack ? 'restarts' : 'stays down';
       it(`a change from ${listOf(from)} to ${listOf(to)} is finished or abandoned if n1 crashes and ${fate}`, () => {
         for (const isReversed of [false, true]) {
