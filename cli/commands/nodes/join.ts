@@ -1,5 +1,6 @@
 import { type Client, connect } from '../../../client/client.ts';
-import { parseTargets } from '../../../client/connection/addresses.ts';
+import { contextOfClient } from '../../../client/config/target.ts';
+import { parseTargets, resolveAddress } from '../../../client/connection/addresses.ts';
 import type { ReplyTo } from '../../../client/connection/call.ts';
 import { type ClusterId, isSameCluster } from '../../../client/connection/cluster-identity.ts';
 import { describeClusters, sightingOf } from '../../../client/connection/cluster-survey.ts';
@@ -60,14 +61,18 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
   await using client = connect(seeds, { failFast: true });
   // The client library does not support proxies.
   const isDirect = !hasNodeCredentials(options) && proxy === undefined;
-  const procedure = new JoinProcedure(
-    isDirect ? createUserSender(client, options) : createNodeSender(options),
-    options,
-  );
+  const { send, switchSeed } = isDirect ? createUserSender(client, options) : createNodeSender(options);
+  const procedure = new JoinProcedure(send, options);
   // With a direct connection, the client library itself checks that all seeds belong to one cluster.
   if (!isDirect && options.cluster == null) await assertSeedsInOneCluster(options);
   await retry(options, async () => {
-    while (!(await procedure.advance()));
+    try {
+      while (!(await procedure.advance()));
+    } catch (error) {
+      // A seed that replies may still be of no use. It may be cut off from its leader, or be waiting to join through this node.
+      switchSeed();
+      throw error;
+    }
   });
 }
 
@@ -146,17 +151,24 @@ type SendRequest = <Op extends OpName, Given extends string>(
   timeout?: number,
 ) => Promise<ReplyTo<Op>>;
 
+interface Sender {
+  readonly send: SendRequest;
+  /** Makes the next request start at the next address. */
+  readonly switchSeed: () => void;
+}
+
 /** Whether this node has peer credentials. Otherwise it logs in as the user set in the environment. */
 function hasNodeCredentials({ security }: JoinOptions): boolean {
   return security?.tls !== undefined || security?.secret !== undefined;
 }
 
-function createUserSender(client: Client, { signal }: JoinOptions): SendRequest {
-  return async (op, fields, timeout = REQUEST_TIMEOUT_MS) => {
+function createUserSender(client: Client, { signal }: JoinOptions): Sender {
+  const send: SendRequest = async (op, fields, timeout = REQUEST_TIMEOUT_MS) => {
     const outcome = requireMember(op, await client.request(op, fields, { timeout, signal }));
     if (outcome.ok) return outcome;
     throw new RaftlineError(outcome.error);
   };
+  return { send, switchSeed: () => contextOfClient(client).switchNode('cannot add this node') };
 }
 
 /** Turns the `status` of a seed that is itself still joining into an error, since its member list is incomplete. */
@@ -181,20 +193,34 @@ function query(address: string, request: object, timeoutMs: number, options: Joi
   return queryNode({ address }, request, timeoutMs, queryOptions).catch(outcomeOfError);
 }
 
-function createNodeSender(options: JoinOptions): SendRequest {
-  const addresses = parseTargets(options.seeds).addresses.map(formatAddress);
-  return async (op, fields, timeout = REQUEST_TIMEOUT_MS) => {
-    let lastError: unknown;
-    for (const address of addresses) {
+function createNodeSender(options: JoinOptions): Sender {
+  let seedIndex = 0;
+  const switchSeed = (): void => {
+    seedIndex += 1;
+  };
+  const send: SendRequest = async (op, fields, timeout = REQUEST_TIMEOUT_MS) => {
+    const addresses = await resolveSeeds(options);
+    for (let attempts = 1; ; attempts += 1) {
+      const address = addresses[seedIndex % addresses.length] as string;
       const reply = await query(address, { op, ...fields, timeout }, timeout + REPLY_GRACE_MS, options);
       const outcome = requireMember(op, reply);
       if (outcome.ok) return outcome;
-      lastError = new RaftlineError(outcome.error);
       // This seed may itself be uninitialised, so try the next one.
-      if (!TRY_NEXT_MEMBER_CODES.has(outcome.error.code)) break;
+      if (attempts >= addresses.length || !TRY_NEXT_MEMBER_CODES.has(outcome.error.code))
+        throw new RaftlineError(outcome.error);
+      switchSeed();
     }
-    throw lastError;
   };
+  return { send, switchSeed };
+}
+
+/** A host name may stand for several nodes, in any order. A proxy looks up host names itself. */
+async function resolveSeeds({ seeds, proxy }: JoinOptions): Promise<string[]> {
+  const addressesOf = async (seed: Address): Promise<string[]> => {
+    const resolved = proxy === undefined ? await resolveAddress(seed) : [];
+    return (resolved.length > 0 ? resolved : [seed]).map(formatAddress).sort();
+  };
+  return (await Promise.all(parseTargets(seeds).addresses.map(addressesOf))).flat();
 }
 
 /** Throws if the seed addresses belong to two different clusters that both have a leader. */

@@ -12,6 +12,8 @@ export const IDS = ['n1', 'n2', 'n3'];
 export interface ServeOptions extends TestNodeOptions {
   /** The id of the node for `--join`. */
   readonly join?: string;
+  /** The addresses for `--join`, in place of `join`. */
+  readonly seeds?: readonly string[];
   /** The address of the registry for `--discovery`. */
   readonly discovery?: string;
 }
@@ -33,7 +35,10 @@ export class ServedCluster extends TestCluster {
     return ids.map(id => ({ id, address: this.address(id) }));
   }
 
-  async serve(id: string, { join, discovery, ...options }: ServeOptions = {}): Promise<void> {
+  async serve(
+    id: string,
+    { join, seeds = join && [this.address(join)], discovery, ...options }: ServeOptions = {},
+  ): Promise<void> {
     await this.start(id, { bootstrapDelayMs: BOOTSTRAP_DELAY_MS, ...options });
     const { address, directory: data, running } = this.node(id);
     const stop = new AbortController();
@@ -48,7 +53,7 @@ export class ServedCluster extends TestCluster {
       if (state === 'released' && others.length > 0) run(rejoinCluster({ ...common, seeds: others }));
     });
     const { cluster } = await this.status(id);
-    if (join !== undefined) run(joinCluster({ ...common, cluster, seeds: this.address(join) }));
+    if (seeds) run(joinCluster({ ...common, cluster, seeds }));
     if (discovery !== undefined)
       run(
         formCluster({
@@ -71,7 +76,7 @@ export class ServedCluster extends TestCluster {
   }
 
   override async close(): Promise<void> {
-    await Promise.all(IDS.map(id => this.#endProcedures(id)));
+    await Promise.all(this.ids.map(id => this.#endProcedures(id)));
     await super.close();
   }
 
