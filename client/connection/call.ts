@@ -185,6 +185,11 @@ export class Call {
     return this.#traits.isSafe;
   }
 
+  /** Whether the reply describes the node that sends it, and so is of no use once the client has left that node. */
+  get isAboutNode(): boolean {
+    return this.isInternal && this.op !== 'session';
+  }
+
   /** Whether the call must not overtake an earlier write. A renewal is urgent, and a retry has lost its place anyway. */
   get isOrdered(): boolean {
     return !this.isSafe && this.op !== 'renew' && this.attempts === 0;

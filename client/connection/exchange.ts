@@ -704,9 +704,9 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
         link.lastReceivedAt < call.sentAt && silentMs > Math.min(silenceTimeoutMs, call.timeout);
       if (link === this.#link && (shouldResend || wasIgnored)) this.#leaveSilentLink(link, call, isOverdue);
       if (call === this.#slowLinks.probeOf(link)) continue;
-      // Nobody needs a late reply to an overdue call, or to an internal one unless the client may return to this node.
+      // Nobody needs a late reply to an overdue call, or to a question about this node unless the client may return.
       // One to a watch would open it on the old connection.
-      const isObsolete = isOverdue || (call.isInternal && !this.#slowLinks.has(link));
+      const isObsolete = isOverdue || (call.isAboutNode && !this.#slowLinks.has(link));
       if (isObsolete || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
       if (call.op === 'watch') this.#slowLinks.delete(link);
