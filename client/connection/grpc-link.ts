@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import type { Clock } from '../../src/ports/clock.ts';
+import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { Resolver } from '../../src/ports/resolver.ts';
 import { formatAddress } from '../../src/wire/address.ts';
@@ -7,7 +7,7 @@ import type { Failure } from '../../src/wire/errors.ts';
 import type { Fields } from '../../src/wire/grpc.ts';
 import { encodeReply, type Outcome } from '../../src/wire/reply.ts';
 import { type CloseReason, grpcFailureReason, socketErrorReason } from '../errors.ts';
-import type { GrpcCalls, Request } from './grpc-calls.ts';
+import type { CallsOwner, GrpcCalls, Request } from './grpc-calls.ts';
 import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
 import type { Login } from './login.ts';
 import type { ClientTls } from './tls.ts';
@@ -15,6 +15,8 @@ import type { ClientTls } from './tls.ts';
 const WRITE_CAPACITY_BYTES = 1_048_576;
 /** With this many calls in flight, the link reports no write capacity until a reply arrives. */
 const MAX_IN_FLIGHT_CALLS = 1_024;
+/** After this long, the next address of a host name is tried as well, as by `net.connect` (RFC 8305 §5). */
+const NEXT_ADDRESS_DELAY_MS = 250;
 
 /** Why gRPC could not be loaded. */
 function loadFailureReason({ code, message }: NodeJS.ErrnoException): CloseReason {
@@ -44,7 +46,10 @@ export class GrpcLink implements Link {
   readonly #resolver: Resolver;
   readonly #owner: LinkOwner;
   readonly #watchCancellers = new Map<number, () => void>();
-  #calls: GrpcCalls | undefined;
+  /** One for each address that is being tried. When one opens, the others are closed. */
+  #channels: readonly GrpcCalls[] = [];
+  #untriedIps: string[] = [];
+  #nextAddressTimer: Timer | undefined;
   #lastWatchId = 0;
   #dialledAt: number | undefined;
   resolvedAt: number | undefined;
@@ -93,7 +98,7 @@ export class GrpcLink implements Link {
   #destroy(reason: CloseReason): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#calls?.close();
+    this.#closeChannels();
     // Called later, like the `close` event of a socket, so that the caller of `destroy` can finish first.
     this.#clock.soon(() => this.#owner.onClose(this, reason));
   }
@@ -105,26 +110,49 @@ export class GrpcLink implements Link {
     );
     if (!grpcModule || this.#isClosed) return;
     this.#dialledAt = this.#clock.now();
-    const ip = isIP(address.host) === 0 ? await this.#resolve(address.host) : address.host;
-    if (this.#isClosed) return;
-    const owner = {
-      opened: () => {
-        if (this.#isClosed) return;
-        this.#isOpen = true;
-        this.#owner.onOpen(this);
-      },
-      lost: (error: NodeJS.ErrnoException) =>
-        this.#destroy(this.lastReceivedAt === 0 ? grpcFailureReason(error) : socketErrorReason(error)),
-    };
-    this.#calls = new grpcModule.GrpcCalls(address, owner, login, tls, ip);
+    this.#untriedIps = isIP(address.host) === 0 ? await this.#resolve(address.host) : [address.host];
+    if (!this.#isClosed)
+      this.#tryNextIp((ip, owner) => new grpcModule.GrpcCalls(address, owner, login, tls, ip));
   }
 
   /** gRPC would start a lookup of its own for each connection. A failure closes this link. */
-  async #resolve(name: string): Promise<string | undefined> {
+  async #resolve(name: string): Promise<string[]> {
     this.resolvedAt = Number.POSITIVE_INFINITY;
     const found = await this.#resolver.resolve(name).catch(error => this.#destroy(socketErrorReason(error)));
     this.resolvedAt = this.#clock.now();
-    return found?.[0].address;
+    return found?.map(({ address }) => address) ?? [];
+  }
+
+  #tryNextIp(openChannel: (ip: string, owner: CallsOwner) => GrpcCalls): void {
+    this.#nextAddressTimer?.stop();
+    const ip = this.#untriedIps.shift();
+    if (ip === undefined) return;
+    const channel = openChannel(ip, {
+      opened: () => {
+        if (!this.#channels.includes(channel)) return;
+        this.#closeChannels(channel);
+        this.#isOpen = true;
+        this.#owner.onOpen(this);
+      },
+      lost: (error: NodeJS.ErrnoException) => {
+        if (!this.#channels.includes(channel)) return;
+        this.#channels = this.#channels.filter(other => other !== channel);
+        channel.close();
+        if (this.#channels.length + this.#untriedIps.length > 0) this.#tryNextIp(openChannel);
+        else this.#destroy(this.lastReceivedAt === 0 ? grpcFailureReason(error) : socketErrorReason(error));
+      },
+    });
+    this.#channels = [...this.#channels, channel];
+    if (this.#untriedIps.length > 0)
+      this.#nextAddressTimer = this.#clock.after(NEXT_ADDRESS_DELAY_MS, () => this.#tryNextIp(openChannel));
+  }
+
+  #closeChannels(except?: GrpcCalls): void {
+    this.#nextAddressTimer?.stop();
+    this.#untriedIps = [];
+    const others = this.#channels.filter(channel => channel !== except);
+    this.#channels = except === undefined ? [] : [except];
+    for (const channel of others) channel.close();
   }
 
   #sendRequest({ id, ...request }: RequestLine): void {
@@ -132,14 +160,14 @@ export class GrpcLink implements Link {
       this.#watchCancellers.get(request.watch ?? 0)?.();
       this.#watchCancellers.delete(request.watch ?? 0);
     } else if (request.op === 'watch') this.#openWatch(id, request);
-    else this.#calls?.sendUnary(request, outcome => this.#handleReply(id, outcome));
+    else this.#channels[0]?.sendUnary(request, outcome => this.#handleReply(id, outcome));
   }
 
   /** Over gRPC, each watch has its own call and all get the same watch id, so the link assigns unique ids. */
   #openWatch(id: number, request: Request): void {
     this.#lastWatchId += 1;
     const watch = this.#lastWatchId;
-    const cancel = this.#calls?.openStream(request, {
+    const cancel = this.#channels[0]?.openStream(request, {
       onReply: outcome => this.#handleReply(id, outcome.ok ? { ...outcome, watch } : outcome),
       onPush: fields => this.#handlePush(watch, toPushFields(fields, request)),
       onClose: reason => this.#handleStreamClosed(watch, reason),

@@ -7,7 +7,7 @@ import type { Login } from '../../../client/connection/login.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { type CloseReason, describeCloseReason } from '../../../client/errors.ts';
 import { long } from '../../shared/long.ts';
-import { advance, now, simulated } from '../../shared/simulated.ts';
+import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
 import { ScriptedGrpc } from './scripted-grpc.ts';
 
 long.describe(
@@ -19,7 +19,7 @@ long.describe(
     let replies: Reply[];
     let lastId: number;
 
-    function create(login?: Login): void {
+    function create(login?: Login, host = '127.0.0.1'): void {
       const log: string[] = [];
       [events, replies, lastId] = [log, [], 0];
       const owner = {
@@ -28,7 +28,7 @@ long.describe(
         onReply: (_link: unknown, _call: unknown, reply: Reply) => replies.push(reply),
         onClose: (_link: unknown, reason: CloseReason) => log.push(describeCloseReason(reason)),
       };
-      link = new GrpcLink(currentPlatform(), { host: '127.0.0.1', port: 1 }, owner, login);
+      link = new GrpcLink(currentPlatform(), { host, port: 1 }, owner, login);
     }
 
     async function dial(login?: Login): Promise<void> {
@@ -220,6 +220,38 @@ long.describe(
         0,
         [],
       ]);
+    });
+
+    describe('to a host name with two addresses', () => {
+      const refuse = (index: number) => grpc.calls[index]?.fail(status.UNAVAILABLE, 'connect ECONNREFUSED');
+
+      beforeEach(async () => {
+        simulation().network.names.set('two.test', ['127.0.0.2', '127.0.0.3']);
+        await import('../../../client/connection/grpc-calls.ts');
+        create(undefined, 'two.test');
+        while (grpc.calls.length === 0) await advance(1);
+      });
+
+      it('tries the second if the first refuses, and closes only if both do', async () => {
+        await refuse(0);
+        await advance(1);
+        expect({ attempts: grpc.calls.length, events }).to.deep.equal({ attempts: 2, events: [] });
+        await refuse(1);
+        await advance(1);
+        expect(events).to.deep.equal(['refused the connection (ECONNREFUSED)']);
+      });
+
+      it('tries the second as well if the first is silent, and keeps the one that opens', async () => {
+        await advance(300);
+        grpc.onReady();
+        await refuse(0);
+        await advance(1);
+        expect({ attempts: grpc.calls.length, closed: grpc.closedChannels, events }).to.deep.equal({
+          attempts: 2,
+          closed: 1,
+          events: ['open'],
+        });
+      });
     });
   }),
 );
