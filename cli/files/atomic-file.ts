@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import {
   closeSync,
+  constants,
   fchmodSync,
   fchownSync,
   fsyncSync,
@@ -16,7 +17,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, isAbsolute, join } from 'node:path';
+import { basename, dirname, isAbsolute, join } from 'node:path';
 import { DataDirectoryError, errorCodeOf } from '../../src/disk/disk-errors.ts';
 import {
   FILE_IN_USE_CODES,
@@ -27,12 +28,17 @@ import {
 } from '../../src/disk/file-system.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { UsageError } from '../program/command-spec.ts';
-import { quoteIfNeeded } from '../program/output.ts';
+import { printError, quoteIfNeeded } from '../program/output.ts';
 
 const CLEANUP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /** Errors that mean that this user cannot create files in a directory. */
 const NOT_WRITABLE_CODES = ['EACCES', 'EPERM', 'EROFS'];
+
+/** Errors that mean that this user cannot give a file an owner or a group. EINVAL is for an id outside a user namespace. */
+const CHOWN_DENIED_CODES = ['EPERM', 'EINVAL'];
+/** Up to two extensions, as in `main.tf.json`, short enough to fit in any temporary name. */
+const EXTENSION = /(?:\.[^.]{1,24}){1,2}$/;
 
 interface CommitOptions {
   /** Whether the file must survive a power loss. This needs an fsync, which takes some time. Default: true. */
@@ -45,6 +51,11 @@ interface AtomicFileOptions {
    * read-only directory. Readers may then see partial content, and a full disk loses the old content.
    */
   readonly mayOverwrite?: boolean;
+  /**
+   * Whether the temporary file has the target's extension, for a program that checks it. Its leading dot hides it from a
+   * pattern such as `*.conf`. A subdirectory would too, but would break the file's relative includes.
+   */
+  readonly keepsExtension?: boolean;
 }
 
 /**
@@ -64,14 +75,17 @@ export class AtomicFile {
     this.discard();
     process.kill(process.pid, signal);
   };
+  /** The former owner and group, if they can no longer read the file as such. */
+  #lostReaders: readonly string[] = [];
   #size = 0;
   #isOpen = true;
 
   /** `mode` is the file's permission bits, as for `open`. */
-  constructor(path: string, mode: number, { mayOverwrite = false }: AtomicFileOptions = {}) {
+  constructor(path: string, mode: number, { mayOverwrite = false, keepsExtension }: AtomicFileOptions = {}) {
     this.#path = resolveSymlinks(path);
     this.#mayOverwrite = mayOverwrite;
-    const name = `.raftline-${randomBytes(8).toString('hex')}.tmp`;
+    const [extension = ''] = (keepsExtension && EXTENSION.exec(basename(path))) || [];
+    const name = `.raftline-${randomBytes(8).toString('hex')}.tmp${extension}`;
     let tempPath = `${dirname(this.#path)}/${name}`;
     let fd: number;
     try {
@@ -107,14 +121,27 @@ export class AtomicFile {
     this.#size = 0;
   }
 
-  /** Copies the mode of another file and, if this user is allowed to, its owner. */
+  /** Copies the mode of another file and, as far as this user is allowed to, its owner and group. */
   copyOwnerAndMode({ mode, uid, gid }: Stats): void {
+    // Only root can give a file away, but any member of a group can give it that group.
+    const hasGroup = this.#tryChown(-1, gid);
+    const hasOwner = this.#tryChown(uid, -1);
+    fchmodSync(this.#fd, mode & 0o7777);
+    if (mode & constants.S_IROTH) return;
+    this.#lostReaders = [
+      ...(!hasOwner && uid !== 0 && mode & constants.S_IRUSR ? [`owner (uid ${uid})`] : []),
+      ...(!hasGroup && mode & constants.S_IRGRP ? [`group (gid ${gid})`] : []),
+    ];
+  }
+
+  #tryChown(uid: number, gid: number): boolean {
     try {
       fchownSync(this.#fd, uid, gid);
+      return true;
     } catch (error) {
-      if (errorCodeOf(error) !== 'EPERM') throw error;
+      if (!CHOWN_DENIED_CODES.includes(errorCodeOf(error) ?? '')) throw error;
+      return false;
     }
-    fchmodSync(this.#fd, mode & 0o7777);
   }
 
   /** Renames the file into place. */
@@ -140,6 +167,10 @@ export class AtomicFile {
     if (!this.isInTargetDirectory) return false;
     try {
       replaceFile(this.tempPath, this.#path);
+      if (this.#lostReaders.length > 0)
+        printError(
+          `warning: ${quoteIfNeeded(this.#path)} could not keep its ${this.#lostReaders.join(' and ')}, so an application may be unable to read it; restore that with chown, and run raftline as root, or as that user and in that group`,
+        );
       return true;
     } catch (error) {
       if (!this.#mayOverwrite || errorCodeOf(error) !== 'EBUSY') throw error;
@@ -200,7 +231,7 @@ function resolveSymlinks(path: string): string {
   return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
 }
 
-/** Stages the new content of a file, or returns undefined if it is unchanged. The file keeps its mode and owner. */
+/** Stages the new content of a file, or returns undefined if it is unchanged. The file keeps its mode, owner and group. */
 export function stageIfChanged(
   path: string,
   content: string | Buffer,
@@ -210,7 +241,8 @@ export function stageIfChanged(
   const existing = statSync(path, { throwIfNoEntry: false });
   if (existing !== undefined && existing.size === bytes.length && readFileSync(path).equals(bytes))
     return undefined;
-  const atomicFile = new AtomicFile(path, 0o666, options);
+  // Until it has the old file's mode, the new content is private.
+  const atomicFile = new AtomicFile(path, existing === undefined ? 0o666 : FILE_MODE, options);
   try {
     atomicFile.write(bytes);
     if (existing !== undefined && atomicFile.isInTargetDirectory) atomicFile.copyOwnerAndMode(existing);
