@@ -1,5 +1,4 @@
-import { type CommandLoaders, runProgram } from '../cli/main.ts';
-import { printLibraryWarnings } from '../cli/program/warnings.ts';
+import { type CommandLoaders, runAsProcess } from '../cli/main.ts';
 
 /** The server and the lab are large, so each of these commands is loaded on demand. */
 export const STANDALONE_COMMANDS: CommandLoaders = {
@@ -25,6 +24,5 @@ export const STANDALONE_COMMANDS: CommandLoaders = {
 
 /** Runs the CLI with all commands, and resolves with its exit status. */
 export function run(args: readonly string[]): Promise<number> {
-  printLibraryWarnings();
-  return runProgram(args, STANDALONE_COMMANDS);
+  return runAsProcess(args, STANDALONE_COMMANDS);
 }

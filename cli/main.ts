@@ -8,9 +8,12 @@ import {
   type Flags,
   resolveAlias,
 } from './program/command-spec.ts';
+import { recordInheritedDescriptors } from './program/descriptors.ts';
 import { commandHelp, programHelp } from './program/help.ts';
 import { printError } from './program/output.ts';
 import { checkArguments, printAndSucceed, runCommand } from './program/run-command.ts';
+import { dieIfInterrupted } from './program/signals.ts';
+import { printLibraryWarnings } from './program/warnings.ts';
 
 export type CommandLoaders = Readonly<Record<string, () => Promise<Command>>>;
 
@@ -32,6 +35,15 @@ export async function loadAllCommands(loaders: CommandLoaders): Promise<readonly
 export function isClientCommand(args: readonly string[]): boolean {
   const { name } = splitCommandName(args);
   return name !== undefined && Object.hasOwn(CLIENT_COMMANDS, resolveAlias(name));
+}
+
+/** Like `runProgram`, for a program that has its process to itself. */
+export async function runAsProcess(args: readonly string[], loaders: CommandLoaders): Promise<number> {
+  recordInheritedDescriptors();
+  printLibraryWarnings();
+  const status = await runProgram(args, loaders);
+  dieIfInterrupted(status);
+  return status;
 }
 
 /** Runs the program with its arguments, and resolves with its exit status. */

@@ -3,14 +3,14 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { accessSync, constants as fsConstants, readdirSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { constants } from 'node:os';
 import { delimiter, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isatty } from 'node:tty';
+import { currentPlatform } from '../../client/connection/platform.ts';
+import { inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
-import { SIGNAL_RULES, signalsWhere } from './signals.ts';
-import { killProcessTree, toSpawnSpec } from './windows.ts';
+import { exitCodeForSignal, isAtTerminal, SIGNAL_RULES, signalsWhere, stopBySignal } from './signals.ts';
+import { killProcessTree, type SpawnSpec, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
 const NOT_EXECUTABLE_HINT = 'not an executable; put its interpreter first, as in node app.js';
@@ -27,6 +27,7 @@ const EXIT_NOT_EXECUTABLE = 126;
 
 /** If this process is killed, how long the watchdog waits between sending the child SIGTERM and SIGKILL. */
 const DEFAULT_STOP_TIMEOUT_MS = 10_000;
+const SLOW_HOOK_WARNING_MS = 30_000;
 const EXIT_POLL_INTERVAL_MS = 50;
 /** How long to wait after SIGKILL before giving up on a process. */
 const KILL_WAIT_MS = 1_000;
@@ -56,13 +57,8 @@ export interface ChildCommandOptions {
   readonly beforeStop?: () => Promise<void>;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
-  /** Receives the child's stdout and stderr. The child then has no terminal, and its own process group. */
+  /** Receives the child's stdout and stderr. The child then has no terminal or inherited descriptors, and its own process group. */
   readonly onOutput?: (text: string) => void;
-}
-
-/** The exit status that shells report for a process that was terminated by a signal. */
-export function exitCodeForSignal(name: NodeJS.Signals): number {
-  return 128 + constants.signals[name];
 }
 
 /**
@@ -84,6 +80,7 @@ export class ChildCommand {
   readonly #child: ChildProcess | undefined;
   readonly #watchdog: ChildProcess | undefined;
   readonly #onSignal = (signal: NodeJS.Signals) => void this.#forwardSignal(signal);
+  readonly #receivedSignals = new Set<NodeJS.Signals>();
   #beforeStop: ChildCommandOptions['beforeStop'];
   #isPreparingStop = false;
   #sigtermSentAt = Number.NEGATIVE_INFINITY;
@@ -99,10 +96,9 @@ export class ChildCommand {
       stopTimeout = DEFAULT_STOP_TIMEOUT_MS,
       forwardsSignals = true,
       isWrapped,
-      isShellLine,
       onOutput,
     } = options;
-    this.#isAtTerminal = onOutput === undefined && [0, 1, 2].some(fd => isatty(fd));
+    this.#isAtTerminal = onOutput === undefined && isAtTerminal();
     const output = onOutput === undefined ? 'inherit' : 'pipe';
     this.#commandName = commandName;
     const reportSpawnError = (error: NodeJS.ErrnoException) => {
@@ -117,12 +113,15 @@ export class ChildCommand {
       for (const signal of signalsWhere(({ target }) => isWrapped || target === 'tree'))
         process.on(signal, this.#onSignal);
     try {
-      const { file, args, ...spawnOptions } = isShellLine
-        ? { file: command, args: [], shell: true }
-        : toSpawnSpec(argv, env?.PATH ?? process.env.PATH);
+      const { file, args, ...spawnOptions } = spawnSpecOf(argv, options);
       this.#child = spawn(file, args, {
         ...spawnOptions,
-        stdio: [input === undefined ? 'inherit' : 'pipe', output, output],
+        stdio: [
+          input === undefined ? 'inherit' : 'pipe',
+          output,
+          output,
+          ...(onOutput ? [] : inheritedStdio()),
+        ],
         env: {
           ...process.env,
           ...env,
@@ -145,19 +144,19 @@ export class ChildCommand {
     // The command may exit without reading its input.
     stdin?.on('error', () => {});
     stdin?.end(input);
-    this.status = once(this.#child, 'exit').then(
-      ([status, signal]: (number | string | null)[]) =>
-        typeof status === 'number' ? status : exitCodeForSignal(signal as NodeJS.Signals),
-      reportSpawnError,
-    );
+    this.status = once(this.#child, 'exit').then(([status, signal]) => {
+      if (status !== null) return status;
+      return this.#receivedSignals.has(signal) ? stopBySignal(signal) : exitCodeForSignal(signal);
+    }, reportSpawnError);
   }
 
   get hasLostTerminal(): boolean {
-    return this.#isAtTerminal && ![0, 1, 2].some(fd => isatty(fd));
+    return this.#isAtTerminal && !isAtTerminal();
   }
 
   /** Forwards a signal to the command, unless the terminal has sent it to the command, too. */
   async #forwardSignal(signal: NodeJS.Signals): Promise<void> {
+    this.#receivedSignals.add(signal);
     const { target, isStop, comesFromTerminal } = SIGNAL_RULES.get(signal) ?? {};
     if (isStop && this.#beforeStop !== undefined) {
       if (this.#isPreparingStop) return;
@@ -244,6 +243,33 @@ export class ChildCommand {
   }
 }
 
+/** Runs a command that later changes must wait for, and resolves with its exit status. It warns if that takes long. */
+export async function runHook(argv: readonly string[], options: ChildCommandOptions): Promise<number> {
+  const subject = `${options.commandName}: warning: ${quoteIfNeeded(argv[0] ?? '')}`;
+  const timer = currentPlatform().clock.after(SLOW_HOOK_WARNING_MS, () =>
+    printError(
+      `${subject} is still running after ${SLOW_HOOK_WARNING_MS / 1_000} s; later changes wait until it exits`,
+    ),
+  );
+  try {
+    return await new ChildCommand(argv, options).waitForExit();
+  } finally {
+    timer.stop();
+  }
+}
+
+function spawnSpecOf(
+  argv: readonly string[],
+  { env, isShellLine }: ChildCommandOptions,
+): SpawnSpec & { shell?: true } {
+  const [command = ''] = argv;
+  const path = env?.PATH ?? process.env.PATH;
+  // A command that cannot be run is spawned directly, so that the error is ours and not the shell's.
+  if (isSocketActivated() && (isShellLine || lookUpErrorCode(command, path) === undefined))
+    return toSpawnSpec(withOwnListenPid(isShellLine ? ['/bin/sh', '-c', command] : argv));
+  return isShellLine ? { file: command, args: [], shell: true } : toSpawnSpec(argv, path);
+}
+
 function describeSpawnError(
   command: string,
   { code = '', message = code }: Partial<NodeJS.ErrnoException>,
@@ -269,10 +295,8 @@ export function findSpawnProblem(
   if (IS_WINDOWS) return undefined;
   const [command = ''] = argv;
   const env = { ...process.env, ...variables };
-  const directories = command.includes('/') ? [''] : (env.PATH ?? DEFAULT_PATH).split(delimiter);
-  const codes = directories.map(directory => executionErrorCode(resolve(directory, command)));
-  if (!codes.includes(undefined))
-    return describeSpawnError(command, { code: codes.includes('EACCES') ? 'EACCES' : 'ENOENT' });
+  const code = lookUpErrorCode(command, env.PATH);
+  if (code !== undefined) return describeSpawnError(command, { code });
   // The size limits depend on the system, its page size and `ulimit -s`, so start a harmless program to test them.
   const args = ['--version', '--', ' '.repeat(SPAWN_OVERHEAD_BYTES), ...argv];
   const error: NodeJS.ErrnoException | undefined = spawnSync(process.execPath, args, {
@@ -280,6 +304,14 @@ export function findSpawnProblem(
     stdio: 'ignore',
   }).error;
   return error?.code === 'E2BIG' ? describeSpawnError(command, error, variables) : undefined;
+}
+
+/** The error code that searching for a command would give; undefined if an executable file is found. */
+function lookUpErrorCode(command: string, path = DEFAULT_PATH): string | undefined {
+  const directories = command.includes('/') ? [''] : path.split(delimiter);
+  const codes = directories.map(directory => executionErrorCode(resolve(directory, command)));
+  if (codes.includes(undefined)) return undefined;
+  return codes.includes('EACCES') ? 'EACCES' : 'ENOENT';
 }
 
 /** The error code that executing this path would give; undefined if it is an executable file. */

@@ -1,4 +1,6 @@
 /* What each signal does to a wrapper: `env`, `lock`, `elect` or `register` with a COMMAND. */
+import { constants } from 'node:os';
+import { isatty } from 'node:tty';
 
 export interface SignalRule {
   /**
@@ -33,4 +35,31 @@ export function signalsWhere(matches: (rule: SignalRule) => boolean | undefined)
  */
 export function reserveChildSignals(): void {
   for (const signal of signalsWhere(({ target }) => target === 'child')) process.on(signal, () => {});
+}
+
+/** The exit status that shells report for a process that was terminated by a signal. */
+export function exitCodeForSignal(name: NodeJS.Signals): number {
+  return 128 + constants.signals[name];
+}
+
+export function isAtTerminal(): boolean {
+  return [0, 1, 2].some(fd => isatty(fd));
+}
+
+let isInterrupted = false;
+
+/** The exit status after this process has received a signal, which has ended its command or the wait to start it. */
+export function stopBySignal(name: NodeJS.Signals): number {
+  isInterrupted ||= name === 'SIGINT' && isAtTerminal();
+  return exitCodeForSignal(name);
+}
+
+/**
+ * Turns the exit status 130 after Ctrl-C into death by SIGINT. A shell reports both as 130, but bash takes an exit to
+ * mean that the program has handled the signal, and goes on with its script.
+ */
+export function dieIfInterrupted(status: number): void {
+  if (!isInterrupted || status !== exitCodeForSignal('SIGINT') || process.platform === 'win32') return;
+  // Wait for the exit, so that all output is written first.
+  process.once('exit', () => process.removeAllListeners('SIGINT').kill(process.pid, 'SIGINT'));
 }

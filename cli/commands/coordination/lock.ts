@@ -4,7 +4,7 @@ import type { Turn } from '../../../client/coordination/lead.ts';
 import type { Leadership, Lock } from '../../../client/coordination/lock.ts';
 import { ClientError } from '../../../client/errors.ts';
 import type { Timer } from '../../../src/ports/clock.ts';
-import { ChildCommand, exitCodeForSignal } from '../../program/child-command.ts';
+import { ChildCommand } from '../../program/child-command.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -16,7 +16,7 @@ import {
 } from '../../program/command-context.ts';
 import { type Flag, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../../program/output.ts';
-import { reserveChildSignals } from '../../program/signals.ts';
+import { reserveChildSignals, stopBySignal } from '../../program/signals.ts';
 
 export const TTL_FLAG = {
   type: 'seconds',
@@ -115,7 +115,7 @@ async function acquireLock(
   try {
     return await client.lock(name, { ttl: ttl ?? DEFAULT_TTL_SECONDS, signal: stopSignal, ...waitOption });
   } catch (error) {
-    if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
+    if (stopSignal.aborted) return stopBySignal(stopSignal.reason);
     // The error has a `holder` field only if the wait timed out. The field is undefined if no node responded.
     if (!(error instanceof ClientError) || !('holder' in error.failure)) throw error;
     const { holder } = error.failure;
@@ -167,7 +167,7 @@ async function runOnce(
     return 0;
   } catch (error) {
     if (status !== 0) return status;
-    if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
+    if (stopSignal.aborted) return stopBySignal(stopSignal.reason);
     throw error;
   } finally {
     warningTimer?.stop();
@@ -190,7 +190,7 @@ async function runWhileHeld(
   { commandName, subject }: MessageLabels,
 ): Promise<number> {
   // A stop signal arrived before the child was started.
-  if (stopSignal.aborted) return exitCodeForSignal(stopSignal.reason);
+  if (stopSignal.aborted) return stopBySignal(stopSignal.reason);
   const ttl = flags.ttl ?? DEFAULT_TTL_SECONDS;
   const env = { RAFTLINE_FENCE: String(handle.fence), RAFTLINE_LOCK_KEY: handle.key };
   const child = new ChildCommand(childArgv, {
@@ -250,7 +250,7 @@ The exit status is 3 if leadership is lost because the lease could not be renewe
           signal: stopSignal,
         });
       } catch (error) {
-        if (stopSignal.aborted) return hasCommand ? exitCodeForSignal(stopSignal.reason) : 0;
+        if (stopSignal.aborted) return hasCommand ? stopBySignal(stopSignal.reason) : 0;
         throw error;
       }
       const subject = `the leadership of ${quoteIfNeeded(name)}`;

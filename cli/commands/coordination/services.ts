@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { type StdioOptions, spawn } from 'node:child_process';
 import type { Client } from '../../../client/client.ts';
 import type { Instance, Registration, Services } from '../../../client/coordination/services.ts';
 import { ClientError } from '../../../client/errors.ts';
@@ -15,6 +15,7 @@ import {
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
+import { inheritedStdio } from '../../program/descriptors.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
 import { reserveChildSignals } from '../../program/signals.ts';
 import { killProcessTree, strippedQuotesHint } from '../../program/windows.ts';
@@ -198,7 +199,8 @@ class ManagedRegistration {
 function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
   return new Promise(resolve => {
     const isWindows = process.platform === 'win32';
-    const child = spawn(check, { shell: true, stdio: 'ignore', detached: !isWindows, windowsHide: true });
+    const stdio: StdioOptions = ['ignore', 'ignore', 'ignore', ...inheritedStdio()];
+    const child = spawn(check, { shell: true, stdio, detached: !isWindows, windowsHide: true });
     let problem: string | undefined;
     const killCheck = () => {
       if (isWindows) killProcessTree(child);

@@ -6,12 +6,12 @@ import { escapeInvisible } from '../../../src/wire/text.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { CHILD_COMMAND_HINT } from '../../program/arguments.ts';
-import { ChildCommand, exitCodeForSignal, findSpawnProblem } from '../../program/child-command.ts';
+import { ChildCommand, findSpawnProblem } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
-import { reserveChildSignals, signalsWhere } from '../../program/signals.ts';
+import { exitCodeForSignal, reserveChildSignals, signalsWhere } from '../../program/signals.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import {
   ChangeTracker,

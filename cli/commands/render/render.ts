@@ -5,7 +5,7 @@ import type { View } from '../../../client/views/view.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
-import { ChildCommand } from '../../program/child-command.ts';
+import { runHook } from '../../program/child-command.ts';
 import {
   clientCommand,
   printConfirmation,
@@ -50,7 +50,8 @@ export const render = clientCommand({
     'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints a rendered template, or the merged document of some prefixes. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
-new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. --then runs a shell command after FILE has changed. With --watch,
+new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. That file is hidden, and has the directory and extension of FILE.
+--then runs a shell command after FILE has changed. Either command gets a warning after 30 s, but is never killed. With --watch,
 raftline runs until Ctrl-C and renders again whenever keys that it reads have changed. With --settle, a move or import
 that takes several revisions counts as one change. All keys of one rendering are from the same revision.
 
@@ -207,7 +208,10 @@ async function writeOutput(
     return 0;
   }
   const name = quoteIfNeeded(out);
-  const atomicFile = stageIfChanged(out, content, { mayOverwrite: true });
+  const atomicFile = stageIfChanged(out, content, {
+    mayOverwrite: true,
+    keepsExtension: check !== undefined,
+  });
   if (atomicFile === undefined) {
     saveCache();
     if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
@@ -235,5 +239,5 @@ async function writeOutput(
 
 /** Runs a command line, and resolves with its exit status. */
 function runShell(line: string, env: Readonly<Record<string, string>> = {}): Promise<number> {
-  return new ChildCommand([line], { commandName: 'render', env, isShellLine: true }).waitForExit();
+  return runHook([line], { commandName: 'render', env, isShellLine: true });
 }

@@ -1,6 +1,6 @@
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
-import { ChildCommand, EXIT_NOT_FOUND } from '../../program/child-command.ts';
+import { EXIT_NOT_FOUND, runHook } from '../../program/child-command.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -102,7 +102,7 @@ async function runOnChanges(
       .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
     const input = lines.map(line => `${line}\n`).join('');
     const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
-    const status = await new ChildCommand(argv, { commandName: 'watch', env, input }).waitForExit();
+    const status = await runHook(argv, { commandName: 'watch', env, input });
     if (status === EXIT_NOT_FOUND) return status;
     if (status !== 0 && !signal.aborted)
       printError(
