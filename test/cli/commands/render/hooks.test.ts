@@ -1,9 +1,8 @@
-import { once } from 'node:events';
-import { chmodSync, existsSync, readdirSync, readFileSync, watch } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
-import { eventually } from '../../../shared/cluster.ts';
+import { advanceDuringChild, waitForFile } from '../../../shared/child-time.ts';
 import { slow } from '../../../shared/long.ts';
-import { advance, now, simulated, simulation } from '../../../shared/simulated.ts';
+import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 describe(
@@ -59,19 +58,13 @@ describe(
         const hook = cluster.write('hook', `#!/bin/sh\n${script}\n`);
         chmodSync(hook, 0o755);
         const program = cluster.launch(...argsFor(hook));
-        const watcher = watch(cluster.temporaryDirectory);
-        while (!existsSync(cluster.path('started'))) await once(watcher, 'change');
-        watcher.close();
-        // Simulated time stands still while a child process runs, so move it by hand.
-        const startedAt = now();
-        while (program.errors === '' && now() < startedAt + 60_000) {
-          simulation().timeline.step(Number.POSITIVE_INFINITY);
-          await Promise.resolve();
-        }
-        const waitedMs = now() - startedAt;
+        await waitForFile(cluster.path('started'));
+        await advanceDuringChild(29_000);
+        const earlyErrors = program.errors;
+        await advanceDuringChild(2_000);
         cluster.write('go', '');
-        await eventually('the hook has ended', () => existsSync(cluster.path('ended')));
-        expect(waitedMs).to.be.closeTo(30_000, 1_000);
+        await waitForFile(cluster.path('ended'));
+        expect(earlyErrors).to.equal('');
         await cluster.client().set('/app/size', '2');
         await advance(60_000);
         await program.terminate();
