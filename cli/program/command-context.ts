@@ -92,7 +92,8 @@ export async function closeClient(client: Client, commandName: string): Promise<
 }
 
 export function targetsOf(invocation: Invocation): Targets {
-  return withAddresses(invocation, parseTargets);
+  const { user } = invocation.flags;
+  return withAddresses(invocation, addresses => parseTargets(addresses, user ? { user } : {}));
 }
 
 /** Creates a client that fails fast instead of waiting for nodes to come back, because a user is waiting. */
@@ -100,11 +101,11 @@ export function clientFor(
   invocation: Invocation,
   command: Pick<ClientCommand, 'hasSession' | 'staysConnected'> = {},
 ): Client {
-  const { timeout } = invocation.flags;
+  const { timeout, user } = invocation.flags;
   const timeoutOption = timeout !== undefined ? { timeout } : {};
   const session = command.hasSession === true && { ttl: SESSION_TTL_SECONDS };
   const shuffle = command.staysConnected === true;
-  const options = { failFast: true, session, shuffle, ...timeoutOption };
+  const options = { failFast: true, session, shuffle, ...timeoutOption, ...(user && { user }) };
   return withAddresses(invocation, addresses => connect(addresses, options));
 }
 

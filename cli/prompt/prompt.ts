@@ -11,12 +11,13 @@ import { parseJson } from '../../src/wire/json.ts';
 import type { SentRequest } from '../../src/wire/request-fields.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
-import { resolveAlias, UsageError } from '../program/command-spec.ts';
+import { CLIENT_FLAGS, resolveAlias, UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../program/error-report.ts';
 import { exitStatus } from '../program/exit-status.ts';
 import { commandHelp, promptHelp } from '../program/help.ts';
 import { print } from '../program/output.ts';
 import { splitWords } from '../program/split-words.ts';
+import { checkTlsFlags, runAsUser } from './line-options.ts';
 
 export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
 
@@ -79,6 +80,9 @@ export class Prompt {
       errorPrefix = errorPrefixOf(command, invocation);
       const { address, timeout, user } = parsed.flags;
       const needsOwnClient = address !== undefined || timeout !== undefined || user !== undefined;
+      checkTlsFlags(command.name, parsed);
+      if (user && command.flags.user === CLIENT_FLAGS.user && command.contactsNode?.(invocation) !== false)
+        return await runAsUser(user, command, invocation, this.client);
       if (needsOwnClient) return await command.run(invocation);
       const isJson = invocation.flags.json === true;
       return await command.perform(invocation, { client: this.client, signal, isPrompt: true, isJson });

@@ -69,6 +69,10 @@ export function readPasswordFile(path: string): string {
 /** A password that was typed at the terminal. It is not put into the environment, which child processes inherit. */
 let promptedPassword: string | undefined;
 
+export function hasPromptedPassword(): boolean {
+  return promptedPassword !== undefined;
+}
+
 export function setPromptedPassword(password: string): void {
   promptedPassword = password;
 }
