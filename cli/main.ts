@@ -70,7 +70,14 @@ export async function runProgram(args: readonly string[], loaders: CommandLoader
   if (name === 'help') return printHelp(rest, loaders);
   if (name === 'version') return printAndSucceed(VERSION);
   const command = await loadCommand(name, loaders);
-  return command === undefined ? reportUnknownCommand(name, loaders) : runCommand(command, rest);
+  if (command !== undefined) return runCommand(command, rest);
+  // In `--endpoints ADDRESS get /a`, the value of an unknown option stands where the command should be.
+  const previous = args[args.indexOf(name) - 1] ?? '';
+  const mayBeValue = /^--?[^=]+$/.test(previous) && !Object.hasOwn(CLIENT_FLAGS, previous.slice(2));
+  const hasCommand = rest.some(arg => commandNames(loaders).includes(resolveAlias(arg)));
+  if (!mayBeValue || (!hasCommand && /^[a-z-]+$/.test(name))) return reportUnknownCommand(name, loaders);
+  printError(unknownFlagMessage(previous));
+  return 2;
 }
 
 function isConnectionFlag(arg: string): boolean {
@@ -103,8 +110,15 @@ async function printHelp(args: readonly string[], loaders: CommandLoaders): Prom
   return command === undefined ? reportUnknownCommand(name, loaders) : printAndSucceed(commandHelp(command));
 }
 
+function commandNames(loaders: CommandLoaders): string[] {
+  return [
+    ...Object.keys(CLIENT_COMMANDS),
+    'help',
+    ...Object.keys({ ...builtinCommands(loaders), ...loaders }),
+  ];
+}
+
 function reportUnknownCommand(name: string, loaders: CommandLoaders): number {
-  const others = Object.keys({ ...builtinCommands(loaders), ...loaders });
-  printError(unknownCommandMessage(name, [...Object.keys(CLIENT_COMMANDS), 'help', ...others]));
+  printError(unknownCommandMessage(name, commandNames(loaders)));
   return 2;
 }

@@ -1,10 +1,11 @@
 import minimist from 'minimist';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
-import { closestMatch } from '../../src/text/suggestions.ts';
+import { foreignMeaning, suggestName } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { currentDate } from './clock.ts';
 import {
+  CONNECTION_FLAGS,
   type Command,
   type Flag,
   type Flags,
@@ -85,13 +86,21 @@ function lookUpFlag(command: Command, arg: string): { name: string; flag: Flag; 
   const flag = Object.hasOwn(command.flags, name) ? command.flags[name] : undefined;
   if (flag !== undefined)
     return { name, flag, value: equalsIndex === -1 ? undefined : arg.slice(equalsIndex + 1) };
-  const suggestion = closestMatch(name, Object.keys(command.flags));
+  const suggestion =
+    foreignMeaning('command', `${command.name} --${name}`) ?? suggestOption(arg, Object.keys(command.flags));
   const advice = command.takesCommand ? `; ${CHILD_COMMAND_HINT}` : literalArgumentHint(command);
   const hint =
     suggestion === undefined
       ? `valid options are ${flagNames(command)}${advice}`
-      : `did you mean --${suggestion}?`;
+      : `did you mean ${suggestion}?`;
   throw usageError(command, `unknown option ${escapeInvisible(`--${name}`)}: ${hint}`);
+}
+
+/** The option that an unknown one probably stands for. One letter is too little to go by its spelling. */
+function suggestOption(arg: string, names: readonly string[]): string | undefined {
+  const name = arg.replace(/^--?|=.*/gs, '');
+  const suggestion = (name.length > 1 ? suggestName : foreignMeaning)('option', name, names);
+  return suggestion && `--${suggestion}`;
 }
 
 function flagNames(command: Command): string {
@@ -99,10 +108,12 @@ function flagNames(command: Command): string {
 }
 
 function shortFlagError(command: Command, arg: string): UsageError {
-  return usageError(
-    command,
-    `unknown option ${escapeInvisible(arg)}: only long options are supported (${flagNames(command)})${literalArgumentHint(command)}`,
-  );
+  const suggestion = suggestOption(arg, Object.keys(command.flags));
+  const hint =
+    suggestion === undefined
+      ? `only long options are supported (${flagNames(command)})${literalArgumentHint(command)}`
+      : `did you mean ${suggestion}?`;
+  return usageError(command, `unknown option ${escapeInvisible(arg)}: ${hint}`);
 }
 
 const PLACEHOLDERS = {
@@ -129,6 +140,10 @@ function checkArity(command: Command, positionals: readonly string[]): void {
   if (positionals.length > maxArgs) {
     if (command.surplusArgumentError !== undefined)
       throw usageError(command, `${command.surplusArgumentError}. Usage: ${command.usage}`);
+    const shortFlag = positionals.find(
+      arg => /^-[a-z]/.test(arg) && suggestOption(arg, Object.keys(command.flags)),
+    );
+    if (shortFlag !== undefined && !command.takesCommand) throw shortFlagError(command, shortFlag);
     const firstExtra = escapeInvisible(positionals[maxArgs] ?? '');
     const hint = UNICODE_DASH.test(firstExtra)
       ? `write ${firstExtra.replace(UNICODE_DASH, '--')} with two plain hyphens`
@@ -261,19 +276,19 @@ export const SHELL_ONLY_COMMANDS: readonly string[] = [
 export function unknownCommandMessage(name: string, commandNames: readonly string[]): string {
   if (SHELL_ONLY_COMMANDS.includes(name))
     return `${name} is not available at the prompt; run it from a shell: raftline ${name} --help`;
-  const suggestion = closestMatch(name, commandNames);
+  const suggestion = suggestName('command', name, commandNames);
   const hint =
     suggestion === undefined ? `the commands are ${commandNames.join(', ')}` : `did you mean ${suggestion}?`;
   return `unknown command ${JSON.stringify(escapeInvisible(name))}: ${hint}`;
 }
 
-/** The error for an unknown option when no command is given. */
+/** The error for an unknown option that has no command before it. */
 export function unknownFlagMessage(flag: string): string {
-  const globalFlags = ['--version', '--help', '--address', '--timeout'];
-  const suggestion = closestMatch(flag, globalFlags);
+  const globalFlags = ['version', 'help', ...Object.keys(CONNECTION_FLAGS)];
+  const suggestion = suggestOption(flag, globalFlags);
   const hint =
     suggestion === undefined
-      ? `the global options are ${globalFlags.join(', ')}`
+      ? `the global options are ${globalFlags.map(name => `--${name}`).join(', ')}; put any other after its command`
       : `did you mean ${suggestion}?`;
   return `unknown option ${escapeInvisible(flag)}: ${hint}`;
 }

@@ -3,7 +3,7 @@ import { formatColumns } from '../../cli/program/layout.ts';
 import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
 import { protectJson } from '../../cli/program/unquoted-json.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
-import { closestMatch } from '../../src/text/suggestions.ts';
+import { suggestName } from '../../src/text/suggestions.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError, partitionSidesOf } from './commands.ts';
 
 /** Slightly longer than the node's own timeout. */
@@ -258,7 +258,7 @@ function commandNames(): string[] {
 }
 
 function unknownCommandError(name: string, knownNames: readonly string[]): Error {
-  const suggestion = closestMatch(name, knownNames);
+  const suggestion = suggestName('command', name, knownNames);
   return new Error(
     `unknown command ${name}${suggestion === undefined ? '' : `: did you mean ${suggestion}?`} (help lists all)`,
   );

@@ -1,3 +1,40 @@
+import { getOwn } from '../collections/get-own.ts';
+
+type NameKind = 'option' | 'field' | 'command';
+
+/**
+ * Names that users bring from other tools, and what they may mean here. Spelling alone suggests nothing for them, or the
+ * wrong thing. Options have no dashes, and a command is also an operation.
+ */
+const FOREIGN_NAMES: Readonly<Record<NameKind, Readonly<Record<string, readonly string[]>>>> = {
+  option: {
+    ...Object.fromEntries(
+      ['server', 'host', 'port', 'p', 'address', 'endpoint', 'endpoints'].map(name => [
+        name,
+        ['listen', 'address'],
+      ]),
+    ),
+    'data-dir': ['data'],
+    cacert: ['tls-ca'],
+  },
+  field: { path: ['key', 'prefix'] },
+  command: { leader: ['status'], 'get --prefix': ['list --values'] },
+};
+
+/** What a name from another tool means here. With `candidates`, it is one of those. */
+export function foreignMeaning(
+  kind: NameKind,
+  name: string,
+  candidates?: readonly string[],
+): string | undefined {
+  return getOwn(FOREIGN_NAMES[kind], name)?.find(meaning => candidates?.includes(meaning) ?? true);
+}
+
+/** The candidate that an unknown name probably stands for, by its meaning or else by its spelling. */
+export function suggestName(kind: NameKind, name: string, candidates: readonly string[]): string | undefined {
+  return foreignMeaning(kind, name, candidates) ?? closestMatch(name, candidates);
+}
+
 /** The candidate that is most similar to a mistyped word; undefined when none is similar enough. */
 export function closestMatch(word: string, candidates: Iterable<string>): string | undefined {
   let best: string | undefined;

@@ -1,4 +1,4 @@
-import { closestMatch } from '../text/suggestions.ts';
+import { suggestName } from '../text/suggestions.ts';
 import { checkCrossFields } from './cross-field-checks.ts';
 import { rejectRequest } from './errors.ts';
 import { type Field, rejectField, rejectWrongStage } from './fields.ts';
@@ -75,7 +75,7 @@ function rejectUnknownOp(op: unknown, stage: number): never {
   if (typeof op !== 'string') rejectField('op', '"op" must be a string');
   const firstStage = OP_SCHEMAS.get(op)?.spec.stage;
   if (firstStage === undefined) {
-    const suggestion = OP_ALIASES.get(op) ?? closestMatch(op, Object.keys(OPS));
+    const suggestion = OP_ALIASES.get(op) ?? suggestName('command', op, Object.keys(OPS));
     const hint = suggestion === undefined ? '' : ` (did you mean ${suggestion}?)`;
     rejectRequest('UNKNOWN_OP', `unknown op ${excerpt(op)}${hint}; send help for a list of operations`);
   }
@@ -86,7 +86,7 @@ function rejectUnknownOp(op: unknown, stage: number): never {
 
 function rejectUnknownField(op: string, spec: Op, name: string): never {
   const names = ['op', 'id', ...[spec.required, spec.optional, COMMON_FIELDS].flatMap(Object.keys)];
-  const suggestion = closestMatch(name, names);
+  const suggestion = suggestName('field', name, names);
   const hint =
     suggestion === undefined ? `its fields are ${names.join(', ')}` : `did you mean "${suggestion}"?`;
   rejectField(truncateText(name), `${op} has no field ${excerpt(name)}: ${hint}`);

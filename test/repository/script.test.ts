@@ -70,6 +70,14 @@ describe('flags that npm consumes', () => {
     expect(status).to.equal(2);
     expect(stderr).to.include('npm start -- --secure');
   });
+
+  slow.it('the error for npm start --port 8001 shows the command with --', () => {
+    const args = [join(root, 'tools', 'build', 'raftline.mjs'), 'start', '8001'];
+    const env = { ...process.env, npm_config_port: 'true' };
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env });
+    expect(status).to.equal(2);
+    expect(stderr).to.include('npm start -- --port 8001');
+  });
 });
 
 describe('npm run client', () => {

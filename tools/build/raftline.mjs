@@ -210,13 +210,26 @@ if (!Object.hasOwn(commands, command)) {
   console.error(usage);
   process.exit(command === '--help' ? 0 : 2);
 }
-const lostFlag = FLAGS_CONSUMED_BY_NPM.find(flag => process.env[`npm_config_${flag}`]);
-if (lostFlag !== undefined) {
+
+/** @param {string} flag */
+function lostFlagMessage(flag) {
   const line = ['start', 'test'].includes(command) ? `npm ${command}` : `npm run ${command}`;
   const dashes = isWindows ? '"--"' : '--'; // PowerShell strips an unquoted --
-  fail(
-    `npm took --${lostFlag} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${lostFlag}`,
-    2,
-  );
+  return `npm took --${flag.split(' ')[0]} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${flag}`;
+}
+
+const lostFlag = FLAGS_CONSUMED_BY_NPM.find(flag => process.env[`npm_config_${flag}`]);
+if (lostFlag !== undefined) fail(lostFlagMessage(lostFlag), 2);
+// For `--port 8001`, npm sets `true` and passes the number on, where it is no stage. `--port=8001` only gets a warning,
+// since the command works without it, and an .npmrc may have such a setting for another project.
+const lostPort = process.env.npm_config_port;
+if (
+  lostPort &&
+  ['start', 'cluster', 'site'].includes(command) &&
+  !rest.some(arg => arg.startsWith('--port'))
+) {
+  const number = lostPort === 'true' ? rest.find(arg => /^\d{2,}$/.test(arg)) : undefined;
+  if (number !== undefined && command !== 'site') fail(lostFlagMessage(`port ${number}`), 2);
+  log(lostFlagMessage(`port ${number ?? (lostPort === 'true' ? 'PORT' : lostPort)}`));
 }
 await commands[command]?.();

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { readSmallFile } from '../../../src/files/small-file.ts';
-import { closestMatch } from '../../../src/text/suggestions.ts';
+import { suggestName } from '../../../src/text/suggestions.ts';
 import { parseInvocation, readInput } from '../../program/arguments.ts';
 import { type Command, type FlagValue, UsageError } from '../../program/command-spec.ts';
 import { readConfig } from './config-file.ts';
@@ -118,7 +118,7 @@ function readFileSettings({ name: commandName, flags }: Command, path: string): 
       .toLowerCase()
       .replaceAll('_', '-');
     if (!Object.hasOwn(flags, flag) || flag === 'config') {
-      const suggestion = closestMatch(flag, Object.keys(flags));
+      const suggestion = suggestName('option', flag, Object.keys(flags));
       const hint =
         suggestion === undefined ? `see raftline ${commandName} --help` : `did you mean ${suggestion}?`;
       throw new UsageError(`${location}: unknown option ${name}: ${hint}`);

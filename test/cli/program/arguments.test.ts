@@ -93,7 +93,7 @@ describe('parsing the arguments of a command', () => {
 
   it('the unknown-option error does not suggest -- if the command takes no positional arguments', () => {
     const status: Command = { ...get, name: 'status', arity: [0, 0] };
-    for (const flag of ['--port', '-p'])
+    for (const flag of ['--colour', '-x'])
       expect(() => parseInvocation(status, [flag]))
         .to.throw(UsageError)
         .with.property('message')
