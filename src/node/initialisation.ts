@@ -5,6 +5,7 @@ import { type QueryOptions, queryNode } from '../peers/query-node.ts';
 import type { RecoveredState, Storage } from '../ports/storage.ts';
 import { initialConfiguration } from '../raft/configuration.ts';
 import type { Vote } from '../raft/log.ts';
+import { emptyNodeAdvice } from '../replica/cluster/empty-node-advice.ts';
 import { type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure, RaftlineError, rejectRequest } from '../wire/errors.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
@@ -87,7 +88,7 @@ export async function initialisePeers(
     }),
   );
   const reachable = probes.filter(({ hello }) => hello.ok || hello.error.code !== 'NODE_UNREACHABLE');
-  for (const { node, hello } of reachable) {
+  for (const { node, hello, status } of reachable) {
     if (!hello.ok)
       rejectRequest('NODE_UNREACHABLE', `${node.address} is not a raftline node: ${hello.error.message}`);
     if (hello.node !== node.id) {
@@ -98,7 +99,7 @@ export async function initialisePeers(
       const message = `${node.id} at ${node.address} already belongs to cluster ${hello.cluster}`;
       rejectRequest(
         'ALREADY_INITIALISED',
-        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise remove it from the node list, or restart it with an empty data directory and keep the old directory`,
+        `${message}; if it has the last copy of your data, see raftline recover --help; otherwise remove it from the node list, or ${emptyNodeAdvice(status)}`,
       );
     }
   }

@@ -12,6 +12,7 @@ import { emitEvent, hasListeners } from '../ports/events.ts';
 import type { RecoveredState } from '../ports/storage.ts';
 import type { Codec } from '../ports/transport.ts';
 import { DEFAULT_TIMING } from '../raft/core.ts';
+import { emptyNodeAdvice } from '../replica/cluster/empty-node-advice.ts';
 import { electionTimeoutOf, leaderTimeoutOf } from '../replica/cluster/leadership.ts';
 import type { StatusQuery } from '../replica/cluster/membership.ts';
 import { type RaftStage, Replica, type ReplicaOptions } from '../replica/replica.ts';
@@ -492,7 +493,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
     checkOwnEntry(nodes, { id, address: this.#address });
     if (phase.is === 'member' && (forward !== false || phase.cluster !== cluster)) {
       const message = `${id} already belongs to cluster ${phase.cluster}`;
-      const hint = 'to create another, start it with an empty data directory, and keep its current one';
+      const hint = `to create another, ${emptyNodeAdvice(this.status)}`;
       rejectRequest('ALREADY_INITIALISED', `${message}; ${hint}`);
     }
     if (phase.is === 'starting' || phase.is === 'initialising')

@@ -325,7 +325,10 @@ export function readOptions(invocation: ServeInvocation, stage: Stage): NodeOpti
     );
   }
   if (stage.number >= FIRST_STAGE_WITH_DATA && !data) {
-    const hint = stage.number < OPS.init.stage ? '' : '; to try raftline on one node, use --temporary';
+    const hint =
+      stage.number < OPS.init.stage
+        ? ''
+        : ', as in --data DIR; to try raftline on one node that joins no cluster, use --temporary';
     rejectOption(`missing option --data: stage ${stage.number} needs a directory for this node's log${hint}`);
   }
   if (data && /^~(?:\/|$)|\$(?:\{|[A-Z_]{2,})/.test(data) && !existsSync(data)) {

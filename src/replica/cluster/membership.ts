@@ -9,6 +9,7 @@ import type { RequestOf } from '../../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterStatus } from './cluster-status.ts';
+import { emptyNodeAdvice } from './empty-node-advice.ts';
 import { notLeader, shuttingDown } from './leadership.ts';
 import type { ClusterOrigin } from './origin.ts';
 
@@ -203,7 +204,7 @@ export class MembershipChanges {
       : undefined;
     if (rejection !== undefined) throw new RaftlineError(rejection);
     if (!isUninitialised && status.cluster !== cluster) {
-      const message = `${id} at ${address} belongs to cluster ${status.cluster}, not to ${cluster}; to add it here, start it with an empty data directory, and keep its current one`;
+      const message = `${id} at ${address} belongs to cluster ${status.cluster}, not to ${cluster}; to add it here, ${emptyNodeAdvice(status)}`;
       rejectRequest('CLUSTER_MISMATCH', message);
     }
     // The log lacks the data-directory ids of the founding members, but this node may know them from handshakes.

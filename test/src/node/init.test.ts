@@ -33,6 +33,15 @@ describe(
       });
     });
 
+    slow.it('init names --temporary if it finds a node that is a cluster of its own', async () => {
+      const nodes = { a: await startUninitialisedNode('a'), b: await startUninitialisedNode('b') };
+      await LineClient.request(nodes.a, { op: 'init', nodes: { a: nodes.a } });
+      for (const address of Object.values(nodes)) {
+        const { error } = await LineClient.request(address, { op: 'init', nodes });
+        expect(error?.message).to.include('without --temporary').and.not.include('empty data directory');
+      }
+    });
+
     slow.it('init at any node bootstraps the listed nodes as a cluster that survives a restart', async () => {
       const nodes = {
         a: await startUninitialisedNode('a'),
