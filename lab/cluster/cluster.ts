@@ -11,6 +11,7 @@ import { OPS } from '../../src/wire/ops.ts';
 import type { Status } from '../../src/wire/status.ts';
 import { STAGE_CHOICES, STAGES, type Stage, stageNumberOf } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
+import { ResumeError } from './kept-cluster.ts';
 import { LoadGenerator } from './load.ts';
 import { fetchReply, type NodeProcess, StartFailure } from './node-process.ts';
 import { poll, until } from './poll.ts';
@@ -40,6 +41,8 @@ export interface ClusterOptions extends ServerOptions, Pick<LabCluster, 'compile
   readonly waiting?: number;
   /** The first port to try; by default any free ports. */
   readonly firstPort?: number;
+  /** Set if no other ports than those from `firstPort` will do. */
+  readonly hasFixedPorts?: boolean;
   /** How many ports must be free, if more than one for each node. */
   readonly minFreePorts?: number;
   /** The server that the nodes run; by default the production server. */
@@ -95,9 +98,16 @@ export class Cluster implements LabCluster {
       options.hasEtcd && options.firstPort === undefined
         ? 2 * size
         : Math.max(size, options.minFreePorts ?? 0);
-    for await (const layout of reserveLayouts(size, options.firstPort, portCount)) {
+    const maxBlocks = options.hasFixedPorts ? 1 : MAX_PORT_BLOCKS;
+    for await (const layout of reserveLayouts(size, options.firstPort, portCount, maxBlocks)) {
       const cluster = await Cluster.#startOn(layout, options);
       if (cluster !== undefined) return cluster;
+    }
+    if (options.hasFixedPorts) {
+      const [block] = portBlocks(Number(options.firstPort), portCount);
+      throw new ResumeError(
+        `the cluster in ${options.data} needs the ports from ${options.firstPort} to ${block?.claim}, on which it was created, but one is in use: stop the program or lab that has it, or choose another directory with --data`,
+      );
     }
     throw new Error(`cannot find ${size} consecutive free ports from ${options.firstPort}`);
   }
@@ -384,8 +394,9 @@ export async function* reserveLayouts(
   size: number,
   firstPort = randomFirstPort(),
   portCount = size,
+  maxBlocks = MAX_PORT_BLOCKS,
 ): AsyncGenerator<Layout> {
-  for (const { ports, claim } of [...portBlocks(firstPort, portCount)].slice(0, MAX_PORT_BLOCKS)) {
+  for (const { ports, claim } of [...portBlocks(firstPort, portCount)].slice(0, maxBlocks)) {
     const switchboard = new Switchboard();
     try {
       await switchboard.open(claim);

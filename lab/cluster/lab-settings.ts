@@ -11,6 +11,8 @@ export interface LabSettings {
   readonly stage: Stage;
   readonly nodes: number;
   readonly firstPort: number;
+  /** Those of `nodes` and `firstPort` that are no defaults. */
+  readonly given: { readonly nodes?: number; readonly firstPort?: number };
   /** Undefined for a temporary directory. */
   readonly data: string | undefined;
   readonly isSecure: boolean;
@@ -34,6 +36,7 @@ export function checkSettings(
     stage,
     nodes,
     firstPort,
+    given: { ...(flags.nodes !== undefined && { nodes }), ...(flags.port !== undefined && { firstPort }) },
     data: flags.data?.toString() || undefined,
     isSecure: flags.secure === true,
   };

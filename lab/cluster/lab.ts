@@ -33,6 +33,8 @@ export const lab = defineCommand({
 commands from standard input, one per line; if the input ends without quit, it runs until SIGTERM or Ctrl-C. Nothing is left
 running afterwards. At a terminal, it also narrates each election and each write in a few lines.
 
+With --data, the next run resumes the cluster with the size and the ports with which it was created.
+
   raftline lab
   raftline lab ${STAGES.at(-1)?.number} --nodes 3
   raftline lab --secure

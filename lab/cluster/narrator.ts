@@ -194,10 +194,12 @@ export class Narrator {
     }));
     this.#viewsBeforeWrites.clear();
     yield* describeWrites(writes);
-    for (const { id, after } of writes) {
+    for (const { id, before, after } of writes) {
       const { role, log = EMPTY_LOG } = after;
-      if (role === 'leader' && log.commit > this.#toldCommitIndex)
-        yield `${id} commits ${this.#takeCommits(log.commit)}, which a majority has stored`;
+      if (role !== 'leader' || log.commit <= this.#toldCommitIndex) continue;
+      const isRoutine = onlyPassesTime(before, after, this.#toldCommitIndex + 1, log.commit);
+      const range = this.#takeCommits(log.commit);
+      if (!isRoutine) yield `${id} commits ${range}, which a majority has stored`;
     }
   }
 
@@ -219,6 +221,7 @@ function* describeWrites(writes: readonly Writes[]): Generator<string> {
     if (log === undefined || before.log === undefined) stored = describeApplied(before, after);
     else {
       const first = Math.max(firstNewIndex(before.log, log), (after.sentSnapshot ?? 0) + 1);
+      if (onlyPassesTime(before, after, first, log.last)) continue;
       if (first <= log.last && role === 'leader' && termAt(log, log.last) === term)
         yield `${id} appends ${describeRange(first, log.last)}${describeContents(log, first)}`;
       else if (first <= log.last) stored = describeRange(first, log.last);
@@ -243,6 +246,17 @@ function* changesOf(id: string, before: ObservedView, after: ObservedView): Gene
 /** Changes whenever a node stores or commits a write. */
 function progressOf({ log, rev }: ObservedView): string {
   return log === undefined ? `${rev}` : `${log.last} ${termAt(log, log.last)} ${log.commit}`;
+}
+
+/**
+ * Whether these entries only advance the cluster's time, as the leader does every few seconds while there is a lease.
+ * One that expires a key also changes the revision, and is told.
+ */
+function onlyPassesTime(before: ObservedView, after: ObservedView, first: number, last: number): boolean {
+  const log = logViewUpTo(after.log ?? EMPTY_LOG, last);
+  const count = last - first + 1;
+  if (after.rev !== before.rev || count > log.entries.length) return false;
+  return log.entries.slice(log.entries.length - count).every(([, text]) => text === 'time');
 }
 
 function firstNewIndex(before: LogView, after: LogView): number {

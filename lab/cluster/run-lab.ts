@@ -10,6 +10,7 @@ import { endWithNpm } from '../../cli/program/npm.ts';
 import { ignoreWriteErrors } from '../../cli/program/output.ts';
 import { Prompt as ClientPrompt } from '../../cli/prompt/prompt.ts';
 import { connect } from '../../client/client.ts';
+import { parseAddress } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { FIRST_STAGE_WITH_DATA, type Stage } from '../../stages/stages.ts';
 import { formatBanner, formatTitle } from './banner.ts';
@@ -17,6 +18,13 @@ import { LabCertificates } from './certificates.ts';
 import { isClone, rebuild } from './clone.ts';
 import { Cluster, type ClusterOptions } from './cluster.ts';
 import { COMMANDS, type LabNode } from './commands.ts';
+import {
+  checkResumable,
+  hasNodeData,
+  ResumeError,
+  readKeptCluster,
+  saveKeptCluster,
+} from './kept-cluster.ts';
 import { LabConsole } from './lab-console.ts';
 import { LabOutput } from './lab-output.ts';
 import type { LabSettings } from './lab-settings.ts';
@@ -49,12 +57,19 @@ export interface LabKind {
 /** Runs a cluster, its prompt and its page until `quit` or a signal, and resolves with the exit status. */
 export async function runLab(kind: LabKind, settings: LabSettings): Promise<number> {
   ignoreWriteErrors(process.stdout, process.stderr);
-  const { stage, nodes, firstPort } = settings;
+  const { stage, given } = settings;
   let data: string | undefined;
   if (stage.number >= FIRST_STAGE_WITH_DATA)
     data =
       settings.data === undefined ? mkdtempSync(join(tmpdir(), 'raftline-lab-')) : resolve(settings.data);
   const temporaryData = settings.data === undefined ? data : undefined;
+  const keptData = temporaryData === undefined ? data : undefined;
+  const hadData = keptData !== undefined && hasNodeData(keptData);
+  const kept = keptData === undefined ? undefined : readKeptCluster(keptData);
+  // A small server does not check its addresses, so there the kept ones are only defaults.
+  const isFixed = kept !== undefined && kind.isProduction;
+  const nodes = given.nodes ?? kept?.nodes ?? settings.nodes;
+  const firstPort = (isFixed ? undefined : given.firstPort) ?? kept?.firstPort ?? settings.firstPort;
   let certificates: LabCertificates | undefined;
   const cleanUp = () => {
     certificates?.remove();
@@ -71,6 +86,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     servers: kind.servers,
     flagsOf: id => certificates?.flagsOf(id) ?? [],
     firstPort,
+    hasFixedPorts: isFixed,
     ...(kind.isProduction ? { hasEtcd: true } : { minFreePorts: SMALL_SERVER_PORTS }),
     ...(data && { data }),
     ...(isClone() && {
@@ -86,9 +102,14 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     },
   };
   try {
+    if (isFixed) checkResumable(kept, settings);
     if (settings.isSecure)
       certificates = new LabCertificates(Array.from({ length: nodes }, (_, index) => `n${index + 1}`));
     const cluster = await Cluster.start(options);
+    if (keptData !== undefined && kept === undefined) {
+      const { port } = parseAddress(cluster.node('n1').address);
+      saveKeptCluster(keptData, { nodes, firstPort: port, requestedPort: firstPort });
+    }
     forceExit = () => {
       cluster.killAll();
       cleanUp();
@@ -151,7 +172,11 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     return 0;
   } catch (error) {
     console.error(`raftline lab: ${(error as Error).message}`);
-    return error instanceof StartFailure && kind.isProduction ? 3 : 1;
+    if (error instanceof StartFailure && hadData && kept === undefined)
+      console.error(
+        `raftline lab: to resume the cluster in ${data}, pass the --nodes and --port with which it was created`,
+      );
+    return (error instanceof StartFailure || error instanceof ResumeError) && kind.isProduction ? 3 : 1;
   } finally {
     cleanUp();
   }

@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import { connectionExamples } from '../../../lab/cluster/banner.ts';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
 import { requestOnce } from '../../../lab/cluster/node-process.ts';
-import { etcdPortFor, portBlocks } from '../../../lab/cluster/ports.ts';
+import { etcdPortFor, portBlocks, randomFirstPort } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -300,6 +300,45 @@ describe('raftline lab', () => {
   });
 
   describe('with a data directory', () => {
+    long.it(
+      'the lab resumes its cluster as it was created, or names the flag or port in the way',
+      async () => {
+        const data = mkdtempSync(join(tmpdir(), 'raftline-given-'));
+        const occupier = createServer();
+        const failureOf = async (...flags: string[]) => {
+          const { status, err } = await new Program(['lab', '--data', data, ...flags]).finish('quit\n');
+          expect(status, err).to.equal(3);
+          return err;
+        };
+        try {
+          const first = await lab(['--nodes', '2', '--port', String(randomFirstPort()), '--data', data]);
+          await first.sendAndWait('set /a kept', /"ok":true/);
+          await first.finish('quit\n');
+          const addresses = first.nodes.map(({ address }) => address);
+          const port = Number(addresses[0]?.split(':')[1]);
+
+          expect(await failureOf('--nodes', '3')).to.include('was created with --nodes 2: leave out --nodes');
+          expect(await failureOf('--port', String(port + 10))).to.include(`was created with --port ${port}`);
+          await new Promise<void>(resolve => occupier.listen(port, '127.0.0.1', resolve));
+          expect(await failureOf()).to.include(`needs the ports from ${port} to ${port + 9}`);
+          await new Promise(resolve => occupier.close(resolve));
+
+          const second = await lab(['--data', data]);
+          expect(second.nodes.map(({ address }) => address)).to.deep.equal(addresses);
+          await second.sendAndWait('get /a', /"value":"kept"/);
+          await second.finish('quit\n');
+
+          rmSync(join(data, '.lab.json'));
+          expect(await failureOf('--nodes', '1', '--port', String(port))).to.include(
+            'pass the --nodes and --port',
+          );
+        } finally {
+          occupier.close();
+          rmSync(data, { recursive: true });
+        }
+      },
+    );
+
     long.it('the lab deletes its temporary data directory, and keeps one given with --data', async () => {
       const ownLab = await lab(['--nodes', '1']);
       const [, directory = ''] = /^data: (.*) \(removed at the end\)$/m.exec(ownLab.output) ?? [];

@@ -50,6 +50,24 @@ describe(
       await told();
     });
 
+    it('an entry that only advances the time is left out, unless a key expires', async () => {
+      const commands: object[] = [{ op: 'set' }];
+      function commit(command: object, rev: number): Promise<string[]> {
+        const last = commands.push(command);
+        const log = { ...logOf([], last), last, entries: commands.map(each => entryView(1, each)) };
+        for (const id of ['n1', 'n2', 'n3']) report(id, { log, rev });
+        return told();
+      }
+      const toldOf = (index: number, text: string) => [
+        `n1 appends entry ${index}: ${text}`,
+        `n2, n3 store entry ${index}`,
+        `n1 commits entry ${index}, which a majority has stored`,
+      ];
+      expect(await commit({ op: 'time' }, 0)).to.deep.equal([]);
+      expect(await commit({ op: 'grant' }, 0)).to.deep.equal(toldOf(3, 'grant'));
+      expect(await commit({ op: 'time' }, 1)).to.deep.equal(toldOf(4, 'time'));
+    });
+
     it('an election is told in causal order, whichever node reports first', async () => {
       report('n1', { role: 'follower', leader: null });
       report('n2', { role: 'pre-candidate', leader: null });
