@@ -1,9 +1,11 @@
 import { Properties, type PropertyNode } from 'properties-file/parser';
-import { keepsBrackets } from '../../src/config/properties.ts';
+import { pathOfProperty, renderedNameOf } from '../../src/config/properties.ts';
 import type { ConfigMap } from '../../src/document/tree.ts';
 import { lineAt } from '../../src/text/json-fault.ts';
+import { quoteIfNeeded } from '../program/output.ts';
 import {
   type ConfigDocument,
+  formatTruncatedList,
   hasInvisibleEdge,
   type ParseOptions,
   rejectDuplicate,
@@ -21,6 +23,7 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   let root: ConfigMap = new Map();
   const sections = [{ line: 1, root }];
   const nodes = new Map<string, PropertyNode>();
+  const respelled: PropertyNode[] = [];
   for (const node of parseNodes(text)) {
     if (node.type === 'comment' && DOCUMENT_SEPARATOR.test(node.rawLine)) {
       root = new Map();
@@ -30,20 +33,17 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
     const { key, escapedKey, value, escapedValue, startingLineNumber: line } = node;
     if (/^\[.*\]$/.test(`${key} ${value}`.trim()))
       rejectLine(line, 'is a section of an INI file; use --format ini');
-    if (key.split('.').includes('')) rejectLine(line, 'has an empty name or name segment; write NAME=value');
+    if (/^\.*$/.test(key)) rejectLine(line, 'has an empty name; write NAME=value');
     if (hasInvisibleEdge(escapedKey)) rejectInvisibleSpace(line);
-    // Dots express nesting, as in `db.host`.
-    const name = key.replaceAll('.', '/');
+    const name = pathOfProperty(key);
     if (root.has(name)) rejectDuplicate(line, key);
-    if (!keepsBrackets(key))
-      options.warn(
-        `line ${line} has a name in brackets that render will spell differently, because a key stores dots as slashes; import it from YAML with --exact`,
-      );
+    if (renderedNameOf(key) !== key) respelled.push(node);
     if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
       options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
     root.set(name, value);
     nodes.set(name, node);
   }
+  if (respelled.length > 0) options.warn(describeRespelled(respelled));
   const documents = sections.filter(section => section.root.size > 0);
   if (options.documents !== undefined) return documents;
   // Outside Spring the separator is an ordinary comment, so merge the sections unless they repeat a name or have Spring
@@ -60,6 +60,13 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   const hasAlternatives =
     merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
   return hasAlternatives ? documents : [{ line: 1, root: merged }];
+}
+
+function describeRespelled(nodes: readonly PropertyNode[]): string {
+  const { key } = nodes[0] as PropertyNode;
+  const example = `${quoteIfNeeded(key)} as ${quoteIfNeeded(renderedNameOf(key))}`;
+  const lines = formatTruncatedList(nodes.map(({ startingLineNumber }) => `line ${startingLineNumber}`));
+  return `render will spell a name differently (${lines}), such as ${example}, because a key stores dots as slashes; to keep a name, write it whole at the top level of a YAML file, and import that with --exact`;
 }
 
 function valueColumnOf(node: PropertyNode): number {

@@ -1,5 +1,6 @@
 /* Chooses the properties of a rendered file, so that Spring binds it as it would bind the layers. */
 
+import { trimName } from '../document/shape.ts';
 import { allMembers, findUndecrypted, type Reading } from './read.ts';
 import { secretsIn } from './reading/merge.ts';
 import {
@@ -7,8 +8,8 @@ import {
   findOverriddenInSpring,
   listProperties,
   listsOf,
+  nameOf,
   type Property,
-  restoreDots,
   SPRING_IDS,
 } from './reading/property-names.ts';
 import type { ReadFinding } from './reading/warnings.ts';
@@ -48,10 +49,17 @@ export function readProperties(reading: Reading): PropertiesFile {
   };
 }
 
-/** Whether the brackets in the name of a property are rendered as they were written, although its key has no dots. */
-export function keepsBrackets(name: string): boolean {
-  const bracketsIn = (text: string) => text.match(/\[[^\]]*\]/g)?.join('');
-  return bracketsIn(restoreDots(name.replaceAll('.', '/'))) === bracketsIn(name);
+/**
+ * The path at which the import of a properties file stores a name. Dots express nesting, as in `db.host`. A name with an
+ * empty segment, such as the `.level` of java.util.logging, keeps its dots.
+ */
+export function pathOfProperty(name: string): string {
+  return name.split('.').includes('') ? name : name.replaceAll('.', '/');
+}
+
+/** The name under which an imported property is rendered. A path does not tell `a.[b]` from `a/[b]`, for example. */
+export function renderedNameOf(name: string): string {
+  return nameOf(trimName(pathOfProperty(name)).split('/'));
 }
 
 /** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */

@@ -10,6 +10,7 @@ import { hasEncryptedPart, mayHoldCiphertext } from '../secrets.ts';
 import { reviewPromotion } from './canary-differences.ts';
 import type { CopyGoal, Draft, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
 import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
+import { findRespelledNumbers } from './respelled-numbers.ts';
 import { findingsOfHidden, type PlanFinding } from './warnings.ts';
 
 export function planValues(target: Target, goal: ValuesGoal): Draft {
@@ -55,6 +56,7 @@ function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>
     findings: [
       ...skips.findings,
       ...findingsOfHidden(hidden),
+      ...(isCopy(goal) ? [] : findRespelledNumbers(goal.values.keys(), current, resolved.writes)),
       ...(mayBeLayer ? reviewPromotion(change, resolved) : []),
     ],
     hidden,

@@ -20,6 +20,8 @@ type Facts =
   | { readonly code: 'withheld' }
   /** A promotion leaves `keys` out because they are pinned, and the target has no values of its own. */
   | { readonly code: 'pin-missing' }
+  /** `keys` become numbers that JSON spells differently, such as an unquoted `0123`. */
+  | { readonly code: 'respelled-number' }
   // canary-differences.ts explains these codes.
   | { readonly code: 'lower-layers-uncovered' }
   | { readonly code: 'stale-properties' }
@@ -54,6 +56,8 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     `the JSON in ${listKeys(keys)} is left alone as a whole, because an excluded member would change; change its other members with raftline edit`,
   'pin-missing': ({ keys }) =>
     `the target lacks ${listKeys(keys)}, which its policy pins; give it a value of its own with raftline set`,
+  'respelled-number': ({ keys }) =>
+    `the unquoted number in ${listKeys(keys)} keeps its spelling in env and get, but not in JSON or properties, where 0644 becomes 420; quote the value to keep its text, or write a plain decimal number`,
   'lower-layers-uncovered': ({ keys }) =>
     `an object replaces the value of ${listKeys(keys)}, so the members that a lower layer has there will appear, although a canary did not see them; if there is such a layer, remove the unwanted members from it, or override them in the target`,
   'stale-properties': ({ keys }) =>

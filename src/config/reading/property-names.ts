@@ -153,7 +153,7 @@ function textOf(node: ConfigNode): string {
   return typeof node === 'string' ? node : '';
 }
 
-function nameOf(path: readonly (string | number)[]): string {
+export function nameOf(path: readonly (string | number)[]): string {
   let name = '';
   for (let start = 0; start < path.length; ) {
     const end = endOfBrackets(path, start);
@@ -181,7 +181,7 @@ function endOfBrackets(path: readonly (string | number)[], start: number): numbe
  * The import of a properties file stores each dot as a slash, even in brackets. Words are taken to have been separated
  * by dots, as in `properties[hibernate.format_sql]`. Anything else keeps its slashes, such as `routes[/api/**]`.
  */
-export function restoreDots(name: string): string {
+function restoreDots(name: string): string {
   return name.replace(/(?<=[^/])\[[\w$-]+(?:\/[\w$-]+)+\]/g, brackets => brackets.replaceAll('/', '.'));
 }
 

@@ -25,6 +25,53 @@ const FILES = {
 };
 
 describe(
+  'a number that JSON spells differently',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const commands = {
+      import: (file: string) => ['import', file, '--prefix', '/app/', '--exact'],
+      apply: () => [
+        'apply',
+        '--file',
+        cluster.write('raftline.yaml', 'layers:\n  /app/: { file: app.yaml }\n'),
+        '--yes',
+      ],
+    };
+
+    for (const [name, argsFor] of Object.entries(commands)) {
+      /** Writes a file to the store, and resolves with the keys that the warning names. */
+      async function warnedKeys(text: string): Promise<string[]> {
+        const { status, err } = await cluster.run(...argsFor(cluster.write('app.yaml', text)));
+        expect(status, err).to.equal(0);
+        const [warning = ''] = /the unquoted number.*quote the value/.exec(err) ?? [];
+        return warning.match(/\/app\/[\w/]+/g) ?? [];
+      }
+
+      slow.it(`gets a warning from ${name} when it is written, and not while it is unchanged`, async () => {
+        expect(await warnedKeys('pin: 0123\nsize: 1')).to.deep.equal(['/app/pin']);
+        expect((await cluster.run('env', '/app/')).out).to.include('PIN=0123');
+        expect((await cluster.run('render', '/app/', '--format=json')).out).to.include('"pin": 83');
+        expect(await warnedKeys('pin: 0123\nsize: a')).to.deep.equal([]);
+        expect(await warnedKeys('pin: 0124')).to.deep.equal(['/app/pin']);
+        expect(await warnedKeys('pin: "0124"')).to.deep.equal([]);
+        expect(await warnedKeys('pin: 0124'), 'only its type changes').to.deep.equal(['/app/pin']);
+      });
+
+      slow.it(`is any with a sign, a zero, a base or a separator for ${name}`, async () => {
+        const respelled = 'a: { phone: +4930123 }\nb: 089\nc: 0xFF\nd: 1_000\n';
+        const others = 'e: 0\nf: 0.50\ng: -1\nh: True\ni: 09:30\nj: 0box\nk: "007"\n';
+        expect(await warnedKeys(respelled + others)).to.have.members([
+          '/app/a/phone',
+          '/app/b',
+          '/app/c',
+          '/app/d',
+        ]);
+      });
+    }
+  }),
+);
+
+describe(
   'the YAML export of an exact document',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });

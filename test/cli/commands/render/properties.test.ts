@@ -147,7 +147,12 @@ describe(
         const isYaml = text.startsWith('shop:');
         const file = cluster.write(`${name}-${index}.${isYaml ? 'yaml' : 'properties'}`, `${text}\n`);
         const flags = ['--prefix', prefixes[index] as string, ...(isYaml ? ['--exact'] : [])];
-        expect(await cluster.run('import', file, ...flags)).to.include({ status: 0, err: '' });
+        const { status, err } = await cluster.run('import', file, ...flags);
+        // Spring ignores a dot before a bracket, but the import cannot know who will read the file.
+        expect({ status, hasWarning: err !== '' }, err).to.deep.equal({
+          status: 0,
+          hasWarning: !isYaml && text.includes('.['),
+        });
         files.push(file);
       }
       const { status, out, err } = await cluster.run('render', ...prefixes, '--format', 'properties');
@@ -216,6 +221,30 @@ describe(
         lines: ['line 1', 'line 2'],
       });
     });
+
+    const renderApp = async () => (await cluster.run('render', '/app/', '--format', 'properties')).out;
+
+    it('a name with an empty segment survives import and render', async () => {
+      const text = '.level=INFO\na..b=1\na.b.=2\nlevel=FINE\n';
+      const imported = await cluster.run('import', cluster.write('a.properties', text), '--prefix', '/app/');
+      expect(imported).to.include({ status: 0, err: '' });
+      expect((await renderApp()).split('\n')).to.have.members(text.split('\n'));
+    });
+
+    for (const name of ['a.[b].[c].level', 'a.[b].[/manager].level', 'org.Outer$Inner.level', 'mime/type'])
+      slow.it(`import warns of what render makes of ${name}, and its advice keeps the name`, async () => {
+        const { err } = await cluster.run(
+          'import',
+          cluster.write('a.properties', `${name}=1`),
+          '--prefix',
+          '/app/',
+        );
+        const [rendered] = (await renderApp()).split('=');
+        expect(err).to.include(`(line 1), such as ${name} as ${rendered}, `);
+        await cluster.run('remove', '/app/', '--prefix');
+        await cluster.run('import', cluster.write('a.yaml', `"${name}": 1`), '--prefix', '/app/', '--exact');
+        expect(await renderApp()).to.equal(`${name}=1\n`);
+      });
 
     long.it('Spring Boot binds the rendered file as it binds the source files', async function () {
       this.timeout(3 * TOOL_TIMEOUT_MS);
