@@ -377,6 +377,7 @@ export abstract class Frontend {
    * connections are closed last, because pending requests may need them.
    */
   async close(): Promise<void> {
+    this.isStopping = true;
     this.#newConnections.admitAll();
     // Each resolves when the last connection of its port has ended.
     const closingPorts = this.#ports.splice(0).map(port => new Promise(resolve => port.close(resolve)));

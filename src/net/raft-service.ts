@@ -33,6 +33,8 @@ export interface RaftService extends Service {
 
 /** Bearer tokens, which every node and protocol accepts instead of a user and password. */
 export interface Tokens {
+  /** How long a token stays valid after its last use. */
+  readonly ttlMs: number;
   /** Resolves with undefined if the login is no longer valid. `password` is the one that was just used for it. */
   issue(login: number, password: string): Promise<string | Failure | undefined>;
   /** Extends the lifetime of a token that `authenticate` has accepted. Returns false if it has expired since. */
@@ -49,7 +51,7 @@ export function withoutRaft(service: Service): RaftService {
     term: 0,
     notMemberFailure: undefined,
     healthMetrics: undefined,
-    tokens: { issue: async () => undefined, extend: () => false },
+    tokens: { ttlMs: Number.POSITIVE_INFINITY, issue: async () => undefined, extend: () => false },
     catchUp: async () => undefined,
     authenticate: async () => ({}),
     recognizes: () => false,

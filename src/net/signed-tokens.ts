@@ -30,7 +30,7 @@ export function generateTokenKey(now: number): string {
  * clients never log in again while they are busy.
  */
 export class SignedTokens {
-  readonly #ttlMs: number;
+  readonly ttlMs: number;
   readonly #enforcesExpiry: boolean;
   readonly #extensions: TokenExtensions;
 
@@ -38,14 +38,14 @@ export class SignedTokens {
    * With a TTL of 0, this node ignores expiry. Its tokens still carry an expiry, so that a TTL can be enabled later.
    */
   constructor(ttlMs = DEFAULT_TOKEN_TTL_MS) {
-    this.#ttlMs = ttlMs || DEFAULT_TOKEN_TTL_MS;
+    this.ttlMs = ttlMs || DEFAULT_TOKEN_TTL_MS;
     this.#enforcesExpiry = ttlMs > 0;
-    this.#extensions = new TokenExtensions(this.#ttlMs);
+    this.#extensions = new TokenExtensions(this.ttlMs);
   }
 
   /** Undefined if the login is no longer valid, or the cluster has no key yet. `now` is in Unix milliseconds. */
   issue(state: TokenState, login: number, now: number): string | undefined {
-    const expiresAt = Math.min(Math.ceil(now + this.#ttlMs), Number.MAX_SAFE_INTEGER);
+    const expiresAt = Math.min(Math.ceil(now + this.ttlMs), Number.MAX_SAFE_INTEGER);
     const signature = sign(state, login, expiresAt);
     return signature && `${login}.${expiresAt}.${signature}`;
   }
@@ -72,7 +72,7 @@ export class SignedTokens {
   #adoptLegacyToken({ access, tokenKey = '' }: TokenState, token: string): Claims | undefined {
     if (decodeLegacyToken(access, token) === undefined) return undefined;
     const [, createdAt = 0] = /^(\d+)\./.exec(tokenKey) ?? [];
-    return { login: Number.parseInt(token, 10), expiresAt: Number(createdAt) + this.#ttlMs };
+    return { login: Number.parseInt(token, 10), expiresAt: Number(createdAt) + this.ttlMs };
   }
 }
 

@@ -36,6 +36,10 @@ export class TokenLogins implements Tokens {
     this.#signedTokens = new SignedTokens(ttlMs);
   }
 
+  get ttlMs(): number {
+    return this.#signedTokens.ttlMs;
+  }
+
   async issue(login: number, password: string): Promise<string | Failure | undefined> {
     const { clock } = this.#host;
     // Wait for the signing key, which the leader proposes just after access control is enabled.

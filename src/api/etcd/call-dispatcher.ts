@@ -9,6 +9,8 @@ import type { Endpoint } from './endpoints.ts';
 import { errorFromFailure, errorFromThrown, etcdErrorOf, invalidToken } from './errors.ts';
 
 const STREAM_CHECK_INTERVAL_MS = 500;
+/** The tokens of open streams are extended this often within their TTL. */
+const EXTENSIONS_PER_TTL = 10;
 /** Authenticate ignores the token of its call, since clientv3 still sends its invalid token when it logs in again. */
 const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
 /** A node that is short of memory rejects these last: they keep or release leases and locks, or show its state. */
@@ -37,6 +39,7 @@ export class CallDispatcher {
   readonly #node: EtcdNode;
   readonly #streams = new TransientMap<{ call: EtcdCall; endpoint: Endpoint; token: string | undefined }>();
   #leaderCheckedAt = 0;
+  #tokensExtendedAt = 0;
   #leaderSeenAt: number;
   /** When this node was last seen not to be behind. */
   #currentAt: number;
@@ -74,12 +77,12 @@ export class CallDispatcher {
       return;
     }
     if (endpoint.isStreaming && !call.isFinished) {
-      const id = this.#streams.add({
-        call,
-        endpoint,
-        token: identity.login === undefined ? undefined : token,
-      });
-      call.onFinished = () => this.#streams.delete(id);
+      const heldToken = identity.login === undefined ? undefined : token;
+      const id = this.#streams.add({ call, endpoint, token: heldToken });
+      call.onFinished = () => {
+        this.#streams.delete(id);
+        this.#extend(heldToken);
+      };
     }
     call.run(endpoint);
   }
@@ -110,13 +113,24 @@ export class CallDispatcher {
     const { leader, behind } = this.#node.status;
     if (leader !== null) this.#leaderSeenAt = now;
     if (behind !== true) this.#currentAt = now;
+    this.#extendTokens(now);
     const [isLeaderless, staysBehind] = [this.#isLeaderless, this.#staysBehind];
-    for (const { call, endpoint, token } of this.#streams.values()) {
-      if (token !== undefined) this.#node.server.service.tokens.extend(token);
+    if (!isLeaderless && !staysBehind && !this.#node.server.isStopping) return;
+    for (const { call, endpoint } of this.#streams.values()) {
       if (call.connection.isShuttingDown) call.abort(etcdErrorOf('SHUTTING_DOWN'));
       else if (call.needsLeader && (isLeaderless || (staysBehind && followsChanges(endpoint))))
         call.abort(etcdErrorOf('NO_LEADER'));
     }
+  }
+
+  #extendTokens(now: number): void {
+    if (now - this.#tokensExtendedAt < this.#node.server.service.tokens.ttlMs / EXTENSIONS_PER_TTL) return;
+    this.#tokensExtendedAt = now;
+    for (const { token } of this.#streams.values()) this.#extend(token);
+  }
+
+  #extend(token: string | undefined): void {
+    if (token !== undefined) this.#node.server.service.tokens.extend(token);
   }
 
   /** Aborts all streams, so that clients fail over. */

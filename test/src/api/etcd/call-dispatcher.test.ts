@@ -23,7 +23,7 @@ describe(
 
     beforeEach(() => {
       node = new ScriptedNode();
-      Object.assign(node.service, { isAccessControlOn: true, tokens: { extend: () => true } });
+      Object.assign(node.service, { isAccessControlOn: true, tokens: { ttlMs: 60_000, extend: () => true } });
       dispatcher = new CallDispatcher(node);
       log = [];
       hasRoom = true;
@@ -77,8 +77,19 @@ describe(
       await dispatch(WATCH, 'ignored');
       const extended: string[] = [];
       node.service.tokens.extend = (token: string) => extended.push(token);
-      dispatcher.sweep(now() + 500);
+      dispatcher.sweep(now() + 6_000);
       expect(extended).to.deep.equal(['open']);
+    });
+
+    it('the token of a stream is extended ten times per TTL, and when the stream ends', async () => {
+      const call = await dispatch(WATCH, 'open');
+      let extensions = 0;
+      node.service.tokens.extend = () => (extensions += 1);
+      const start = Math.ceil(now()) + 6_000;
+      for (let elapsed = 0; elapsed < 60_000; elapsed += 500) dispatcher.sweep(start + elapsed);
+      expect(extensions).to.equal(10);
+      call.onFinished();
+      expect(extensions).to.equal(11);
     });
 
     it('calls that require a leader fail after 3 s without one, which is checked twice a second', async () => {
