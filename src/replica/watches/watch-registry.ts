@@ -11,6 +11,7 @@ import type { ReplicaContext } from '../context.ts';
 import { describeMemoryUse } from '../memory/full-memory.ts';
 import type { Reads } from '../reads/reads.ts';
 import type { Freshness } from './freshness.ts';
+import { SilenceOrder } from './silence-order.ts';
 import { WatchGroups } from './watch-groups.ts';
 import { LIVE, type Watcher, type WatcherState } from './watcher.ts';
 
@@ -35,6 +36,7 @@ interface Delivery {
 export class WatchRegistry {
   readonly watchers = new Set<Watcher>();
   readonly groups = new WatchGroups();
+  readonly silenceOrder = new SilenceOrder();
   readonly #context: Context;
   readonly #reads: Pick<Reads, 'confirm' | 'isPaused' | 'whenLoaded'>;
   readonly #cluster: Pick<ClusterStatus, 'events'>;
@@ -163,8 +165,11 @@ export class WatchRegistry {
       state: { is: 'opening' },
       nextRev,
       sentRev: 0,
-      notifiedAt: clock.now(),
+      notifiedAt: 0,
+      earlier: undefined,
+      later: undefined,
     };
+    this.silenceOrder.markNotified(watcher, clock.now());
     this.#add(watcher);
     responder.reply({ ok: true, rev, watch: id, ...(this.#freshness.isBehind && { behind: true }) }, () => {
       if (watcher.state.is === 'opening') onReplied(watcher);
@@ -257,6 +262,7 @@ export class WatchRegistry {
     if (remaining > 0) this.#countByUser.set(user, remaining);
     else this.#countByUser.delete(user);
     this.watchers.delete(watcher);
+    this.silenceOrder.delete(watcher);
     this.#context.ledger.accounts.watchers.release(bytesOf(watcher));
     group.watchers.delete(watcher);
     this.groups.release(group);
@@ -267,7 +273,7 @@ export class WatchRegistry {
     const notifications = [new Notification({ events })];
     for (const watcher of this.groups.cluster.watchers) {
       if (watcher.state.is !== 'live') continue;
-      watcher.notifiedAt = this.#context.clock.now();
+      this.silenceOrder.markNotified(watcher, this.#context.clock.now());
       if (watcher.client.isFull) this.close(watcher, slowConsumerFailure());
       else watcher.client.push(notifications, watcher.id);
     }

@@ -42,7 +42,10 @@ export interface Watcher {
   nextRev: number;
   /** The last revision with events that it was sent; 0 if none. */
   sentRev: number;
+  /** These three belong to the `SilenceOrder`. */
   notifiedAt: number;
+  earlier: Watcher | undefined;
+  later: Watcher | undefined;
 }
 
 /** The notifications of a group for the revisions from `firstRev` up to but excluding `nextRev`. There may be none. */

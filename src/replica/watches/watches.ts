@@ -161,10 +161,8 @@ export class Watches {
     if (this.count > 0) this.#reviewLag();
     if (now - this.#progressCheckedAt < PROGRESS_CHECK_INTERVAL_MS) return;
     this.#progressCheckedAt = now;
-    for (const watcher of this.#registry.watchers) {
-      const isIdle = watcher.state.is === 'live' && now - watcher.notifiedAt >= WATCH_PROGRESS_INTERVAL_MS;
-      if (isIdle && !watcher.client.isFull) this.#notifyProgress(watcher);
-    }
+    for (const watcher of this.#registry.silenceOrder.silentSince(now - WATCH_PROGRESS_INTERVAL_MS))
+      if (watcher.state.is === 'live' && !watcher.client.isFull) this.#notifyProgress(watcher);
   }
 
   // ---- Cursors ----
@@ -199,7 +197,7 @@ export class Watches {
       const steps = client.push(notifications, watcher.id);
       while (steps && watcher.state.is !== 'closed' && !steps.next().done) yield;
       watcher.sentRev = last.rev;
-      watcher.notifiedAt = now;
+      this.#registry.silenceOrder.markNotified(watcher, now);
     }
     watcher.nextRev = nextRev;
   }
@@ -365,7 +363,7 @@ export class Watches {
   // ---- Progress ----
 
   #notifyProgress(watcher: Watcher): void {
-    watcher.notifiedAt = this.#context.clock.now();
+    this.#registry.silenceOrder.markNotified(watcher, this.#context.clock.now());
     const rev = this.#cursorOf(watcher) - 1;
     watcher.client.push([new Notification({ rev, progress: true, ...this.#freshnessAt(rev) })], watcher.id);
   }
