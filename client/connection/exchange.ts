@@ -29,6 +29,7 @@ import { type ClusterId, ClusterIdentity, type ClusterVerdict } from './cluster-
 import type { EncryptionGate } from './encryption-gate.ts';
 import { HeldWrites } from './held-writes.ts';
 import type { Dial, Link, LinkOwner, Reply, Stream, StreamListener } from './link.ts';
+import { type CheckOwner, LivenessCheck } from './liveness-check.ts';
 import { ConnectionMonitor } from './monitor.ts';
 import { NodeSearch, type SearchOwner } from './node-search.ts';
 import { NodeVerifier, type VerifierOwner } from './node-verifier.ts';
@@ -97,7 +98,9 @@ export interface ExchangeOptions {
  * read; or it is a write in a session, which the cluster deduplicates. Any other write without a reply may have been
  * applied. It is not retried, because only the caller knows whether applying it twice is harmful.
  */
-export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOwner, VerifierOwner {
+export class Exchange
+  implements CheckOwner, LinkOwner, SearchOwner, SessionOwner, StreamsOwner, VerifierOwner
+{
   /** Without a session, such writes wait in the outbox. */
   readonly heldWrites: HeldWrites | undefined;
   readonly #clock: Clock;
@@ -107,6 +110,7 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
   readonly #failFast: boolean;
   readonly #session: Session | undefined;
   readonly #streams: Streams;
+  readonly #liveness: LivenessCheck;
   readonly #monitor: ConnectionMonitor;
   readonly #encrypter: EncryptionGate | undefined;
   readonly #cluster = new ClusterIdentity();
@@ -128,7 +132,8 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
     this.#encrypter = options.encrypter;
     this.#addresses = new AddressList(addresses, options);
     const searchParts = { clock: this.#clock, random: this.#random, addresses: this.#addresses, dial };
-    this.#streams = new Streams(this.#clock, this, new NodeSearch(this, searchParts));
+    this.#liveness = new LivenessCheck(searchParts, this, new NodeSearch(this, searchParts));
+    this.#streams = new Streams(this.#clock, this, this.#liveness);
     this.#dial = dial;
     this.#slowLinks = new SlowLinks(this.#clock, this.#outbox);
     this.#verifier = new NodeVerifier(this, {
@@ -156,6 +161,10 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
   /** The address of the open connection, or the next one to dial. */
   get address(): string {
     return this.#link?.name ?? this.#addresses.nextName;
+  }
+
+  get lastReceivedAt(): number {
+    return this.#link?.lastReceivedAt ?? 0;
   }
 
   get clusterId(): ClusterId | undefined {
@@ -195,11 +204,11 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
   open(op: string, fields: Fields, timeout: number, listener: StreamListener): Stream {
     return this.#streams.open(op, fields, timeout, {
       onOpen: reply => {
-        this.#streams.observe(reply.behind === true);
+        this.#liveness.observe(reply.behind === true);
         listener.onOpen(reply);
       },
       onPush: (push, size) => {
-        if (push.progress === true) this.#streams.observe(push.behind === true);
+        if (push.progress === true) this.#liveness.observe(push.behind === true);
         listener.onPush(push, size);
       },
       onEnd: error => {
@@ -356,6 +365,7 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
 
   onStatus(status: Reply): void {
     this.#encrypter?.observeStatus(status);
+    this.#liveness.observeStatus(status);
   }
 
   onVerdict(link: Link, verdict: ClusterVerdict): void {
@@ -564,7 +574,7 @@ export class Exchange implements LinkOwner, SearchOwner, SessionOwner, StreamsOw
   #detachCurrentLink(dialDelayMs: number): void {
     this.#connection = this.#dialIn(dialDelayMs);
     this.#verifier.reset();
-    this.#streams.forgetNode();
+    this.#liveness.forgetNode();
     this.#session?.handleDisconnect();
   }
 

@@ -1,13 +1,9 @@
-import type { Clock, Timer } from '../../src/ports/clock.ts';
+import type { Clock } from '../../src/ports/clock.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { closedError, localError } from '../errors.ts';
 import { Call, type Fields } from './call.ts';
 import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
-import type { NodeSearch } from './node-search.ts';
-
-const LEADER_CHECK_INTERVAL_MS = 2_000;
-/** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
-const MAX_LEADERLESS_CHECKS = 2;
+import type { LivenessCheck } from './liveness-check.ts';
 
 export interface StreamsOwner {
   submit(call: Call, signal: undefined): void;
@@ -15,29 +11,21 @@ export interface StreamsOwner {
   unwatch(link: Link, watch: number): void;
 }
 
-/**
- * The streams of one client, and the liveness check of the node that serves them.
- *
- * A node that hangs keeps its connections open and pushes nothing, which looks like an idle store. So the client
- * periodically sends it a request, and fails over if it does not respond. A node that runs, but lacks changes, says that
- * it is behind, and the client then looks for a better one. Before 0.12.0, a node only tells whether it knows a leader.
- */
+/** The streams of one client. While it has any, it checks that their node is alive and current. */
 export class Streams {
   readonly #clock: Clock;
   readonly #owner: StreamsOwner;
-  readonly #search: Pick<NodeSearch, 'start' | 'stop'>;
+  readonly #check: Pick<LivenessCheck, 'run' | 'stop'>;
   /** Requested streams without a reply yet. */
   readonly #pending = new Map<Call, LinkStream>();
   /** All streams. Once a node has accepted a stream, its entry holds the connection and the watch id. */
   readonly #attachments = new Map<LinkStream, { readonly link: Link; readonly watch: number } | undefined>();
   /** The `progress` requests without a reply. Each has its streams, with what to call if it fails. */
   readonly #progressRequests = new Map<Call, Map<LinkStream, () => void>>();
-  #checkTimer: Timer | undefined;
-  #leaderlessChecks = 0;
 
-  constructor(clock: Clock, owner: StreamsOwner, search: Pick<NodeSearch, 'start' | 'stop'>) {
+  constructor(clock: Clock, owner: StreamsOwner, check: Pick<LivenessCheck, 'run' | 'stop'>) {
     this.#clock = clock;
-    this.#search = search;
+    this.#check = check;
     this.#owner = owner;
   }
 
@@ -50,11 +38,12 @@ export class Streams {
       error => {
         this.#pending.delete(call);
         stream.end(error);
+        this.#runCheck();
       },
     );
     this.#pending.set(call, stream);
     this.#attachments.set(stream, undefined);
-    this.#checkTimer ??= this.#clock.every(LEADER_CHECK_INTERVAL_MS, () => this.#checkLeader());
+    this.#runCheck();
     this.#owner.submit(call, undefined);
     return {
       close: () => stream.close(),
@@ -104,6 +93,7 @@ export class Streams {
     const stream = this.#pending.get(call);
     if (stream === undefined) return;
     this.#pending.delete(call);
+    this.#runCheck();
     const watch = reply.watch as number;
     if (stream.isFinished) {
       this.#owner.unwatch(link, watch);
@@ -139,37 +129,10 @@ export class Streams {
     if (attachment?.link.streams.delete(attachment.watch))
       this.#owner.unwatch(attachment.link, attachment.watch);
     this.#attachments.delete(stream);
-    if (this.#attachments.size > 0) return;
-    this.#checkTimer?.stop();
-    this.#checkTimer = undefined;
-    this.forgetNode();
+    if (this.#attachments.size === 0) this.#check.stop();
   }
 
-  /** The current node has said whether it is behind. */
-  observe(isBehind: boolean): void {
-    const needsBetterNode = isBehind || this.#leaderlessChecks >= MAX_LEADERLESS_CHECKS;
-    if (needsBetterNode && this.#attachments.size > 0) this.#search.start();
-    else this.#search.stop();
-  }
-
-  /** What the node has said no longer matters, because the client has left it or has no streams. */
-  forgetNode(): void {
-    this.#leaderlessChecks = 0;
-    this.#search.stop();
-  }
-
-  #checkLeader(): void {
-    const onHelloReply = ({ leader, behind }: Success) => {
-      this.#leaderlessChecks = leader === null ? this.#leaderlessChecks + 1 : 0;
-      this.observe(behind === true);
-    };
-    const call = new Call(
-      this.#clock,
-      { op: 'hello', fields: {}, timeout: LEADER_CHECK_INTERVAL_MS, isInternal: true },
-      reply => onHelloReply(reply as Success),
-      // If the node does not respond, the exchange fails over by itself.
-      () => {},
-    );
-    this.#owner.submit(call, undefined);
+  #runCheck(): void {
+    if (this.#attachments.size > 0) this.#check.run(this.#pending.size > 0);
   }
 }

@@ -782,9 +782,12 @@ long.describe(
         await advance(2_005);
         await link.answer('hello', { leader });
       }
-      expect(errors[0]?.message).to.equal(`${A} knows no leader`);
-      await advance(5_000);
-      expect(links).to.have.length(1);
+      await advance(1);
+      await (await last().open()).answer('hello', { leader: {} });
+      expect({ error: errors[0]?.message, address: exchange.address }).to.deep.equal({
+        error: `${A} is behind its cluster`,
+        address: B,
+      });
     });
 
     it('an idle or closed exchange leaves no timer running', async () => {

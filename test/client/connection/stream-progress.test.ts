@@ -13,7 +13,7 @@ describe('requests for the progress of streams', () => {
     calls = [];
     log = [];
     const owner = { submit: (call: Call) => calls.push(call), unwatch() {} };
-    streams = new Streams(currentPlatform().clock, owner, { start() {}, stop() {} });
+    streams = new Streams(currentPlatform().clock, owner, { run() {}, stop() {} });
   });
   afterEach(() => streams.shutDown());
 

@@ -1,0 +1,98 @@
+import { expect } from 'chai';
+import type { Call } from '../../../client/connection/call.ts';
+import type { Reply } from '../../../client/connection/link.ts';
+import { LivenessCheck } from '../../../client/connection/liveness-check.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
+import { advance, now, simulated } from '../../shared/simulated.ts';
+
+describe(
+  'the liveness check of a client',
+  simulated(() => {
+    const checks: LivenessCheck[] = [];
+
+    beforeEach(() => advance(50 - (currentPlatform().clock.date() % 50)));
+
+    afterEach(() => {
+      for (const check of checks.splice(0)) check.stop();
+    });
+
+    /** A client whose stream a node of this version has just accepted. The node answers each check at once. */
+    function follow(version: string | undefined, random = () => 0.51) {
+      const startedAt = now();
+      const node = {
+        lastReceivedAt: startedAt,
+        reply: {} as object,
+        asked: [] as string[],
+        askedAt: [] as number[],
+        isSearching: false,
+        submit(call: Call) {
+          node.asked.push(call.op);
+          node.askedAt.push(10 * Math.round((now() - startedAt) / 10));
+          node.lastReceivedAt = now();
+          call.succeed({ ok: true, rev: 1, ...node.reply }, '');
+        },
+      };
+      const check = new LivenessCheck({ clock: currentPlatform().clock, random }, node, {
+        start: () => Object.assign(node, { isSearching: true }),
+        stop: () => Object.assign(node, { isSearching: false }),
+      });
+      checks.push(check);
+      check.run(true);
+      check.observeStatus({ ok: true, rev: 1, version } as Reply);
+      check.run(false);
+      return { node, check };
+    }
+
+    it('a silent node gets a ping every 2 s, whose reply tells whether it is behind', async () => {
+      const { node } = follow('0.12.0');
+      await advance(3_100);
+      expect(node).to.deep.include({ asked: ['ping', 'ping'], askedAt: [1_000, 3_000], isSearching: false });
+      node.reply = { behind: true };
+      await advance(2_000);
+      expect(node.isSearching).to.equal(true);
+    });
+
+    it('other traffic replaces the ping, which follows the last of it within 2 s', async () => {
+      const { node } = follow('1.0.0', () => 0.999);
+      for (let elapsed = 0; elapsed < 10_000; elapsed += 500) {
+        await advance(500);
+        node.lastReceivedAt = now();
+      }
+      expect(node.asked).to.deep.equal([]);
+      await advance(2_001);
+      expect(node.asked).to.deep.equal(['ping']);
+    });
+
+    it('clients that start together, or get the same change, do not ask together', async () => {
+      const fleet = [0.11, 0.91].map(value => follow('0.12.0', () => value).node);
+      await advance(1_900);
+      expect(fleet.map(({ askedAt }) => askedAt)).to.deep.equal([[200], [1_800]]);
+      for (const node of fleet) Object.assign(node, { lastReceivedAt: now(), askedAt: [] });
+      await advance(2_000);
+      const [early = 0, late = 0] = fleet.flatMap(({ askedAt }) => askedAt);
+      expect(late - early).to.be.closeTo(800, 50);
+    });
+
+    for (const version of ['0.11.0', undefined])
+      it(`a node of version ${version} is asked for its leader every 2 s, whatever else it sends`, async () => {
+        const { node } = follow(version);
+        node.reply = { leader: null };
+        for (let elapsed = 0; elapsed < 4_500; elapsed += 500) {
+          await advance(500);
+          node.lastReceivedAt = now();
+        }
+        expect(node).to.deep.include({ asked: ['hello', 'hello'], isSearching: true });
+      });
+
+    it('a node is asked for its leader while a stream is pending, and so is the next node until its status is known', async () => {
+      const [waiting, moved] = [follow('0.12.0'), follow('0.12.0')];
+      waiting.check.run(true);
+      moved.check.forgetNode();
+      await advance(1_100);
+      expect({ waiting: waiting.node.asked, moved: moved.node.asked }).to.deep.equal({
+        waiting: ['hello'],
+        moved: ['hello'],
+      });
+    });
+  }),
+);
