@@ -20,6 +20,7 @@ export const FAULT_DURATIONS_MS = [50, 700, 2_500, 5_500];
 
 /** What the nodes, the applications and the checks of one run share. No application learns anything through it. */
 export class Run {
+  readonly seed: number;
   readonly simulation: Simulation;
   readonly rng: Rng;
   readonly tuning: Tuning;
@@ -34,11 +35,13 @@ export class Run {
   violation: Violation | undefined;
   /** See `ApplicationsResult`. */
   recoveryMs: number | undefined;
+  delaysMs: readonly number[] = [];
   /** False from the first fault of a node or a connection until the cluster has recovered from the last. */
   isHealthy = true;
   readonly #trace: ((line: string) => void) | undefined;
 
   constructor(seed: number, trace: ((line: string) => void) | undefined) {
+    this.seed = seed;
     this.simulation = new Simulation(seed);
     this.rng = this.simulation.rng.fork();
     const choices = this.rng.fork();

@@ -29,6 +29,7 @@ import { lockWorkloads } from './locks.ts';
 import { observePair } from './observers.ts';
 import { checkRestore, restoreInPlace } from './restore.ts';
 import { FAULT_DURATIONS_MS, Run, TTL_SECONDS } from './run.ts';
+import { checkTimeliness } from './timeliness/timeliness.ts';
 import { transfer, Views } from './views.ts';
 
 const DEFAULT_FAULT_DURATION_MS = 8_000;
@@ -52,6 +53,8 @@ export interface ApplicationsResult {
   readonly counts: ReadonlyMap<string, number>;
   /** The longest gap in service while only a majority was healthy. Undefined if it had to wait for slow lookups. */
   readonly recoveryMs: number | undefined;
+  /** How long each observer took to see each change while nodes were behind, if it could reach a healthy one. */
+  readonly delaysMs: readonly number[];
 }
 
 /** Runs a seed. It takes over the platform of this thread, so runs cannot overlap. */
@@ -77,7 +80,8 @@ export async function simulateApplications(
     stopListening();
     process.emitWarning = emitWarning;
   }
-  return { violation: run.violation, counts: run.counts, recoveryMs: run.recoveryMs };
+  const { violation, counts, recoveryMs, delaysMs } = run;
+  return { violation, counts, recoveryMs, delaysMs };
 }
 
 /** The cluster and the applications of a run, and the schedule of their faults. */
@@ -154,6 +158,7 @@ class Deployment {
     if (cluster.members.length > 3 && run.rng.chance(0.5)) await checkMove(run, cluster, administrator);
     await administrator.close();
     if (run.rng.chance(0.2)) await checkGracefulRestart(run, cluster);
+    if (run.violation === undefined) run.delaysMs = await checkTimeliness(run, cluster);
     if (run.violation === undefined) run.recoveryMs = await new Outage(run, cluster).play();
   }
 

@@ -8,6 +8,7 @@ import { MEMBERSHIP_MUTANTS } from './members.ts';
 import type { Mutant } from './mutant.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { STORE_MUTANTS } from './store.ts';
+import { TIMELINESS_MUTANTS } from './timeliness.ts';
 
 /** Bugs that real projects had, or nearly had. They test the simulator, which must catch all of them. */
 export const MUTANTS: readonly Mutant[] = [
@@ -20,4 +21,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMBINATION_MUTANTS,
   ...IN_FLIGHT_MUTANTS,
   ...AVAILABILITY_MUTANTS,
+  ...TIMELINESS_MUTANTS,
 ];

@@ -27,6 +27,8 @@ export class Summary {
   readonly #totals = new Map<string, number>();
   readonly #applicationTotals = new Map<string, number>();
   readonly #recoveriesMs: Record<SeedRun, number[]> = { world: [], applications: [] };
+  readonly #delaysMs: number[] = [];
+  readonly #longestDelaysMs: number[] = [];
 
   add(result: TaskResult): void {
     const { run, finding, elapsedMs, applications } = result;
@@ -36,6 +38,9 @@ export class Summary {
     this.#elapsedMs += elapsedMs;
     if (run.recoveryMs !== undefined) this.#recoveriesMs.world.push(run.recoveryMs);
     if (applications?.recoveryMs !== undefined) this.#recoveriesMs.applications.push(applications.recoveryMs);
+    const { delaysMs = [] } = applications ?? {};
+    this.#delaysMs.push(...delaysMs);
+    if (delaysMs.length > 0) this.#longestDelaysMs.push(Math.max(...delaysMs));
     const counters = COUNTERS.map(name => [name, run[name]] as const);
     for (const [name, count] of [
       ...counters,
@@ -51,7 +56,7 @@ export class Summary {
   get text(): string {
     const total = (name: (typeof COUNTERS)[number] | keyof OutcomeCounts) =>
       (this.#totals.get(name) ?? 0).toLocaleString('en');
-    const row = (name: string, count = 0) => `  ${name.padEnd(16)}${count.toLocaleString('en').padStart(9)}`;
+    const row = (name: string, count = 0) => `  ${name.padEnd(20)}${count.toLocaleString('en').padStart(9)}`;
     const seconds = this.#totals.get('seconds') ?? 0;
     const secondsPerSeed = this.#elapsedMs / 1_000 / Math.max(this.seeds, 1);
     return [
@@ -66,17 +71,20 @@ export class Summary {
       'workloads and faults of the applications:',
       ...[...this.#applicationTotals.keys()].sort().map(name => row(name, this.#applicationTotals.get(name))),
       'recovery with only a majority repaired, unless it needs slow disks, links or lookups:',
-      `  at the nodes: ${describeRecoveries(this.#recoveriesMs.world)}`,
-      `  in applications: ${describeRecoveries(this.#recoveriesMs.applications)}`,
+      `  at the nodes: ${describeTimes(this.#recoveriesMs.world)}`,
+      `  in applications: ${describeTimes(this.#recoveriesMs.applications)}`,
+      'from a commit until an application sees it, while some nodes are behind:',
+      `  all changes: ${describeTimes(this.#delaysMs, 'deliveries')}`,
+      `  the slowest of each seed: ${describeTimes(this.#longestDelaysMs)}`,
       this.findings.length === 0 ? 'nothing was violated' : `${this.findings.length} seeds FAILED`,
     ].join('\n');
   }
 }
 
-function describeRecoveries(timesMs: readonly number[]): string {
+function describeTimes(timesMs: readonly number[], unit = 'seeds'): string {
   if (timesMs.length === 0) return 'not measured';
   const sorted = timesMs.toSorted((a, b) => a - b);
-  return `median ${sorted[sorted.length >> 1]} ms, longest ${sorted.at(-1)} ms, in ${sorted.length} seeds`;
+  return `median ${sorted[sorted.length >> 1]} ms, longest ${sorted.at(-1)} ms, in ${sorted.length.toLocaleString('en')} ${unit}`;
 }
 
 export function taskName(task: Task): string {

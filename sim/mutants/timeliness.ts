@@ -1,0 +1,43 @@
+import { ETCD_TIMELINESS, HONESTY, STABILITY, TIMELINESS } from '../checks/timeliness.ts';
+import type { Mutant } from './mutant.ts';
+
+const FRESHNESS_FILE = 'src/replica/watches/freshness.js';
+
+/** Bugs that leave an application with old values, or make it move for no gain. */
+export const TIMELINESS_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'timeliness: a node never reports that it is behind',
+    file: FRESHNESS_FILE,
+    find: 'const isBehind = now > this.#dueAt;',
+    replace: 'const isBehind = false;',
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 1 },
+  },
+  {
+    name: 'timeliness: a view is current although its node is behind',
+    file: 'client/views/watch.js',
+    find: 'isBehind = push.behind === true;',
+    replace: 'isBehind = false;',
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 1 },
+  },
+  {
+    name: 'timeliness: a client stays with a node that is behind, if that knows a leader',
+    file: 'client/connection/streams.js',
+    find: 'const needsBetterNode = isBehind ||',
+    replace: 'const needsBetterNode =',
+    caughtBy: { run: 'applications', property: TIMELINESS, fromSeed: 1 },
+  },
+  {
+    name: 'timeliness: a client moves to a node that is no better',
+    file: 'client/connection/node-search.js',
+    find: '|| reply.behind === true || reply.leader === null',
+    replace: '',
+    caughtBy: { run: 'applications', property: STABILITY, fromSeed: 4 },
+  },
+  {
+    name: 'timeliness: an etcd watch stays at a node that is behind, if that knows a leader',
+    file: 'src/api/etcd/call-dispatcher.js',
+    find: 'if (behind !== true) this.#currentAt = now;',
+    replace: 'this.#currentAt = now;',
+    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 1 },
+  },
+];
