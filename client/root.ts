@@ -1,4 +1,5 @@
 import { type Clock, sleep } from '../src/ports/clock.ts';
+import { Resolver } from '../src/ports/resolver.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
 import type { ListedPolicy } from '../src/wire/policy-ops.ts';
@@ -22,6 +23,13 @@ import { followLeader } from './views/watch.ts';
 /** How long `close` waits for the cluster to revoke the client's leases. */
 const CLOSE_TIMEOUT_MS = 1_000;
 
+/** Lets a command that checks which node has answered use the last good answers of its process. */
+export const RESOLVER: unique symbol = Symbol('resolver');
+
+export interface RootOptions extends ClientOptions {
+  readonly [RESOLVER]?: Resolver;
+}
+
 /** The state that a client and its recipes share: the request exchange, and the handles to release on close. */
 export class RootContext implements UntypedContext {
   readonly clock: Clock;
@@ -44,12 +52,13 @@ export class RootContext implements UntypedContext {
   #closed: Promise<void> | undefined;
   #unreleased: ClientError | undefined;
 
-  constructor(addresses: string | readonly string[], options: ClientOptions) {
+  constructor(addresses: string | readonly string[], options: RootOptions) {
     checkOptions('connect', options);
     const { failFast = false, session = true, shuffle = true, lookup, timeout } = options;
     this.clock = currentPlatform().clock;
     this.awakeClock = new AwakeClock(this.clock);
-    const platform = { ...currentPlatform(), clock: this.awakeClock };
+    const resolver = options[RESOLVER] ?? Resolver.of(currentPlatform()).forNewClient();
+    const platform = { ...currentPlatform(), clock: this.awakeClock, resolver };
     this.random = platform.random;
     this.processName = platform.processName;
     this.#monitor = new ConnectionMonitor(this.clock);

@@ -9,8 +9,8 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'availability: each attempt to connect starts a lookup, and waits for it',
     file: 'src/ports/resolver.js',
-    find: 'waitsForLookup = false) {',
-    replace: 'waitsForLookup) { return lookUpAll(this.#host.network, name);',
+    find: 'promptAnswer(name) {',
+    replace: 'promptAnswer(name) { return lookUpAll(this.#host.network, name);',
     caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 14 },
   },
   {

@@ -10,6 +10,7 @@ import {
 } from 'node:net';
 import { hostname } from 'node:os';
 import type { Clock } from './clock.ts';
+import type { Resolver } from './resolver.ts';
 import { systemClock } from './system-clock.ts';
 
 /** TCP and DNS, with the interfaces of `node:net` and `node:dns`. */
@@ -28,6 +29,8 @@ export interface Network {
 export interface Platform {
   readonly clock: Clock;
   readonly network: Network;
+  /** A client has its own. Default: that of the process (see `Resolver.of`). */
+  readonly resolver?: Resolver;
   /** Identifies this process to people, for example as the holder of a lock. */
   processName(): string;
   /** A number in [0, 1), for jitter, unique names and choosing among equals. Never use it for secrets. */

@@ -7,7 +7,7 @@ import type { Network, Platform } from './platform.ts';
 const SLOW_LOOKUP_MS = 250;
 
 type Addresses = readonly [LookupAddress, ...LookupAddress[]];
-type Host = Pick<Platform, 'clock' | 'network'>;
+type Host = Pick<Platform, 'clock' | 'network' | 'resolver'>;
 
 interface Answer {
   readonly addresses: Addresses;
@@ -32,43 +32,35 @@ interface PendingLookup {
  */
 export class Resolver {
   static readonly #byNetwork = new WeakMap<Network, Resolver>();
-  readonly #host: Host;
-  readonly #answers = new Map<string, Answer>();
-  readonly #lookups = new Map<string, PendingLookup>();
+  readonly #lookups: Lookups;
+  /** For a new client: the names whose lookup it has waited for. */
+  readonly #awaitedNames: Set<string> | undefined;
 
-  private constructor(host: Host) {
-    this.#host = host;
+  private constructor(lookups: Lookups, awaitedNames?: Set<string>) {
+    this.#lookups = lookups;
+    this.#awaitedNames = awaitedNames;
   }
 
   static of(host: Host): Resolver {
-    const resolver = Resolver.#byNetwork.get(host.network) ?? new Resolver(host);
+    if (host.resolver !== undefined) return host.resolver;
+    const resolver = Resolver.#byNetwork.get(host.network) ?? new Resolver(new Lookups(host));
     Resolver.#byNetwork.set(host.network, resolver);
     return resolver;
   }
 
-  /** With `waitsForLookup`, the last good answer stands in only for a lookup that has failed. */
-  resolve(name: string, waitsForLookup = false): Promise<Addresses> {
-    const last = this.#answers.get(name);
-    if (last !== undefined && this.#host.clock.now() < last.freshUntil)
-      return Promise.resolve(last.addresses);
-    const { result, promptResult } = this.#lookups.get(name) ?? this.#startLookup(name, last);
-    return waitsForLookup ? result : promptResult;
+  /**
+   * A new client could not tell that the answer of an earlier one leads to another cluster by now. So its resolver waits
+   * for one lookup of each name, however long that takes.
+   */
+  forNewClient(): Resolver {
+    return new Resolver(this.#lookups, new Set());
   }
 
-  #startLookup(name: string, last: Answer | undefined): PendingLookup {
-    let timer: Timer | undefined;
-    const result = this.#refresh(name).finally(() => {
-      timer?.stop();
-      this.#lookups.delete(name);
-    });
-    const promptResult = new Promise<Addresses>((resolve, reject) => {
-      timer = last && this.#host.clock.after(SLOW_LOOKUP_MS, () => resolve(last.addresses));
-      result.then(resolve, reject);
-    });
-    promptResult.catch(() => {}); // all callers may be waiting for `result`
-    const lookup = { result, promptResult };
-    this.#lookups.set(name, lookup);
-    return lookup;
+  async resolve(name: string, waitsForLookup = false): Promise<Addresses> {
+    if (!waitsForLookup && this.#awaitedNames?.has(name) !== false) return this.#lookups.promptAnswer(name);
+    const addresses = await this.#lookups.nextAnswer(name);
+    this.#awaitedNames?.add(name);
+    return addresses;
   }
 
   /** The `lookup` option of a socket. */
@@ -78,6 +70,47 @@ export class Resolver {
       error => done(error, []),
     );
   };
+}
+
+/** The lookups that a process has in flight, and its last good answers. */
+class Lookups {
+  readonly #host: Host;
+  readonly #answers = new Map<string, Answer>();
+  readonly #pending = new Map<string, PendingLookup>();
+
+  constructor(host: Host) {
+    this.#host = host;
+  }
+
+  /** The last good answer stands in for a lookup that is slow. */
+  promptAnswer(name: string): Promise<Addresses> {
+    const last = this.#answers.get(name);
+    if (last !== undefined && this.#host.clock.now() < last.freshUntil)
+      return Promise.resolve(last.addresses);
+    return (this.#pending.get(name) ?? this.#startLookup(name)).promptResult;
+  }
+
+  /** The last good answer stands in only for a lookup that has failed. */
+  nextAnswer(name: string): Promise<Addresses> {
+    return (this.#pending.get(name) ?? this.#startLookup(name)).result;
+  }
+
+  #startLookup(name: string): PendingLookup {
+    const last = this.#answers.get(name);
+    let timer: Timer | undefined;
+    const result = this.#refresh(name).finally(() => {
+      timer?.stop();
+      this.#pending.delete(name);
+    });
+    const promptResult = new Promise<Addresses>((resolve, reject) => {
+      timer = last && this.#host.clock.after(SLOW_LOOKUP_MS, () => resolve(last.addresses));
+      result.then(resolve, reject);
+    });
+    promptResult.catch(() => {}); // all callers may be waiting for `result`
+    const lookup = { result, promptResult };
+    this.#pending.set(name, lookup);
+    return lookup;
+  }
 
   async #refresh(name: string): Promise<Addresses> {
     const { clock, network } = this.#host;

@@ -48,15 +48,32 @@ describe(
       expect((await client.get('/a')).value).to.equal(null);
     });
 
-    it('a new client waits for a fresh answer, although its process knows an earlier one', async () => {
+    for (const [earlierMs, delayMs] of [
+      [0, 800],
+      [0, 1_500],
+      [0, 4_000],
+      [1_500, 1_500],
+    ] as const)
+      it(`a new client waits ${delayMs} ms for a fresh answer, although its process got one in ${earlierMs} ms`, async () => {
+        await nodeAt(FIRST_HOST);
+        await nodeAt(SECOND_HOST);
+        const { names, lookupFaults } = simulation().network;
+        const name = `moved-${earlierMs}-${delayMs}.test`;
+        names.set(name, [FIRST_HOST]);
+        lookupFaults.set(name, { delayMs: earlierMs, fails: false });
+        await closeLater(connect(`${name}:${port}`)).set('/a', 'at the old node');
+        names.set(name, [SECOND_HOST]);
+        lookupFaults.set(name, { delayMs, fails: false });
+        expect(await closeLater(connect(`${name}:${port}`)).get('/a')).to.include({ value: null });
+      });
+
+    it('a new client uses the last good answer of its process if the lookup fails', async () => {
       await nodeAt(FIRST_HOST);
-      await nodeAt(SECOND_HOST);
       const { names, lookupFaults } = simulation().network;
-      names.set('moved.test', [FIRST_HOST]);
-      await closeLater(connect(`moved.test:${port}`)).set('/a', 'at the old node');
-      names.set('moved.test', [SECOND_HOST]);
-      lookupFaults.set('moved.test', { delayMs: 800, fails: false });
-      expect(await closeLater(connect(`moved.test:${port}`)).get('/a')).to.include({ value: null });
+      names.set('failing.test', [FIRST_HOST]);
+      await closeLater(connect(`failing.test:${port}`)).set('/a', '1');
+      lookupFaults.set('failing.test', { delayMs: 1_500, fails: true });
+      expect(await closeLater(connect(`failing.test:${port}`)).get('/a')).to.include({ value: '1' });
     });
 
     it('the host name is resolved again on each retry round, and the error lists all its addresses', async () => {
