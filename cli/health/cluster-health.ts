@@ -4,7 +4,6 @@ import { tolerableFailures } from '../../src/wire/status.ts';
 import { formatCount } from '../program/output.ts';
 import {
   hasLostData,
-  isSilent,
   type MemberProbe,
   mismatchOf,
   noticesIn,
@@ -78,7 +77,7 @@ export class ClusterHealth {
     if (leader === undefined)
       return this.#seedHearsLeader || (this.#leaderId !== undefined && isMajorityReachable);
     const hasQuorum = tolerableFailures(leader.members) >= this.#stuckVoters(leader).length;
-    return hasQuorum && (isMajorityReachable || this.#reachesMajority(leader));
+    return hasQuorum && (isMajorityReachable || reachesMajority(leader));
   }
 
   /** Whether the leader gives this machine no status, but still sends heartbeats, and so has a majority. */
@@ -86,8 +85,7 @@ export class ClusterHealth {
     const { stage, leader, silence = Number.POSITIVE_INFINITY } = this.#seed;
     // The fixed leader of earlier stages never steps down.
     if (this.leader !== undefined || stage < OPS['transfer-leader'].stage) return false;
-    const isLeaderSilent = this.#probes.some(probe => probe.member.id === leader?.id && isSilent(probe));
-    return isLeaderSilent && silence < RECENT_HEARTBEAT_MS;
+    return this.#idsThatAre('unreachable').some(id => id === leader?.id) && silence < RECENT_HEARTBEAT_MS;
   }
 
   get #problems(): string[] {
@@ -247,7 +245,7 @@ export class ClusterHealth {
       return [
         `Only ${count} from this machine, but ${this.#seed.node} still hears from the leader ${this.#leaderId}, so a majority is running`,
       ];
-    if (leader === undefined || !this.#reachesMajority(leader))
+    if (leader === undefined || !reachesMajority(leader))
       return [
         this.#mayHaveUnseenMajority
           ? `Only ${count}, but this machine cannot resolve ${this.#unresolvedVoters.join(', ')}, so the cluster may still commit writes. Check DNS and whether those nodes run, or ask one of them with raftline status --address IP:PORT`
@@ -257,18 +255,6 @@ export class ClusterHealth {
       ? ''
       : `, but the leader ${leader.node} reaches a majority, so writes still commit`;
     return [`Only ${count} from this machine${note}`];
-  }
-
-  /**
-   * Whether the leader has recently heard from a majority, including members that this machine cannot reach. A member
-   * that refuses connections counts as down, even if the leader has not noticed yet.
-   */
-  #reachesMajority({ node, members }: StatusReply): boolean {
-    const isDown = (id: string) =>
-      this.#probes.some(probe => probe.member.id === id && probe.is === 'unreachable' && probe.isRefused);
-    const voters = members.filter(({ role }) => role === 'voter');
-    const activeVoters = voters.filter(({ id, active }) => id === node || (active === true && !isDown(id)));
-    return activeVoters.length >= majorityOf(voters.length);
   }
 
   /** The responding members that do not follow the leader, are partitioned from it, are stuck, or lag behind. */
@@ -349,6 +335,14 @@ function describeData({ node, cluster, origin, rev, keys }: StatusReply): string
 /** Also checks the log, because a restarted node may not know yet which of its entries are committed. */
 function hasData({ rev, log, commit }: StatusReply): boolean {
   return rev > 0 || log.last > commit;
+}
+
+/** Whether the leader has recently heard from a majority. That outranks what this machine can reach. */
+function reachesMajority({ node, members }: StatusReply): boolean {
+  const voters = members.filter(({ role }) => role === 'voter');
+  return (
+    voters.filter(({ id, active }) => id === node || active === true).length >= majorityOf(voters.length)
+  );
 }
 
 function isCommitStalled({ stalled }: StatusReply): boolean {

@@ -1,9 +1,19 @@
 import type { Client } from '../../client/client.ts';
+import { contextOfClient } from '../../client/config/target.ts';
 import type { StatusReply } from '../../client/results.ts';
+import { monotonicNow, sleep } from '../program/clock.ts';
 import { formatCount } from '../program/output.ts';
 import { ClusterHealth } from './cluster-health.ts';
 import type { Health } from './health.ts';
-import { isSilent, type MemberProbe, mismatchOf, probeMembers, statusOf } from './member-probes.ts';
+import {
+  isSilent,
+  MEMBER_TIMEOUT_MS,
+  type MemberProbe,
+  mismatchOf,
+  probeMember,
+  probeMembers,
+  statusOf,
+} from './member-probes.ts';
 
 const COLUMNS = ['MEMBER', 'ADDRESS', 'ROLE', 'TERM', 'COMMIT', 'APPLIED', 'LAG', 'REACHABLE'];
 const EMPTY_CELL = '–';
@@ -18,14 +28,29 @@ export async function surveyCluster(
   seedStatus: StatusReply,
   signal?: AbortSignal,
 ): Promise<Health> {
-  const probes = await probeMembers(seedStatus, signal);
-  if (!probes.some(isSilent)) return healthReportOf(seedStatus, probes);
-  // Only a new status shows whether the seed has heard from the members that have kept this machine waiting.
+  const startedAt = monotonicNow();
+  const probes = await probeMembers(seedStatus, contextOfClient(client).timeout, signal);
+  // Either those members have just failed, or only this machine cannot reach them, as through a tunnel. The leader and
+  // the seed know better than this machine, but need time to notice a failure.
+  const isInDoubt = missesLeaderOrMajority(seedStatus, probes);
+  if (isInDoubt) await sleep(Math.max(0, startedAt + MEMBER_TIMEOUT_MS - monotonicNow()), signal);
+  else if (!probes.some(isSilent)) return healthReportOf(seedStatus, probes);
+  // Only a new status shows whether they have heard from those members since.
   const latest = await client.status(signal && { signal }).catch(() => undefined);
   const seed = latest?.node === seedStatus.node ? latest : seedStatus;
-  const withLatest = (probe: MemberProbe) =>
-    statusOf(probe) === seedStatus ? { ...probe, status: seed } : probe;
-  return healthReportOf(seed, probes.map(withLatest));
+  const withLatest = async (probe: MemberProbe): Promise<MemberProbe> => {
+    if (statusOf(probe) === seedStatus) return { member: probe.member, is: 'responding', status: seed };
+    return isInDoubt && statusOf(probe)?.role === 'leader' ? probeMember(probe.member, signal) : probe;
+  };
+  return healthReportOf(seed, await Promise.all(probes.map(withLatest)));
+}
+
+/** Whether the seed knows a leader, although this machine cannot reach that leader, or no majority of the voters. */
+function missesLeaderOrMajority({ leader }: StatusReply, probes: readonly MemberProbe[]): boolean {
+  const voters = probes.filter(({ member }) => member.role === 'voter');
+  if (leader == null || voters.length === 0) return false;
+  const missing = voters.filter(probe => probe.is === 'unreachable');
+  return missing.some(({ member }) => member.id === leader.id) || missing.length > (voters.length - 1) / 2;
 }
 
 export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {

@@ -4,10 +4,12 @@ import { ClientError, connect } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { describeCloseReason, hasCode, socketErrorReason } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
+import { RESOLVER, type RootOptions } from '../../client/root.ts';
 import { Resolver } from '../../src/ports/resolver.ts';
 import { parseAddress } from '../../src/wire/address.ts';
+import { sleep } from '../program/clock.ts';
 
-const MEMBER_TIMEOUT_MS = 1_500;
+export const MEMBER_TIMEOUT_MS = 1_500;
 
 /** A notice of a node before 0.6.0 has no code. */
 export type ReportedNotice = Pick<Notice, 'message'> & Partial<Notice>;
@@ -19,7 +21,7 @@ export type MemberProbe = { readonly member: MemberStatus } & (
   | { readonly is: 'denied'; readonly reason: string }
   /** It belongs to no cluster. Such a node has no users, so it sends remote clients only an error with these facts. */
   | { readonly is: 'uninitialised'; readonly isLost: boolean; readonly notices: readonly ReportedNotice[] }
-  /** A refused connection shows that the node is down, and not just cut off from this machine. */
+  /** A refused connection shows that the node is down, unless other nodes still hear from it. */
   | {
       readonly is: 'unreachable';
       readonly reason: string;
@@ -28,21 +30,37 @@ export type MemberProbe = { readonly member: MemberStatus } & (
     }
 );
 
-/** Queries all members concurrently, except the seed node, which has already replied. */
-export function probeMembers(seed: StatusReply, signal?: AbortSignal): Promise<MemberProbe[]> {
+/**
+ * Queries all members concurrently, except the seed node, which has already replied. The lookup of a member's host name
+ * may take longer than its probe, up to `lookupTimeoutMs`.
+ */
+export async function probeMembers(
+  seed: StatusReply,
+  lookupTimeoutMs: number,
+  signal?: AbortSignal,
+): Promise<MemberProbe[]> {
   const listed = seed.members.find(({ id }) => id === seed.node);
   const self: MemberStatus = listed ?? { id: seed.node, address: seed.address, role: 'voter' };
   const members = listed ? seed.members : [self, ...seed.members];
-  return Promise.all(
-    members.map(async (member): Promise<MemberProbe> => {
-      return member.id === seed.node
-        ? { member, is: 'responding', status: seed }
-        : ((await probeName(member, self)) ?? probeMember(member, signal));
-    }),
-  );
+  const finished = new AbortController();
+  signal?.addEventListener('abort', () => finished.abort(), { signal: finished.signal });
+  const timedOut = sleep(lookupTimeoutMs, finished.signal);
+  const probe = async (member: MemberStatus): Promise<MemberProbe> => {
+    if (member.id === seed.node) return { member, is: 'responding', status: seed };
+    const reason = `${member.address} could not be resolved in time`;
+    const unresolved = { member, is: 'unreachable', reason, isRefused: false, isUnresolved: true } as const;
+    return (
+      (await Promise.race([probeName(member, self), timedOut.then(() => unresolved)])) ??
+      probeMember(member, signal)
+    );
+  };
+  return Promise.all(members.map(probe)).finally(() => finished.abort());
 }
 
-async function probeMember(member: MemberStatus, signal: AbortSignal | undefined): Promise<MemberProbe> {
+export async function probeMember(
+  member: MemberStatus,
+  signal: AbortSignal | undefined,
+): Promise<MemberProbe> {
   try {
     return { member, is: 'responding', status: await fetchStatus(member, signal, {}) };
   } catch (error) {
@@ -70,7 +88,7 @@ async function probeMember(member: MemberStatus, signal: AbortSignal | undefined
   }
 }
 
-/** Waits for the lookup of a member's host name, which may take longer than its probe. Undefined if it succeeds. */
+/** Waits for the lookup of a member's host name. Undefined if it succeeds. */
 async function probeName(member: MemberStatus, seed: MemberStatus): Promise<MemberProbe | undefined> {
   const error = await lookupErrorOf(member);
   if (error === undefined) return undefined;
@@ -96,7 +114,10 @@ async function fetchStatus(
   signal: AbortSignal | undefined,
   login: { readonly user?: string },
 ): Promise<StatusReply> {
-  await using client = connect(address, { failFast: true, timeout: MEMBER_TIMEOUT_MS, ...login });
+  // An outdated answer does no harm here, since `mismatchOf` checks who has replied.
+  const resolver = Resolver.of(currentPlatform());
+  const options: RootOptions = { failFast: true, timeout: MEMBER_TIMEOUT_MS, [RESOLVER]: resolver, ...login };
+  await using client = connect(address, options);
   return await client.status(signal && { signal });
 }
 

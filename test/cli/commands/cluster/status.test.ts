@@ -6,10 +6,10 @@ import type { MemberProbe } from '../../../../cli/health/member-probes.ts';
 import type { MemberStatus, StatusReply } from '../../../../client/results.ts';
 import { notice as noticeOf } from '../../../../src/wire/notice.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
-import { long } from '../../../shared/long.ts';
+import { long, slow } from '../../../shared/long.ts';
 import { InProcessProgram, runInProcess } from '../../../shared/program.ts';
 import { reply, startScriptedServer } from '../../../shared/scripted-server.ts';
-import { advance, simulated, simulation } from '../../../shared/simulated.ts';
+import { advance, now, simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 const address = (id: string) => `10.0.0.${id.slice(1)}:7001`;
@@ -419,7 +419,7 @@ describe(
       expect(out).to.include(`n3 does not answer: ${deadAddress} refused the connection (ECONNREFUSED).`);
       expect(first.received, 'the seed node is queried only once').to.have.length(1);
       await second.close();
-      // Two members refuse connections, so a majority is down, although the leader has not noticed yet.
+      members.splice(1, 2, ...members.slice(1).map(member => ({ ...member, active: false })));
       expect((await runInProcess(['status', '--address', first.address])).status).to.equal(1);
       expect((await runInProcess(['status', '--json', '--address', first.address])).status).to.equal(0);
       await first.close();
@@ -489,6 +489,76 @@ describe(
       expect(out).to.include('raftline recover');
       expect(status).to.equal(1);
     });
+  }),
+);
+
+slow.describe(
+  'raftline status at a machine that cannot reach every member',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest();
+
+    function runStatus(seed: string, ...flags: string[]) {
+      const host = simulation().createHost('operator');
+      return {
+        host,
+        finish: () =>
+          new InProcessProgram(['status', '--address', cluster.address(seed), ...flags], {}, host).finish(),
+      };
+    }
+
+    for (const [role, index] of [
+      ['the leader', 0],
+      ['a follower', 1],
+    ] as const) {
+      it(`through a tunnel to ${role}, the cluster is available although the other members refuse`, async () => {
+        await cluster.bootstrap();
+        const seed = (await cluster.idsFromLeader())[index] ?? '';
+        const { host, finish } = runStatus(seed);
+        for (const id of cluster.ids) if (id !== seed) simulation().network.refuse(host.name, id);
+        const { status, out } = await finish();
+        expect(out)
+          .to.include('refused the connection')
+          .and.include('answers from this machine')
+          .and.not.match(/blocked|recover/);
+        expect(status).to.equal(0);
+      });
+    }
+
+    for (const [nodes, seedIndex, survivors] of [
+      [3, 0, 1],
+      [5, 1, 2],
+    ] as const)
+      it(`the quorum is lost if only the leader's side of ${survivors} of ${nodes} is left, and has not noticed yet`, async () => {
+        await cluster.bootstrap({ nodes });
+        const ids = await cluster.idsFromLeader();
+        for (const id of ids.slice(survivors)) cluster.node(id).kill();
+        const { status, out } = await runStatus(ids[seedIndex] ?? '').finish();
+        expect(out).to.include('raftline recover');
+        expect(status).to.equal(1);
+      });
+
+    for (const [lookupMs, finding, elapsedMs] of [
+      [20_000, 'n2 does not answer: ADDRESS could not be resolved in time', 3_000],
+      [2_500, 'All is well', 2_500],
+    ] as const)
+      it(`with --timeout 3s and a lookup of ${lookupMs} ms, status prints after ${elapsedMs} ms`, async () => {
+        await cluster.start('n1');
+        await cluster.initialise('n1');
+        await cluster.start('n2');
+        const [ip = '', port = ''] = cluster.address('n2').split(':');
+        const { names, lookupFaults } = simulation().network;
+        const name = `n2-${lookupMs}.test`;
+        names.set(name, [ip]);
+        await cluster.request('n1', { op: 'add-learner', node: { id: 'n2', address: `${name}:${port}` } });
+        await advance(1_000);
+        lookupFaults.set(name, { delayMs: lookupMs, fails: false });
+        const startedAt = now();
+        const { status, out } = await runStatus('n1', '--timeout', '3s').finish();
+        lookupFaults.clear();
+        expect(out).to.include(finding.replace('ADDRESS', `${name}:${port}`));
+        expect(now() - startedAt).to.be.closeTo(elapsedMs, 200);
+        expect(status).to.equal(0);
+      });
   }),
 );
 
