@@ -14,6 +14,8 @@ const IDS = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7'];
 const STREAM_OFFSET = 2 ** 46;
 /** Long enough for a node to be chosen again after its first setback. */
 const RELAPSE_PHASE_MS = 35_000;
+/** Long enough for a handover, and for the gap in service that it would cause. */
+const BROKEN_LINK_PHASE_MS = 20_000;
 
 export type Priorities = Readonly<Record<string, number>>;
 
@@ -55,7 +57,7 @@ function checkBrokenLink(world: World, preferred: SimNode, others: readonly SimN
   if (!world.runUntil(() => world.leader === leader, MAX_GAP_MS)) return;
   world.report(`${broken.length} of the paths between ${preferred.id} and ${follower.id} are cut`);
   for (const path of broken) path.cut(rng.chance(0.5));
-  const end = timeline.now + RELAPSE_PHASE_MS * MS;
+  const end = timeline.now + BROKEN_LINK_PHASE_MS * MS;
   new ServiceProbes(world, [follower], MAX_GAP_MS).runUntil(() => timeline.now >= end);
   for (const path of broken) path.heal();
 }
