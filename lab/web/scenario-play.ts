@@ -119,7 +119,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     for (const [lineIndex, { text, command: line }] of this.lines.entries()) {
       if (line === undefined) continue;
       this.line = lineIndex;
-      scene.addEvent('told', text);
+      scene.addEvent('story', text);
       const [command, from, to, count] = line.trim().split(/\s+/);
       const { cluster } = scenario;
       if (command === 'deliver' && from === undefined && cluster !== undefined) {

@@ -175,7 +175,7 @@ export const TOURS: readonly Tour[] = [
   },
   {
     stage: 5,
-    title: 'Reads that are never stale, and a leader that nobody replaces',
+    title: 'Confirmed reads, and a dead leader',
     setup: ['set /app/db pg'],
     intro:
       'The small rings are heartbeats. With them the leader shows that it is alive, and counts the answers.',

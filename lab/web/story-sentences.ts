@@ -41,7 +41,7 @@ const SENTENCES: Readonly<Record<string, ((...args: string[]) => string) | null>
   force: (id, ...ids) =>
     `${id} is asked to change the voters to ${list(ids)}, without waiting for them to catch up`,
   deliver: describeDelivery,
-  round: () => 'The messages in flight arrive, but not yet the replies to them',
+  round: () => 'The messages in flight arrive',
   arrive: (from, to, number) => `${to} gets message ${number} from ${from}`,
   drop: (from, to) => `The messages from ${from} to ${to} are lost`,
   duplicate: (from, to) => `The messages from ${from} to ${to} are duplicated`,

@@ -44,6 +44,7 @@ export type EventKind =
   | 'repair'
   | 'request'
   | 'told'
+  | 'story'
   | 'alarm';
 
 /** How a client's request ended. */

@@ -141,7 +141,7 @@ export const CLAIMS: Readonly<Record<string, readonly Claims[]>> = {
     },
     { 'n5 answers with the old value': saw(/n5 answers get \/app\/db: pg/) },
   ],
-  'Reads that are never stale, and a leader that nobody replaces': [
+  'Confirmed reads, and a dead leader': [
     {
       'The leader answered': saw(/n1 answers get \/app\/db: pg/),
       'only after a majority had answered its heartbeats': run =>
