@@ -20,8 +20,8 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     caughtBy: { run: 'applications', property: HONESTY, fromSeed: 1 },
   },
   {
-    name: 'timeliness: a client stays with a node that is behind, if that knows a leader',
-    file: 'client/connection/streams.js',
+    name: 'timeliness: a client stays with a node that is behind, as long as that knows a leader',
+    file: 'client/connection/liveness-check.js',
     find: 'const needsBetterNode = isBehind ||',
     replace: 'const needsBetterNode =',
     caughtBy: { run: 'applications', property: TIMELINESS, fromSeed: 1 },
@@ -34,7 +34,7 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     caughtBy: { run: 'applications', property: STABILITY, fromSeed: 4 },
   },
   {
-    name: 'timeliness: an etcd watch stays at a node that is behind, if that knows a leader',
+    name: 'timeliness: an etcd watch stays at a node that is behind, as long as that knows a leader',
     file: 'src/api/etcd/call-dispatcher.js',
     find: 'if (behind !== true) this.#currentAt = now;',
     replace: 'this.#currentAt = now;',
