@@ -1,21 +1,27 @@
-# Puts the client library alone on the branch `client`, from which npm can install it.
+# Puts the client library alone on the branch `client`, from which npm can install it. It publishes a commit of main only
+# after that commit has passed the workflow `test`.
 name: client
 
 on:
-  push:
+  workflow_run:
+    workflows: [test]
+    types: [completed]
     branches: [main]
 
 permissions:
   contents: write
 
-concurrency: client
-
 jobs:
   client:
+    # A pull request may come from a fork whose branch is also called main, and must not run with this token.
+    if: github.event.workflow_run.conclusion == 'success' && github.event.workflow_run.event == 'push'
+    concurrency: client
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v7
+        with:
+          ref: ${{ github.event.workflow_run.head_sha }}
       - uses: actions/setup-node@v6
         with:
           node-version: 22

@@ -1,4 +1,5 @@
-# Runs .ci/run on each supported version of Node, and the quick tests on macOS. The weekly run and a release use --full.
+# Runs the parts of .ci/run: the tests on each supported version of Node.js, and the others once. It also runs the quick
+# tests on macOS. The weekly run and a release use --full.
 name: test
 
 on:
@@ -16,7 +17,21 @@ on:
 permissions:
   contents: read
 
+env:
+  TIER: ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}
+
 jobs:
+  check:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          cache: npm
+      - run: .ci/run check
+
   test:
     runs-on: ubuntu-latest
     timeout-minutes: 120
@@ -33,7 +48,23 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - run: sudo .ci/install
-      - run: .ci/run ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}
+      - run: .ci/run ${TIER:+"$TIER"} test
+
+  # These parts install their own Node.js.
+  newest:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+          cache: npm
+      - run: sudo .ci/install
+      - run: .ci/run ${TIER:+"$TIER"} newest
+      - run: .ci/run environment
 
   # A new advisory says nothing about a commit, so it does not fail a push or a release.
   audit:
