@@ -31,7 +31,7 @@ import {
 } from './fields.ts';
 import { isObject } from './json.ts';
 import { LIMITS } from './limits.ts';
-import type { KeyOpRow, LoggedOp } from './op-traits.ts';
+import type { KeyOpRow, LoggedOp, OwnFieldNames } from './op-traits.ts';
 import { excerpt, truncateText } from './text.ts';
 
 /** The operator with which a condition compares the key's state to its operand. */
@@ -265,6 +265,7 @@ export const SINGLE_OPS = {
     standalone: { rev: revision, read: readMode },
   },
 } as const satisfies Record<string, KeyOpRow>;
+SINGLE_OPS satisfies OwnFieldNames<typeof SINGLE_OPS>;
 
 /** Any operation in a transaction, except a nested transaction. */
 export type SingleOp = {

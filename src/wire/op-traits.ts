@@ -83,7 +83,10 @@ type ValueTraits =
   | { readonly writesValue: false }
   | {
       readonly writesValue: true;
-      /** The field with text for the value. It may be secret, so the leader empties it in a write that a schema rejects. */
+      /**
+       * The field with text for the value. It may be secret, so the leader empties it in a write that a schema rejects.
+       * `OwnFieldNames` checks that the row has this field.
+       */
       readonly valueField: string | null;
       /** Whether the new value is computed from the stored one, so that earlier writes decide whether it is valid. */
       readonly computesValue: boolean;
@@ -105,3 +108,10 @@ export type KeyOpRow = LoggedOp & { readonly isNamespaced: true } & (
             typeof SESSION_FIELDS & { readonly message: typeof writeMessage };
         })
   );
+
+/** What a table must also satisfy: a column that names a field names one of the fields of its own row. */
+export type OwnFieldNames<Rows extends Record<string, LoggedOp>> = {
+  readonly [Name in keyof Rows]: LoggedOp & {
+    readonly valueField?: keyof Rows[Name]['required'] | keyof Rows[Name]['optional'] | null;
+  };
+};

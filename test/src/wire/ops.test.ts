@@ -3,8 +3,17 @@ import { loginField } from '../../../src/state/command-levels.ts';
 import { Policies } from '../../../src/state/policies.ts';
 import { schemasAffectedBy, withoutValues } from '../../../src/state/violations.ts';
 import { key, prefix, rangeEnd, rangeStart, textPrefix, value } from '../../../src/wire/fields.ts';
-import type { Op } from '../../../src/wire/op-traits.ts';
+import { SINGLE_OPS } from '../../../src/wire/key-ops.ts';
+import type { Op, OwnFieldNames } from '../../../src/wire/op-traits.ts';
 import { OPS } from '../../../src/wire/ops.ts';
+
+// `npm run check` fails unless the compiler rejects a misspelt field, and a field of another operation.
+const misspelt = { set: { ...SINGLE_OPS.set, valueField: 'vaule' } } as const;
+const foreign = { ...SINGLE_OPS, add: { ...SINGLE_OPS.add, valueField: 'value' } } as const;
+// @ts-expect-error
+misspelt satisfies OwnFieldNames<typeof misspelt>;
+// @ts-expect-error
+foreign satisfies OwnFieldNames<typeof foreign>;
 
 const ROWS = Object.entries<Op>(OPS).map(([op, row]) => ({
   op,
