@@ -139,6 +139,21 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(await build('--force')).to.match(BUILD_MESSAGE);
   });
 
+  it('check finds a type error that the cache of an earlier run has lost', async () => {
+    write('lab/a.ts', 'export const a: number = "text";\n');
+    const compile = () =>
+      spawnSync(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', project]);
+    compile();
+    const { semanticDiagnosticsPerFile, ...cache } = JSON.parse(
+      readFileSync(join(project, 'dist/.tsbuildinfo'), 'utf8'),
+    );
+    write('dist/.tsbuildinfo', JSON.stringify(cache));
+    expect(String(compile().stdout), 'the report of an incremental run').not.to.contain('lab/a.ts');
+    const script = new Script(project, ['check']);
+    expect(await script.exit, script.output).not.to.equal(0);
+    expect(script.output).to.match(/lab\/a\.ts.*TS2322/);
+  });
+
   it('build restores missing files in dist, and deletes those without a source', async () => {
     write('lab/a.ts', 'export const a = 1;\n');
     write('lab/b.ts', 'export const b = 1;\n');

@@ -1,6 +1,6 @@
 // Runs `npm start`, `npm test`, `npm run check` and the other scripts. It first installs packages and builds, if necessary.
 // This is plain JavaScript because it runs before any build; `npm run check` checks its JSDoc types.
-import { existsSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build, PRODUCT } from './build.mjs';
@@ -58,6 +58,10 @@ async function runTests() {
 
 async function check() {
   await build([...TOOLS, 'package']); // the references are made from the package's declarations
+  // The lab's page refers to the declarations of the main project, which must therefore be `composite`. That makes tsc
+  // incremental, but a check must not depend on what an earlier run has cached.
+  for (const cache of ['.tsbuildinfo', '.tsbuildinfo-page', '.types'])
+    rmSync(at('dist', cache), { recursive: true, force: true });
   // The pages have the globals of a browser.
   for (const project of ['.', 'lab/web/page', CONSOLE_PAGE, 'tools/build'])
     await tool('typescript/bin/tsc', '-p', project);
