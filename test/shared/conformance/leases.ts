@@ -4,6 +4,9 @@ import { expectRejection, type Subject, txn } from './subject.ts';
 
 /** `grant`, `renew`, `revoke`, `leases`, and what a lease does to keys. */
 export function leases({ isOnSimulatedTime, connect, uniquePrefix }: Subject): void {
+  // On real time, a busy machine may take any part of a TTL of 60 s.
+  const minSecondsLeft = isOnSimulatedTime ? 59 : 0;
+
   describe('leases', () => {
     it('a lease can be granted, renewed, listed and revoked, and its keys are removed with it', async () => {
       const client = await connect();
@@ -26,7 +29,7 @@ export function leases({ isOnSimulatedTime, connect, uniquePrefix }: Subject): v
       expect(listed).to.have.all.keys('ok', 'rev', 'leases', 'next');
       const ownLease = listed.leases.find((status: { lease: number }) => status.lease === lease);
       expect(ownLease).to.include({ lease, ttl: 60, keys: 1 });
-      expect(ownLease.left).to.be.within(50, 60);
+      expect(ownLease.left).to.be.within(minSecondsLeft, 60);
       const revoked = await client.request({ op: 'revoke', lease });
       expect(revoked).to.deep.equal({ ok: true, rev: rev + 2, lease, ttl: 60, removed: 1 });
       expect(await client.request({ op: 'get', key: `${keyPrefix}a` })).to.include({
@@ -100,7 +103,7 @@ export function leases({ isOnSimulatedTime, connect, uniquePrefix }: Subject): v
         const { leases: found, keys } = await client.request({ op: 'leases', lease });
         expect(found).to.have.length(1);
         expect(found[0]).to.include({ lease, ttl: 60, keys: 1 });
-        expect(found[0].left).to.be.within(50, 60);
+        expect(found[0].left).to.be.within(minSecondsLeft, 60);
         expect(keys).to.deep.equal([key]);
         expect(await client.request({ op: 'renew', lease })).to.include({ lease, ttl: 60 });
         expect(await client.request({ op: 'revoke', lease })).to.include({ lease, removed: 1 });
