@@ -73,9 +73,9 @@ export class Simulation {
 
   /** Lets time run until `stop`. Only one simulation can run at a time. */
   start(): void {
-    observeRealWork();
+    observeRealWork(this.#resume);
     this.#realPlatform = replacePlatform(this.main);
-    if (this.#queuedSteps === 0) this.#queueBatch();
+    this.#resume();
   }
 
   stop(): void {
@@ -90,29 +90,31 @@ export class Simulation {
       return await work;
     } finally {
       this.#holds -= 1;
+      this.#resume();
     }
   }
 
-  #queueBatch(): void {
+  /** Queues the next batch of steps, unless one is still running. */
+  readonly #resume = (): void => {
+    if (this.#realPlatform === undefined || this.#queuedSteps > 0) return;
     for (; this.#queuedSteps < STEPS_PER_BATCH; this.#queuedSteps += 1) setImmediate(this.#step);
-  }
+  };
 
   readonly #step = (): void => {
     this.#queuedSteps -= 1;
     if (this.#realPlatform === undefined) return;
-    const mayAdvance = !this.#isRealWorkPending();
-    if (this.#queuedSteps === 0) this.#queueBatch();
+    // Real work, such as reading a file, takes no simulated time, so the speed of the machine has no effect on the order
+    // of events. Its end resumes the steps, since polling would take a core from that work and from other tests.
+    if (this.#holds > 0 || hasRealWork()) return;
+    const mayAdvance = !this.#hasUnobservedWork();
+    this.#resume();
     if (!mayAdvance) return;
     STEP_CHANNEL.publish(this);
     if (!this.timeline.isEmpty) this.timeline.step(Number.POSITIVE_INFINITY);
   };
 
-  /**
-   * Real work, such as loading a module or reading a file, takes no simulated time. So the speed of the machine has no
-   * effect on the order of events.
-   */
-  #isRealWorkPending(): boolean {
-    if (this.#holds > 0 || hasRealWork()) return true;
+  /** Whether there is real work whose end cannot be observed: the loading of a module, or an immediate of other code. */
+  #hasUnobservedWork(): boolean {
     let immediates = 0;
     for (const resource of process.getActiveResourcesInfo()) {
       if (resource === 'Immediate') immediates += 1;
