@@ -43,5 +43,6 @@ export interface ReplicaContext {
   /** Whether a node is a founding member that was unreachable during `init --force`, and has not connected since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   readonly holds: LevelHoldStore;
-  readonly scheduleReadyCycle: () => void;
+  /** A `routine` cycle leaves an idle replica idle. */
+  readonly scheduleReadyCycle: (kind?: 'routine') => void;
 }

@@ -8,9 +8,9 @@ const IDLE_SWEEP_RATIO = 10;
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'memory'>;
 
 /**
- * Decides when a replica is idle: it has handled only ticks and heartbeats for a while, and is healthy. An idle replica
- * passes these straight through the core, at the same times as otherwise, and visits its other components only once a
- * second. That keeps an unused cluster from using the CPU. Any other event wakes it.
+ * Decides when a replica is idle: it has handled only ticks, heartbeats and read indexes for a while, and is healthy. An
+ * idle replica handles these at the same times as otherwise, and visits its other components only once a second. That
+ * keeps an unused cluster from using the CPU. Any other event wakes it.
  */
 export class Idleness {
   readonly #context: Context;

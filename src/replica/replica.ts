@@ -156,7 +156,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       if (isHeartbeat(message)) {
         this.#messenger.onHeartbeat(from, message);
         this.#afterRoutineInput();
-      } else this.#scheduleReadyCycle();
+      } else this.#scheduleReadyCycle(isAboutReadIndex(message) ? 'routine' : undefined);
     }
   }
 
@@ -209,31 +209,27 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   /** After a tick or a heartbeat, an idle replica skips the Ready cycle if the core has only messages to send. */
   #afterRoutineInput(): void {
     if (!this.#idleness.isIdle) {
-      this.#scheduleRoutineCycle();
+      this.#scheduleReadyCycle('routine');
       return;
     }
     this.#components.reads.requestReadIndex(); // stale reads get a new time slice
     const ready = this.core.ready();
-    if (hasOnlyMessages(ready) && !this.#hasLeadershipChanged) this.#messenger.send(ready.messages);
+    const isRoutine = changesNothing(ready) && !this.#hasLeadershipChanged;
+    if (isRoutine && ready.reads.length === 0) this.#messenger.send(ready.messages);
     else {
-      this.#scheduleReadyCycle();
+      if (!isRoutine) this.#scheduleReadyCycle();
       this.#handleReady(ready);
     }
   }
 
   // ---- The Ready cycle ----
 
-  readonly #scheduleReadyCycle = (): void => {
-    this.#idleness.wake();
-    this.#scheduleRoutineCycle();
-  };
-
-  /** Schedules a Ready cycle without waking an idle replica. */
-  #scheduleRoutineCycle(): void {
+  readonly #scheduleReadyCycle = (kind?: 'routine'): void => {
+    if (kind !== 'routine') this.#idleness.wake();
     if (this.#isCycleScheduled || this.#isStopped) return;
     this.#isCycleScheduled = true;
     this.#context.clock.soon(this.#runReadyCycle);
-  }
+  };
 
   readonly #runReadyCycle = (): void => {
     this.#isCycleScheduled = false;
@@ -345,7 +341,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   #onSweepTimer(): void {
     this.#components.time.tick();
     if (this.#idleness.countSweep()) {
-      if (this.#idleness.isIdle) this.#scheduleRoutineCycle();
+      if (this.#idleness.isIdle) this.#scheduleReadyCycle('routine');
       this.#sweep();
       this.#onSweep?.();
       return;
@@ -420,10 +416,14 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   }
 }
 
-function hasOnlyMessages(ready: Ready): boolean {
-  const { vote, resetTo, commit, entries, committed, messagesAfterSync, reads, snapshotChunks } = ready;
-  const count =
-    entries.length + committed.length + messagesAfterSync.length + reads.length + snapshotChunks.length;
+function isAboutReadIndex({ type }: Message): boolean {
+  return type === 'read-index' || type === 'read-index-answer';
+}
+
+/** Whether there is nothing to write or apply. */
+function changesNothing(ready: Ready): boolean {
+  const { vote, resetTo, commit, entries, committed, messagesAfterSync, snapshotChunks } = ready;
+  const count = entries.length + committed.length + messagesAfterSync.length + snapshotChunks.length;
   return count === 0 && (vote ?? resetTo ?? commit) === undefined;
 }
 

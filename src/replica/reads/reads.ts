@@ -194,7 +194,8 @@ export class Reads {
     if (this.#newReads.length === 0) this.#batchStartedAt = clock.now();
     const until = leaderWaitDeadline(responder.deadline, this.#batchStartedAt, leaderTimeout);
     this.#newReads.push({ request, responder, until });
-    this.#context.scheduleReadyCycle();
+    // A node with watchers reads once a second, and must still become idle.
+    this.#context.scheduleReadyCycle(responder.origin.is === 'node' ? 'routine' : undefined);
   }
 
   /** Closes the current batch and requests its read index, or retries an earlier request. */

@@ -357,6 +357,15 @@ describe('the Ready cycle of a replica', () => {
     expect(countIn(5_000), 'without a leader').to.deep.equal([100, 50]);
   });
 
+  it('read indexes leave a replica idle, since nodes with watchers ask for one every second', () => {
+    node.clock.advance(3_000);
+    node.calls.length = 0;
+    for (const type of ['read-index', 'read-index-answer']) node.receive({ type });
+    node.readies.push({ reads: [{ number: 1, index: 0 }] } as never);
+    node.clock.advance(2_000);
+    expect(node.calls.filter(call => call === 'sweep')).to.have.length(2);
+  });
+
   it('an idle replica handles whatever a heartbeat or a tick brings about', () => {
     node.clock.advance(3_000);
     node.follow('n3', 3);
