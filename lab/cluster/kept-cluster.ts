@@ -2,7 +2,7 @@
  * How the cluster in a lab's `--data` directory was created. Its identity is derived from the ids and addresses of its
  * founders, so it must resume with the same size and ports.
  */
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOptionalFile } from '../../cli/program/optional-file.ts';
 import { parseJson } from '../../src/wire/json.ts';
@@ -35,6 +35,11 @@ export function readKeptCluster(data: string): KeptCluster | undefined {
 
 export function saveKeptCluster(data: string, kept: KeptCluster): void {
   writeFileSync(join(data, RECORD_NAME), `${JSON.stringify(kept)}\n`);
+}
+
+/** The nodes that have data, but are not among `ids`, because they were added to the cluster later. */
+export function findAddedNodes(data: string, ids: readonly string[]): string[] {
+  return readdirSync(data).filter(name => /^n\d+$/.test(name) && !ids.includes(name));
 }
 
 /** Throws if a flag contradicts the cluster. */

@@ -20,6 +20,7 @@ import { Cluster, type ClusterOptions } from './cluster.ts';
 import { COMMANDS, type LabNode } from './commands.ts';
 import {
   checkResumable,
+  findAddedNodes,
   hasNodeData,
   ResumeError,
   readKeptCluster,
@@ -110,6 +111,10 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
       const { port } = parseAddress(cluster.node('n1').address);
       saveKeptCluster(keptData, { nodes, firstPort: port, requestedPort: firstPort });
     }
+    for (const id of isFixed && keptData !== undefined ? findAddedNodes(keptData, cluster.ids) : [])
+      console.error(
+        `raftline lab: ${id} was added after the cluster was created: if it is still a member, type start ${id}`,
+      );
     forceExit = () => {
       cluster.killAll();
       cleanUp();

@@ -1,5 +1,5 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -323,10 +323,13 @@ describe('raftline lab', () => {
           expect(await failureOf()).to.include(`needs the ports from ${port} to ${port + 9}`);
           await new Promise(resolve => occupier.close(resolve));
 
+          mkdirSync(join(data, 'n3'));
           const second = await lab(['--data', data]);
           expect(second.nodes.map(({ address }) => address)).to.deep.equal(addresses);
           await second.sendAndWait('get /a', /"value":"kept"/);
-          await second.finish('quit\n');
+          expect((await second.finish('quit\n')).err)
+            .to.include('type start n3')
+            .and.not.include('start n2');
 
           rmSync(join(data, '.lab.json'));
           expect(await failureOf('--nodes', '1', '--port', String(port))).to.include(
