@@ -31,6 +31,7 @@ import {
 import { HandshakeQueue } from './handshake-queue.ts';
 import { type Protocol, ProtocolSniffer } from './protocol-sniffer.ts';
 import type { RaftService } from './raft-service.ts';
+import { warnOfGrpcClient } from './refused-grpc.ts';
 import { isUnprotectedRemote, rejectRemote } from './remote-clients.ts';
 import { openRequestLog } from './request-log.ts';
 import { NO_SECURITY, type PeerAcceptor, PeerAuthenticator, type Security } from './security.ts';
@@ -286,6 +287,7 @@ export abstract class Frontend {
     if (isOverLimit) this.#overflowConnections.add(connection, this.#limit);
     const start = (readySocket: Socket, protocol: Protocol): void => {
       const accept = { lines: main, http2, uncertified }[protocol];
+      if (protocol === 'http2' && accept === undefined && alpn === 'h2') warnOfGrpcClient(this, readySocket);
       if (accept === undefined || readySocket.destroyed) readySocket.destroy();
       else {
         connection.open(readySocket);

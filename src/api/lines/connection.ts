@@ -8,6 +8,7 @@ import type { Frontend } from '../../net/frontend.ts';
 import { type InputFault, LineInput } from '../../net/line-input.ts';
 import { type FlushThreshold, ReplyWriter } from '../../net/output.ts';
 import { Receiver } from '../../net/receiver.ts';
+import { PREFACE_LINE, warnOfGrpcClient } from '../../net/refused-grpc.ts';
 import { EVERY_SWEEP, NO_SWEEP } from '../../net/sweep-schedule.ts';
 import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
@@ -204,6 +205,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (isHttp(line)) {
       const { socket } = this.#connection;
       this.#server.log('closing %s: it sent an HTTP request', socket.remoteAddress);
+      if (line.startsWith(PREFACE_LINE)) warnOfGrpcClient(this.#server, socket);
       // Send no reply to a browser. A client that sent valid requests earlier still gets their replies.
       if (this.#phase.is === 'greeting') socket.destroy();
       this.#stopReading();
