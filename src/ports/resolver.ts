@@ -56,10 +56,10 @@ export class Resolver {
     return new Resolver(this.#lookups, new Set());
   }
 
-  async resolve(name: string, waitsForLookup = false): Promise<Addresses> {
-    if (!waitsForLookup && this.#awaitedNames?.has(name) !== false) return this.#lookups.promptAnswer(name);
+  async resolve(name: string, _waitsForLookup = false): Promise<Addresses> {
+    if (this.#awaitedNames?.has(name) !== false) return this.#lookups.promptAnswer(name);
     const addresses = await this.#lookups.nextAnswer(name);
-    this.#awaitedNames?.add(name);
+    this.#awaitedNames.add(name);
     return addresses;
   }
 

@@ -37,7 +37,12 @@ export class ServedCluster extends TestCluster {
 
   async serve(
     id: string,
-    { join, seeds = join && [this.address(join)], discovery, ...options }: ServeOptions = {},
+    {
+      join,
+      seeds = join === undefined ? undefined : [this.address(join)],
+      discovery,
+      ...options
+    }: ServeOptions = {},
   ): Promise<void> {
     await this.start(id, { bootstrapDelayMs: BOOTSTRAP_DELAY_MS, ...options });
     const { address, directory: data, running } = this.node(id);
