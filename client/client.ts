@@ -286,8 +286,7 @@ export class Client implements StoreMethods {
    */
   range(key: string, options: RangeOptions = {}): Promise<RangeReply> {
     const { timeout, signal, ...fields } = options;
-    const rest: CallOptions = { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) };
-    const reply = this.#send('range', { key, ...fields }, rest);
+    const reply = this.#send('range', { key, ...fields }, { timeout, signal });
     if (fields.rev === undefined) return reply;
     return reply.then(result => {
       warnIfIncomplete(this.#context, result);
@@ -306,15 +305,14 @@ export class Client implements StoreMethods {
   list(prefix: string, options: ListOptions & { readonly values: true }): AsyncGenerator<Entry, void, void>;
   list(
     prefix?: string,
-    options?: ListOptions & { readonly values?: false },
+    options?: ListOptions & { readonly values?: false | undefined },
   ): AsyncGenerator<string, void, void>;
   list(prefix?: string, options?: ListOptions): AsyncGenerator<string | Entry, void, void>;
   async *list(prefix = '', options: ListOptions = {}): AsyncGenerator<string | Entry, void, void> {
     const { timeout, signal, ...fields } = options;
-    const rest: CallOptions = { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) };
     let after: string | undefined;
     do {
-      const page = await this.#send('list', { prefix, ...fields, after }, rest);
+      const page = await this.#send('list', { prefix, ...fields, after }, { timeout, signal });
       yield* page.entries ?? page.keys ?? [];
       after = page.next ?? undefined;
     } while (after !== undefined);
@@ -512,7 +510,7 @@ export class Client implements StoreMethods {
   }
 
   /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */
-  watchCluster({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<ClusterEvent, void, void> {
+  watchCluster({ signal }: Pick<WatchOptions, 'signal'> = {}): AsyncGenerator<ClusterEvent, void, void> {
     return this.#iterateUntilClosed(watchCluster(this.#context, signal, this.#root.hasExplicitTimeout));
   }
 

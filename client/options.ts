@@ -13,11 +13,11 @@ type Unchecked = any;
 /** PEM-encoded certificates and key: the contents, not file names. */
 export interface TlsOptions {
   /** The CA that signed the nodes' certificates. Default: the CAs that Node.js trusts. */
-  readonly ca?: string | Uint8Array;
+  readonly ca?: string | Uint8Array | undefined;
   /** The client certificate, for mTLS. */
-  readonly cert?: string | Uint8Array;
+  readonly cert?: string | Uint8Array | undefined;
   /** The private key of `cert`. */
-  readonly key?: string | Uint8Array;
+  readonly key?: string | Uint8Array | undefined;
 }
 
 /** `false`, typed so that `options.tls?.ca` compiles. */
@@ -28,40 +28,40 @@ export interface ClientOptions {
    * The user to log in as. Default: the user in an address, as in `raftline://app@host:7001`, or `RAFTLINE_USER`. The
    * empty string means no login.
    */
-  readonly user?: string;
+  readonly user?: string | undefined;
   /**
    * The password of the user. Default: `RAFTLINE_PASSWORD`, or the first line of the file `RAFTLINE_PASSWORD_FILE`, which
    * is reread for each login, so that the password can be rotated.
    */
-  readonly password?: string;
+  readonly password?: string | undefined;
   /**
    * TLS credentials, for addresses such as `raftlines://host:7001`. Default: the files named by `RAFTLINE_TLS_CA`,
    * `RAFTLINE_TLS_CERT` and `RAFTLINE_TLS_KEY`, which are reread for each connection. False disables TLS regardless of
    * these variables, which helps an application that uses two clusters.
    */
-  readonly tls?: TlsOptions | NoTls;
+  readonly tls?: TlsOptions | NoTls | undefined;
   /**
    * The request timeout in milliseconds, including retries. Each request can override it. Time in which
    * this process is paused or its event loop is blocked does not count. Default: 5,000, and 60,000 for `set-user`.
    * If set, it also limits how long `watch`, `watchCluster`, `register`, `elect` and the `ready` of a
    * cache or service list wait for a node when they start. Otherwise they retry until the cluster is reachable.
    */
-  readonly timeout?: number;
+  readonly timeout?: number | undefined;
   /**
    * Resolves a host name to IP addresses. Default: the system's resolver. A name may have several addresses: each is
    * tried in turn, and the name is resolved again for each round.
    */
-  readonly lookup?: (name: string) => Promise<readonly string[]>;
+  readonly lookup?: ((name: string) => Promise<readonly string[]>) | undefined;
   /**
    * Whether to shuffle the addresses, so that clients with the same list spread over the nodes. If false, they are
    * tried in order, for example nearest first. Default: true.
    */
-  readonly shuffle?: boolean;
+  readonly shuffle?: boolean | undefined;
   /**
    * What a request does when no node is reachable, or the node has not joined a cluster yet. True: it fails once every
    * address has been tried. False (default): it retries until its deadline, so it survives a restart.
    */
-  readonly failFast?: boolean;
+  readonly failFast?: boolean | undefined;
   /**
    * Whether to use a client session for exactly-once writes: a write whose reply was lost is retried and deduplicated.
    * Opening the session adds one round trip to the first write; reads need none. Default: true.
@@ -70,7 +70,7 @@ export interface ClientOptions {
    * most 100,000 sessions, so give short-lived clients a short `ttl`, or `false`. Without a session (with `false`,
    * before stage 6, or while the session limit is reached), a write whose reply was lost fails with `definite: false`.
    */
-  readonly session?: boolean | { readonly ttl: number };
+  readonly session?: boolean | { readonly ttl: number | undefined } | undefined;
   /**
    * The path or the text of an age identity file. With it, reads, watches, transactions, `cached` and `settings` decrypt
    * encrypted values. `history`, `changes`, diffs and `request` never do. Writing needs no identity.
@@ -80,9 +80,9 @@ export interface ClientOptions {
 
 export interface CallOptions {
   /** The timeout in milliseconds, including retries. Default: the client's `timeout`. */
-  readonly timeout?: number;
+  readonly timeout?: number | undefined;
   /** Aborts the request: it rejects at once with an AbortError. A write that was already sent may still be applied. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface ReadOptions extends CallOptions {
@@ -90,12 +90,12 @@ export interface ReadOptions extends CallOptions {
    * "linearizable" (default) sees every write that was acknowledged before the read started. "stale" reads the node's
    * local state, even without a leader, and may be out of date.
    */
-  readonly read?: ReadMode;
+  readonly read?: ReadMode | undefined;
 }
 
 export interface WriteOptions extends CallOptions {
   /** Why the write is made, in at most 1,024 bytes. `history` and `changes` return it. Requires feature level 8. */
-  readonly message?: string;
+  readonly message?: string | undefined;
 }
 
 export interface ChangeOptions extends WriteOptions {
@@ -103,69 +103,69 @@ export interface ChangeOptions extends WriteOptions {
    * One or more conditions, such as `{ mod: 7 }` or `{ absent: true }`. If any fails, the write is rejected with
    * CONFLICT.
    */
-  readonly if?: Condition | readonly Condition[];
+  readonly if?: Condition | readonly Condition[] | undefined;
 }
 
 /** `Id` is the type of `lease`: a number, or a decimal string beyond 2^53. */
 export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOptions {
   /** Include the previous entry in the reply, as `prev`. */
-  readonly prev?: boolean;
+  readonly prev?: boolean | undefined;
   /** Seconds after which the key expires, unless it is written again. Cannot be combined with `lease`. */
-  readonly ttl?: number;
+  readonly ttl?: number | undefined;
   /** The lease to attach the key to. The key is removed when the lease expires. If omitted, the key is detached. */
-  readonly lease?: Id;
+  readonly lease?: Id | undefined;
   /** Keep the current `value` (the given one must then be empty), the current `lease`, or `both`. The key must exist. */
-  readonly keep?: 'value' | 'lease' | 'both';
+  readonly keep?: 'value' | 'lease' | 'both' | undefined;
 }
 
 export interface GrantOptions extends CallOptions {
   /** The id of the new lease: a non-zero integer, or a decimal string beyond ±2^53. Default: the cluster assigns one. */
-  readonly lease?: LeaseId;
+  readonly lease?: LeaseId | undefined;
 }
 
 export interface AddOptions extends ChangeOptions {
   /** Include the previous entry in the reply, as `prev`. */
-  readonly prev?: boolean;
+  readonly prev?: boolean | undefined;
   /**
    * If this call creates the key, it expires after this many seconds, regardless of later increments. An existing key
    * keeps its lease, or stays without one.
    */
-  readonly ttl?: number;
+  readonly ttl?: number | undefined;
   /** Like `ttl`, but an existing key without a lease also starts to expire. Requires feature level 7. */
-  readonly window?: number;
+  readonly window?: number | undefined;
 }
 
 export interface ListOptions extends ReadOptions {
   /** How many path levels below the prefix to list. Deeper keys are collapsed into a directory that ends in `/`. */
-  readonly depth?: number;
+  readonly depth?: number | undefined;
   /** True: entries with values and revisions, instead of the keys alone. */
-  readonly values?: boolean;
+  readonly values?: boolean | undefined;
   /** Keys per page, at most 10,000. It does not limit the result: pages are requested until the end. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
 }
 
 /** The parameters of `range`. */
 export interface RangeFields {
   /** The exclusive end of the range. The empty string means no upper bound. Default: only `key` itself. */
-  readonly to?: string;
+  readonly to?: string | undefined;
   /** The maximum number of keys in the reply. Default: as many as fit. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
   /** The sort order. Default: `key`. */
-  readonly by?: 'key' | 'version' | 'create' | 'mod' | 'value';
+  readonly by?: 'key' | 'version' | 'create' | 'mod' | 'value' | undefined;
   /** With `by: 'value'`: sort binary values by their bytes, not by their data URLs. */
-  readonly bytes?: boolean;
+  readonly bytes?: boolean | undefined;
   /** Sort in descending order. */
-  readonly desc?: boolean;
+  readonly desc?: boolean | undefined;
   /** `keys`: entries without their values. `count`: only the number of keys. */
-  readonly only?: 'keys' | 'count';
+  readonly only?: 'keys' | 'count' | undefined;
   /** Only keys that were last written in this revision or later. */
-  readonly minMod?: number;
+  readonly minMod?: number | undefined;
   /** Only keys that were last written in this revision or earlier. */
-  readonly maxMod?: number;
+  readonly maxMod?: number | undefined;
   /** Only keys that were created in this revision or later. */
-  readonly minCreate?: number;
+  readonly minCreate?: number | undefined;
   /** Only keys that were created in this revision or earlier. */
-  readonly maxCreate?: number;
+  readonly maxCreate?: number | undefined;
 }
 
 export interface RangeOptions extends RangeFields, ReadOptions {
@@ -173,12 +173,12 @@ export interface RangeOptions extends RangeFields, ReadOptions {
    * Reads at this revision. Rejects with COMPACTED if it is no longer retained, and with FUTURE_REV if the store has
    * not reached it.
    */
-  readonly rev?: number;
+  readonly rev?: number | undefined;
 }
 
 export interface RemoveOptions extends ChangeOptions {
   /** Include the removed keys in the reply, as `entries`. */
-  readonly prev?: boolean;
+  readonly prev?: boolean | undefined;
 }
 
 /** The fields of `get`, `set`, `remove` and `list`. */
@@ -209,52 +209,52 @@ export type TxnOp =
       readonly op: 'set';
       readonly key: string;
       readonly value: string;
-      readonly if?: Condition | readonly Condition[];
+      readonly if?: Condition | readonly Condition[] | undefined;
       readonly lease?: SetOptions['lease'];
-      readonly prev?: boolean;
+      readonly prev?: boolean | undefined;
       readonly keep?: SetOptions['keep'];
     }
   | WithBasicFields<{
       readonly op: 'add';
       readonly key: string;
       readonly by: number;
-      readonly if?: Condition | readonly Condition[];
-      readonly prev?: boolean;
-      readonly ttl?: number;
-      readonly window?: number;
+      readonly if?: Condition | readonly Condition[] | undefined;
+      readonly prev?: boolean | undefined;
+      readonly ttl?: number | undefined;
+      readonly window?: number | undefined;
     }>
   | {
       readonly op: 'remove';
       readonly key: string;
-      readonly to?: string;
-      readonly if?: Condition | readonly Condition[];
-      readonly prev?: boolean;
+      readonly to?: string | undefined;
+      readonly if?: Condition | readonly Condition[] | undefined;
+      readonly prev?: boolean | undefined;
     }
   | {
       readonly op: 'remove';
       readonly prefix: string;
-      readonly if?: Condition | readonly Condition[];
-      readonly prev?: boolean;
+      readonly if?: Condition | readonly Condition[] | undefined;
+      readonly prev?: boolean | undefined;
     }
   | {
       readonly op: 'list';
-      readonly prefix?: string;
-      readonly depth?: number;
-      readonly values?: boolean;
-      readonly limit?: number;
-      readonly after?: string;
+      readonly prefix?: string | undefined;
+      readonly depth?: number | undefined;
+      readonly values?: boolean | undefined;
+      readonly limit?: number | undefined;
+      readonly after?: string | undefined;
     };
 
 /** The conditions and operations of `client.txn`. All writes are applied atomically, in one revision. */
 export interface Txn {
   /** One condition or several, each with its `key`. Without any, `then` runs. */
-  readonly if?: Condition | readonly Condition[];
+  readonly if?: Condition | readonly Condition[] | undefined;
   /** Runs if all conditions hold; at most 128 operations. */
   readonly then: readonly TxnOp[];
   /** Runs if a condition fails; at most 128 operations. */
-  readonly else?: readonly TxnOp[];
+  readonly else?: readonly TxnOp[] | undefined;
   /** Allows values of up to 2 MiB, such as those that etcd clients write. Requires feature level 8. */
-  readonly large?: boolean;
+  readonly large?: boolean | undefined;
 }
 
 interface NestedTxn extends Omit<Txn, 'large'> {
@@ -266,45 +266,45 @@ export interface WatchOptions {
    * The first revision to report. To continue an earlier watch, give its last `rev` + 1. Default: changes that happen
    * after the node has accepted the watch.
    */
-  readonly from?: number;
+  readonly from?: number | undefined;
   /** True: the first update is a `reset` with all existing entries. Cannot be combined with `from`. */
-  readonly initial?: boolean;
+  readonly initial?: boolean | undefined;
   /** Include the previous entry in each event, as `prev`. */
-  readonly prev?: boolean;
+  readonly prev?: boolean | undefined;
   /** True: each update of type `events` has the `time` of the revision, and the `user` who made it. */
-  readonly who?: boolean;
+  readonly who?: boolean | undefined;
   /**
    * Also deliver progress notifications: updates without events, whose `rev` is a safe point to resume from. They
    * arrive about every 10 s, and when a watch from a past revision has caught up.
    */
-  readonly progress?: boolean;
+  readonly progress?: boolean | undefined;
   /**
    * Called with false when the watch may be missing changes, because it has lost its connection or its node is behind
    * the cluster, and with true whenever it has caught up. The watch recovers by itself.
    */
   readonly onCurrent?: ((isCurrent: boolean) => void) | undefined;
   /** Aborts the watch: the iteration throws an AbortError. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface HistoryOptions extends CallOptions {
   /** The first revision to include. Default: the oldest one retained. */
-  readonly from?: number;
+  readonly from?: number | undefined;
 }
 
 export interface ChangesOptions extends CallOptions {
   /** The start time: a `Date`, or ISO 8601 with a time zone. Default: the oldest retained change. */
-  readonly since?: Date | string;
+  readonly since?: Date | string | undefined;
   /** The first revision to include, as an alternative to `since`. */
-  readonly from?: number;
+  readonly from?: number | undefined;
 }
 
 /** Options of locks, leaderships and service registrations, which the client keeps alive with a lease. */
 export interface KeepOptions {
   /** The TTL of the lease in seconds. Default: 10. */
-  readonly ttl?: number;
+  readonly ttl?: number | undefined;
   /** Aborts the wait: the promise rejects with an AbortError. It has no effect once the promise has resolved. */
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface LockOptions extends KeepOptions {
@@ -312,22 +312,20 @@ export interface LockOptions extends KeepOptions {
    * Seconds to wait for a held lock before rejecting with CONFLICT, which names the holder. 0 means do not wait.
    * A free lock is acquired even if the requests for it take longer. Default: no limit.
    */
-  readonly wait?: number;
+  readonly wait?: number | undefined;
   /** Identifies this client to others as a holder or waiter. Default: host name and process id. */
-  readonly value?: string;
+  readonly value?: string | undefined;
   /** Called with the current holder each time the client finds that another client is ahead of it in the queue. */
-  readonly onWait?: (holder: {
-    readonly value: string;
-    readonly key: string;
-    readonly fence: number;
-  }) => void;
+  readonly onWait?:
+    | ((holder: { readonly value: string; readonly key: string; readonly fence: number }) => void)
+    | undefined;
 }
 
 export interface OnceOptions extends KeepOptions {
   /** Seconds for which the completion is recorded. Default: 86,400 (one day). */
-  readonly keep?: number;
+  readonly keep?: number | undefined;
   /** The maximum number of attempts across all instances. Default: 3. */
-  readonly attempts?: number;
+  readonly attempts?: number | undefined;
 }
 
 // Does not compile while `TxnOp` lacks an operation that transactions support.

@@ -16,7 +16,7 @@ export const RESERVED_BYTES = 32_768;
 
 export interface ApplyOptions extends CallOptions {
   /** The reason for the change, which the history records. */
-  readonly message?: string;
+  readonly message?: string | undefined;
 }
 
 /**

@@ -9,27 +9,27 @@ import type { CallOptions } from '../options.ts';
 /** The settings to change in a policy. An omitted setting stays unchanged, and null or an empty list removes it. */
 export interface PolicyChange {
   /** How many versions and deletions of each key to keep, from 1 to 1,000. */
-  readonly keepVersions?: number | null;
+  readonly keepVersions?: number | null | undefined;
   /** Whether `keepVersions` also keeps the changes of keys that have a lease. Needs feature level 10. */
-  readonly keepLeased?: boolean | null;
+  readonly keepLeased?: boolean | null | undefined;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. This is not encryption. */
-  readonly sensitive?: readonly string[] | null;
+  readonly sensitive?: readonly string[] | null | undefined;
   /** A JSON Schema, or its text, for the document that the keys below the prefix form. */
-  readonly schema?: object | string | null;
+  readonly schema?: object | string | null | undefined;
   /**
    * Whether the prefix is a layer that others complete. The schema of this policy then does not ask for keys that the
    * prefix lacks. Needs feature level 10.
    */
-  readonly partial?: boolean | null;
+  readonly partial?: boolean | null | undefined;
   /**
    * Globs like `sensitive`, for the keys and JSON members whose values must be encrypted. The policy must also have
    * `recipients`. Needs feature level 10.
    */
-  readonly encrypt?: readonly string[] | null;
+  readonly encrypt?: readonly string[] | null | undefined;
   /** The age public keys (`age1…`) for which values are encrypted. Needs feature level 10. */
-  readonly recipients?: readonly string[] | null;
+  readonly recipients?: readonly string[] | null | undefined;
   /** Globs, relative to the prefix, for the keys that a promotion never overwrites. Needs feature level 10. */
-  readonly pinned?: readonly string[] | null;
+  readonly pinned?: readonly string[] | null | undefined;
 }
 
 export interface SetPolicyReply extends Success {

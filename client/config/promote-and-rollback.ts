@@ -17,24 +17,24 @@ import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {
   /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
-  readonly exclude?: readonly string[];
+  readonly exclude?: readonly string[] | undefined;
   /**
    * Called if applications would not see some keys after the change, such as `db/pool` while `db` holds a JSON object.
    * Default: emit a process warning.
    */
-  readonly onHidden?: (hidden: readonly HiddenKey[]) => void;
+  readonly onHidden?: ((hidden: readonly HiddenKey[]) => void) | undefined;
   /**
    * Also promote or roll back the keys that a policy encrypts. Copying an encrypted value needs an identity, except in a
    * rollback if no recipients have changed since that value was written.
    */
-  readonly includeEncrypted?: boolean;
+  readonly includeEncrypted?: boolean | undefined;
   /** The path or the text of an age identity file, to compare and copy encrypted values. Default: that of the client. */
   readonly identity?: string | undefined;
 }
 
 export interface PromoteOptions extends PlanOptions {
   /** Also remove the keys of the target that the source does not have. */
-  readonly prune?: boolean;
+  readonly prune?: boolean | undefined;
 }
 
 /** The state that a target should have. */

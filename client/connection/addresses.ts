@@ -30,9 +30,9 @@ export interface Targets {
 
 /** The user and the certificates of a client. Missing values are taken from the environment. */
 export interface Credentials {
-  readonly user?: string;
-  readonly password?: string;
-  readonly tls?: TlsOptions | false;
+  readonly user?: string | undefined;
+  readonly password?: string | undefined;
+  readonly tls?: TlsOptions | false | undefined;
 }
 
 /**

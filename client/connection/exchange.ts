@@ -84,7 +84,7 @@ export interface ExchangeOptions {
   /** Rejects a request before its deadline once every address has failed, or if only an operator can fix the error. */
   readonly failFast: boolean;
   /** Enables the client session. `ttl` is its idle TTL in seconds. */
-  readonly session: { readonly ttl?: number } | undefined;
+  readonly session: { readonly ttl?: number | undefined } | undefined;
   readonly find?: Lookup;
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;

@@ -42,10 +42,7 @@ export async function once(
   return runWhileHolding(
     context,
     signal,
-    () =>
-      withStartRetry(() =>
-        lock(context, path, { ...(signal && { signal }), ...(ttl !== undefined && { ttl }) }),
-      ),
+    () => withStartRetry(() => lock(context, path, { signal, ttl })),
     async turn => {
       const value = await retryUntilAborted(context, turn.signal, () => record.read());
       if (isDone(value)) return hasCompletedWork;
@@ -104,7 +101,7 @@ class WorkRecord {
 
   async read(signal?: AbortSignal): Promise<string | null> {
     const fields = { key: this.#key };
-    const { value, lease } = await this.#context.request('get', fields, signal && { signal });
+    const { value, lease } = await this.#context.request('get', fields, { signal });
     this.#lease = lease;
     return value;
   }

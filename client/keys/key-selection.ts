@@ -14,7 +14,7 @@ import { revisionAt } from './history.ts';
  * All keys with a prefix, or one `key`. With `recursive`, also the keys below that key, which begin with `key/`. A
  * string that ends in a letter or digit is such a name: `/app` covers `/app` and `/app/db`, but not `/application`.
  */
-export type KeySelection = string | { readonly key: string; readonly recursive?: boolean };
+export type KeySelection = string | { readonly key: string; readonly recursive?: boolean | undefined };
 
 /** A selection in which a string is always a plain prefix. */
 export interface Scope {

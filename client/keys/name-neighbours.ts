@@ -17,7 +17,7 @@ export interface SelectionOptions extends CallOptions {
    * Whether a string such as `/app` selects every key that starts with it, including `/app.port` and `/apps`. By default
    * it does not, and a process warning names such a key. False omits that warning.
    */
-  readonly plainPrefix?: boolean;
+  readonly plainPrefix?: boolean | undefined;
 }
 
 const ignoreUnreadable = ignoring('DENIED', 'COMPACTED', 'BAD_REQUEST');

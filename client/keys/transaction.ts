@@ -20,7 +20,7 @@ export interface Transaction {
   /** Reads a key; null if it does not exist. Sees this transaction's own writes. */
   get(key: string): Promise<string | null>;
   /** Writes a key at commit. `lease` attaches it to a lease. */
-  set(key: string, value: string, options?: { readonly lease?: number }): void;
+  set(key: string, value: string, options?: { readonly lease?: number | undefined }): void;
   /**
    * Increments a key at commit, like `client.add`. Concurrent increments cause a retry only if the transaction has also
    * read the key.
@@ -35,7 +35,7 @@ export interface TransactionOptions extends WriteOptions {
    * Additional conditions, each with its `key`, such as the `guard` of a lock. If one fails, the transaction rejects
    * with CONFLICT instead of retrying.
    */
-  readonly if?: Condition | readonly Condition[];
+  readonly if?: Condition | readonly Condition[] | undefined;
 }
 
 /** Optimistic concurrency control: runs `work`, and commits its writes only if its read set is unchanged. */
@@ -271,7 +271,7 @@ class Attempt implements Transaction {
     return this.#isSent;
   }
 
-  set(rawKey: string, value: string, { lease }: { readonly lease?: number } = {}): void {
+  set(rawKey: string, value: string, { lease }: { readonly lease?: number | undefined } = {}): void {
     const key = this.#context.canonicalKey(rawKey);
     this.#writes.set(key, [
       lease === undefined ? { op: 'set', key, value } : { op: 'set', key, value, lease },

@@ -26,14 +26,14 @@ export type SettingChange<Values> = {
 
 export interface SettingsOptions<Values> extends CacheOptions {
   /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
-  readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> };
+  readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> | undefined } | undefined;
   /**
    * The settings that need a valid stored value, such as a secret. `$ready` rejects if one has none. If its key is
    * removed later, it keeps its last value, and that is reported like an invalid value.
    */
-  readonly required?: readonly (keyof Values & string)[];
+  readonly required?: readonly (keyof Values & string)[] | undefined;
   /** Called when a key has an invalid value. Default: emit a process warning. */
-  readonly onInvalid?: (problem: SettingProblem) => void;
+  readonly onInvalid?: ((problem: SettingProblem) => void) | undefined;
 }
 
 /**
