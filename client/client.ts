@@ -88,6 +88,7 @@ import type {
 import { RootContext } from './root.ts';
 import { Cached } from './views/cached.ts';
 import { type Settings, type SettingsOptions, settings } from './views/settings.ts';
+import { sync } from './views/sync.ts';
 import type { CacheOptions } from './views/view.ts';
 import { watch, watchCluster } from './views/watch.ts';
 
@@ -554,6 +555,20 @@ export class Client implements StoreMethods {
     options: SettingsOptions<Values> = {},
   ): Settings<Values> {
     return settings(this.#context, prefix, defaults, options);
+  }
+
+  /**
+   * Resolves once every open view (`settings`, `cached` and `services`) of this client and its namespaces has all that
+   * was committed before the call, by any client. It costs one read for each view. Rejects with TIMEOUT if a view has
+   * not caught up in time, and with the `failure` of a view that fails meanwhile.
+   *
+   *     await client.set('/app/pageSize', '50');
+   *     await client.sync();
+   *     settings.pageSize; // 50
+   */
+  async sync(options: CallOptions = {}): Promise<void> {
+    checkOptions('sync', options);
+    return sync(this.#context, options);
   }
 
   /**

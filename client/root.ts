@@ -40,6 +40,7 @@ export class RootContext implements UntypedContext {
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
   readonly ageIdentity: Identity | undefined;
+  readonly openViews: UntypedContext['openViews'] = new Set();
   readonly #encrypter: RequestEncrypter;
   readonly #exchange: Exchange;
   readonly #monitor: ConnectionMonitor;

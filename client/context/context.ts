@@ -8,6 +8,7 @@ import type { Stream, StreamListener } from '../connection/link.ts';
 import { warn } from '../connection/notifications.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
+import type { SyncableView } from '../views/sync.ts';
 
 declare global {
   // For `await using`. Projects whose `lib` has no esnext.disposable need it to compile the types of the client.
@@ -68,6 +69,8 @@ export interface ClientContext {
   readonly clusterReplaced: AbortSignal;
   /** Aborted when the client starts to close, before it releases anything. */
   readonly closing: AbortSignal;
+  /** The views that `sync` waits for. A client shares them with its namespaces. */
+  readonly openViews: Set<SyncableView>;
   /** Fails over to another node, if there is one. Stays at a node that has served for less than `minServedMs`. */
   switchNode(reason: string, minServedMs?: number): void;
   /**

@@ -27,6 +27,7 @@ export class Namespace implements UntypedContext {
   readonly awakeClock: Clock;
   readonly random: () => number;
   readonly processName: () => string;
+  readonly openViews: ClientContext['openViews'];
   readonly #parent: UntypedContext;
   readonly #prefix: string;
 
@@ -35,6 +36,7 @@ export class Namespace implements UntypedContext {
     this.awakeClock = parent.awakeClock;
     this.random = parent.random;
     this.processName = parent.processName;
+    this.openViews = parent.openViews;
     this.#parent = parent;
     this.#prefix = prefix.endsWith('/') ? prefix : `${prefix}/`;
   }

@@ -8,6 +8,7 @@ import { type ClientContext, SlowStartWarning } from '../context/context.ts';
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
+import { type SyncableView, type SyncLimits, SyncWaiters } from './sync.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { type SecretUse, ViewSecrets } from './view-secrets.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
@@ -61,7 +62,7 @@ export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | 
  * publishes a revision once every feed has reached it. An idle feed learns that from a progress notification, which it
  * requests. A feed whose watch was refused is reread instead.
  */
-export class View {
+export class View implements SyncableView {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
   readonly ended: Promise<void>;
   failure: Error | undefined;
@@ -77,14 +78,15 @@ export class View {
   readonly #feeds = new Map<string, Feed>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #stopController = new AbortController();
+  readonly #syncWaiters: SyncWaiters;
   /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
   #slowStartWarning: SlowStartWarning | undefined;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
   #wakeLoad = (): void => {};
   /** The revision at which the staged changes can be published. */
   #dueRev = 0;
-  /** The latest revision that a feed has events for. */
-  #latestEventRev = 0;
+  /** The latest revision that a feed has events for, or that `sync` waits for. */
+  #wantedRev = 0;
   /** How often the feeds without a watch were read since the view was last consistent. */
   #rereads = 0;
   #isAdvanceScheduled = false;
@@ -106,6 +108,8 @@ export class View {
     this.#file =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
+    this.#syncWaiters = new SyncWaiters(context, subject, () => this.#scheduleAdvance());
+    if (options.isLive !== false) context.openViews.add(this);
     const unregister = context.endOnClose(async () => this.close());
     this.ended = new Promise<void>(resolve => onAbort(this.#stopController.signal, resolve)).then(() => {
       unregister();
@@ -215,9 +219,20 @@ export class View {
     };
   }
 
+  async sync(limits: SyncLimits): Promise<void> {
+    for (;;) {
+      if (this.failure !== undefined) throw this.failure;
+      const [feed] = this.#feeds.values();
+      if (feed === undefined || this.#stopController.signal.aborted) return;
+      if (await this.#syncWaiters.wait(feed.target, limits)) return;
+    }
+  }
+
   /** Stops the updates. The entries can still be read. */
   close(): void {
     this.isCurrent = false;
+    this.#context.openViews.delete(this);
+    this.#syncWaiters.interrupt();
     this.#stopController.abort();
     for (const feed of this.#feeds.values()) feed.stop();
     this.#file?.close();
@@ -245,6 +260,7 @@ export class View {
   #restart(): void {
     this.isCurrent = false;
     this.#dueRev = 0;
+    this.#syncWaiters.interrupt();
     for (const feed of this.#feeds.values()) feed.start();
   }
 
@@ -280,7 +296,8 @@ export class View {
     const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
     for (const feed of feeds) feed.stageUpTo(reachedRev);
     this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
-    this.#latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
+    const latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
+    this.#wantedRev = Math.max(latestEventRev, this.#syncWaiters.latestRev);
     const isWhole = reachedRev >= this.#dueRev;
     const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
     // The feeds are not resumed meanwhile, so that the next revision does not join this one.
@@ -288,7 +305,7 @@ export class View {
     if (hasChanges) this.#discardUnreadable(feeds);
     if (this.#stopController.signal.aborted) return;
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
-    if (feeds.some(feed => feed.isIdleBefore(this.#latestEventRev))) this.#scheduleProgressRequests();
+    if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
 
     this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
     if (isWhole) this.#rereads = 0;
@@ -299,8 +316,9 @@ export class View {
       if (hasChanges) this.#publish(this.#dueRev);
       else if (this.#content.sections !== undefined) this.checkpoint()();
     }
+    if (isWhole) this.#syncWaiters.reach(reachedRev);
     // Rereading drops a feed's staged changes, so reread for later events only once those changes are published.
-    this.#rereadUnwatchedBefore(isWhole ? this.#latestEventRev : this.#dueRev);
+    this.#rereadUnwatchedBefore(isWhole ? this.#wantedRev : this.#dueRev);
   }
 
   /** Rereads all feeds without a watch if any is behind, since reads sent together usually see the same revision. */
@@ -321,7 +339,7 @@ export class View {
     this.#context.clock.soon(() => {
       this.#isProgressScheduled = false;
       for (const feed of this.#feeds.values())
-        if (feed.isIdleBefore(this.#latestEventRev)) feed.requestProgress(this.#latestEventRev);
+        if (feed.isIdleBefore(this.#wantedRev)) feed.requestProgress(this.#wantedRev);
     });
   }
 

@@ -6,23 +6,29 @@ import { startStore } from 'raftline/testing';
 describe('settings', () => {
   let store;
   let client;
+  let settings;
 
   before(async () => {
     store = await startStore();
     client = connect(store.address);
+    settings = client.settings('/app/', { newCheckout: false });
   });
-  beforeEach(() => client.remove({ prefix: '' }));
+  beforeEach(async () => {
+    await client.remove({ prefix: '' });
+    await client.sync();
+  });
   after(async () => {
     await client.close();
     await store.close();
   });
 
   it('have the value that was written', async () => {
-    await client.set('/app/db', 'pg');
-    assert.equal((await client.get('/app/db')).value, 'pg');
+    await client.set('/app/newCheckout', 'true');
+    await client.sync();
+    assert.equal(settings.newCheckout, true);
   });
 
-  it('are gone in the next test', async () => {
-    assert.equal((await client.get('/app/db')).value, null);
+  it('have their defaults in the next test', () => {
+    assert.equal(settings.newCheckout, false);
   });
 });

@@ -6,22 +6,28 @@ import { startStore } from 'raftline/testing';
 
 let store;
 let client;
+let settings;
 
 before(async () => {
   store = await startStore();
   client = connect(store.address);
+  settings = client.settings('/app/', { newCheckout: false });
 });
-beforeEach(() => client.remove({ prefix: '' }));
+beforeEach(async () => {
+  await client.remove({ prefix: '' });
+  await client.sync();
+});
 after(async () => {
   await client.close();
   await store.close();
 });
 
 test('a setting has the value that was written', async () => {
-  await client.set('/app/db', 'pg');
-  assert.equal((await client.get('/app/db')).value, 'pg');
+  await client.set('/app/newCheckout', 'true');
+  await client.sync();
+  assert.equal(settings.newCheckout, true);
 });
 
-test('a test sees nothing of the one before', async () => {
-  assert.equal((await client.get('/app/db')).value, null);
+test('a test sees nothing of the one before', () => {
+  assert.equal(settings.newCheckout, false);
 });

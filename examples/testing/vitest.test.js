@@ -5,22 +5,28 @@ import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 
 let store;
 let client;
+let settings;
 
 beforeAll(async () => {
   store = await startStore();
   client = connect(store.address);
+  settings = client.settings('/app/', { newCheckout: false });
 });
-beforeEach(() => client.remove({ prefix: '' }));
+beforeEach(async () => {
+  await client.remove({ prefix: '' });
+  await client.sync();
+});
 afterAll(async () => {
   await client.close();
   await store.close();
 });
 
 test('a setting has the value that was written', async () => {
-  await client.set('/app/db', 'pg');
-  expect((await client.get('/app/db')).value).toBe('pg');
+  await client.set('/app/newCheckout', 'true');
+  await client.sync();
+  expect(settings.newCheckout).toBe(true);
 });
 
-test('a test sees nothing of the one before', async () => {
-  expect((await client.get('/app/db')).value).toBeNull();
+test('a test sees nothing of the one before', () => {
+  expect(settings.newCheckout).toBe(false);
 });

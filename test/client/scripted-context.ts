@@ -74,6 +74,7 @@ export class ScriptedContext implements ClientContext {
   clusterLevel = 8;
   isUnreachable = false;
   identity = { addresses: ['127.0.0.1:7001'], user: '', cluster: 'first' };
+  readonly openViews: ClientContext['openViews'] = new Set();
   readonly pending: PendingRequest[] = [];
   readonly streams: ScriptedStream[] = [];
   readonly handles = new Map<() => Promise<void>, (() => number) | undefined>();

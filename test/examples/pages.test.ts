@@ -69,9 +69,7 @@ long.describe('the programs in the documentation', function () {
 
   it('the testing example starts its own store', () => {
     const [program = ''] = programsOf('guides/testing.md');
-    expect(
-      run(program.replace('await client.close', `console.log((await client.get('/app/db')).value);$&`)),
-    ).to.equal('pg\n');
+    expect(run(program)).to.equal('true\n');
   });
 
   /** The expected output of a program: the comments after its `console.log(…);` calls. */
