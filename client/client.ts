@@ -97,6 +97,7 @@ export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
 export type { ApplyOptions } from './config/commit.ts';
 export type { PlanOptions, PromoteOptions } from './config/promote-and-rollback.ts';
+export type { RequestTrace } from './connection/tracing.ts';
 export type { Diff, Difference } from './keys/diff.ts';
 export type { KeySelection } from './keys/key-selection.ts';
 export type * from './options.ts';

@@ -7,11 +7,13 @@ import { excerpt } from '../src/wire/text.ts';
 import { Identity } from './age/identity.ts';
 import { parseTargets } from './connection/addresses.ts';
 import { AwakeClock } from './connection/awake-clock.ts';
+import { backgroundClock, inBackground } from './connection/background.ts';
 import { Call, type Fields, type ReplyTo } from './connection/call.ts';
 import { Exchange } from './connection/exchange.ts';
 import type { Stream, StreamListener } from './connection/link.ts';
 import { type ClientEvents, ConnectionMonitor } from './connection/monitor.ts';
 import { currentPlatform } from './connection/platform.ts';
+import { endWithError, startTrace, traceOpening } from './connection/tracing.ts';
 import type { ClientIdentity, UntypedContext } from './context/context.ts';
 import { resolveAnchors } from './context/guards.ts';
 import { notRevokedError } from './coordination/lease.ts';
@@ -56,7 +58,7 @@ export class RootContext implements UntypedContext {
   constructor(addresses: string | readonly string[], options: RootOptions) {
     checkOptions('connect', options);
     const { failFast = false, session = true, shuffle = true, lookup, timeout } = options;
-    this.clock = currentPlatform().clock;
+    this.clock = backgroundClock(currentPlatform().clock);
     this.awakeClock = new AwakeClock(this.clock);
     const resolver = options[RESOLVER] ?? Resolver.of(currentPlatform()).forNewClient();
     const platform = { ...currentPlatform(), clock: this.awakeClock, resolver };
@@ -132,9 +134,8 @@ export class RootContext implements UntypedContext {
     const stopController = new AbortController();
     const end = () => stopController.abort();
     const unregister = this.endOnClose(async () => end());
-    void followLeader(this, listener as (leader: ClientEvents['leader']) => void, stopController.signal).then(
-      unregister,
-    );
+    const onLeader = listener as (leader: ClientEvents['leader']) => void;
+    void inBackground(() => followLeader(this, onLeader, stopController.signal).then(unregister));
     return end;
   }
 
@@ -156,18 +157,26 @@ export class RootContext implements UntypedContext {
       const fields = resolveAnchors(rawFields);
       if (op === 'set-policy' && fields.encrypt !== undefined)
         this.#encrypter.prefixes.add([String(fields.prefix)]);
-      const succeed =
-        op === 'policies' && !wantsLine ? (page: unknown) => resolve(this.#notePolicies(page)) : resolve;
+      const endTrace = startTrace(op, fields, this.#exchange);
+      const succeed = (reply: unknown, address?: string) => {
+        endTrace?.('ok', address);
+        resolve(op === 'policies' && !wantsLine ? this.#notePolicies(reply) : reply);
+      };
       const { timeout = this.#explicitTimeout, signal } = options;
       const callSite = this.#monitor.isDebugEnabled ? new Error() : undefined;
-      const fail = (error: ClientError) => resolve(rethrowWithCallerStack(error, callSite));
+      const fail = (error: ClientError) => {
+        endWithError(endTrace, error);
+        resolve(rethrowWithCallerStack(error, callSite));
+      };
       const defaultTimeout = defaultTimeoutMs(op);
       const sentTimeout =
         timeout === undefined && defaultTimeout > DEFAULT_REQUEST_TIMEOUT_MS ? defaultTimeout : undefined;
       const request = { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine };
       try {
-        this.#exchange.submit(new Call(this.awakeClock, request, succeed, fail), signal);
+        const call = new Call(this.awakeClock, request, succeed, fail);
+        inBackground(() => this.#exchange.submit(call, signal));
       } catch (error) {
+        endWithError(endTrace, error);
         throw this.#encrypter.explainRejection(op, fields, error);
       }
     });
@@ -182,7 +191,10 @@ export class RootContext implements UntypedContext {
   }
 
   open(op: string, fields: Fields, listener: StreamListener): Stream {
-    return this.#exchange.open(op, fields, this.timeout, listener);
+    const open = (receiver: StreamListener) =>
+      inBackground(() => this.#exchange.open(op, fields, this.timeout, receiver));
+    const endTrace = startTrace(op, fields, this.#exchange);
+    return endTrace === undefined ? open(listener) : traceOpening(endTrace, listener, open);
   }
 
   canonicalKey(key: string): string {

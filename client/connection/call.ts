@@ -113,7 +113,7 @@ export class Call {
   readonly #sentTimeout: number | undefined;
   #body: string;
   readonly #wantsLine: boolean;
-  readonly #resolve: (value: Success | string) => void;
+  readonly #resolve: (value: Success | string, address?: string) => void;
   readonly #reject: (error: ClientError) => void;
   /** The id of the latest attempt. Each attempt has its own id, so that a late reply is not taken for the next one. */
   id = 0;
@@ -144,7 +144,7 @@ export class Call {
   constructor(
     clock: Clock,
     { op, fields, timeout, sentTimeout, wantsLine = false, isInternal = false }: CallRequest,
-    resolve: (value: Success | string) => void = () => {},
+    resolve: (value: Success | string, address?: string) => void = () => {},
     reject: (error: ClientError) => void = () => {},
   ) {
     if (!Number.isSafeInteger(timeout) || timeout < 1) {
@@ -237,12 +237,13 @@ export class Call {
     return `{"id":${id},"op":${this.#traits.quotedName},"timeout":${remainingMs}${sessionFields}${this.#body}\n`;
   }
 
-  succeed(reply: Success, line: string): void {
+  /** `address` is the node that replied. After a retry, that may be the node of an earlier attempt. */
+  succeed(reply: Success, line: string, address?: string): void {
     this.#settle();
-    if (this.violation === undefined) this.#resolve(this.#wantsLine ? line : reply);
+    if (this.violation === undefined) this.#resolve(this.#wantsLine ? line : reply, address);
     else {
       const withViolation = { ...reply, violations: [this.violation] };
-      this.#resolve(this.#wantsLine ? JSON.stringify(withViolation) : withViolation);
+      this.#resolve(this.#wantsLine ? JSON.stringify(withViolation) : withViolation, address);
     }
   }
 

@@ -493,7 +493,7 @@ export class Exchange
       return;
     }
     if (call.attempts > 1) this.#removeFromInFlight(call);
-    call.succeed(reply, line);
+    call.succeed(reply, line, link.name);
     this.#streams.handleAccepted(link, call, reply);
   }
 

@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
+import { inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { ClientError, closedError, hasCode, localError } from '../errors.ts';
@@ -100,7 +101,7 @@ export class Lease {
         this.#unregister();
         throw error;
       }
-      void this.#retryRevoke();
+      void inBackground(() => this.#retryRevoke());
       throw notRevokedError(this.#context.clock, this.#expiresBy, error);
     }
   }

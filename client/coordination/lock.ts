@@ -2,6 +2,7 @@ import { sleep } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import { inBackground } from '../connection/background.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
 import {
   type ClientContext,
@@ -444,7 +445,7 @@ export class QueueEntry {
     this.#unregister = context.endOnClose(() => this.release());
     lease.lost.addEventListener('abort', () => this.markLost(lease.lost.reason));
     if (lease.lost.aborted) this.markLost(lease.lost.reason);
-    else void this.#watchOwnKey(context);
+    else void inBackground(() => this.#watchOwnKey(context));
   }
 
   async #watchOwnKey(context: ClientContext): Promise<void> {

@@ -1,5 +1,6 @@
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import { inBackground } from '../connection/background.ts';
 import { withAnySignal } from '../connection/signals.ts';
 import { backOff, type ClientContext, startWithRetry } from '../context/context.ts';
 import { ClientError, closedError, hasCode, isQuotaExceeded, localError } from '../errors.ts';
@@ -193,7 +194,7 @@ export class Registration {
       throw closedError('set');
     }
     registration.#isReconciling = false;
-    void registration.#watchKey();
+    void inBackground(() => registration.#watchKey());
     return registration;
   }
 

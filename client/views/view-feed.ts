@@ -1,4 +1,5 @@
 import { sleep } from '../../src/ports/clock.ts';
+import { inBackground } from '../connection/background.ts';
 import type { ClientContext } from '../context/context.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
@@ -92,9 +93,11 @@ export class Feed {
     this.stop();
     this.#stopController = new AbortController();
     const { signal } = this.#stopController;
-    this.#follow(delayMs, signal).catch(error => {
-      if (!signal.aborted) this.#owner.onFailure(error);
-    });
+    inBackground(() =>
+      this.#follow(delayMs, signal).catch(error => {
+        if (!signal.aborted) this.#owner.onFailure(error);
+      }),
+    );
   }
 
   stop(): void {

@@ -1,6 +1,7 @@
 import type { Secret } from '../../src/config/secrets.ts';
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import type { Identity } from '../age/identity.ts';
+import { inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort } from '../connection/signals.ts';
@@ -287,7 +288,7 @@ export class View implements SyncableView {
     this.#isAdvanceScheduled = true;
     void Promise.resolve().then(() => {
       this.#isAdvanceScheduled = false;
-      if (!this.#stopController.signal.aborted && !this.#isDecrypting) this.#advance();
+      if (!this.#stopController.signal.aborted && !this.#isDecrypting) inBackground(() => this.#advance());
     });
   }
 

@@ -103,6 +103,32 @@ long.describe('the programs in the documentation', function () {
       }
     });
 
+  it('the tracing example makes each request a child span of its caller, and leaves out background work', () => {
+    const [example = ''] = programsOf('guides/client-library.md', 'Tracing');
+    const output = run(`${example}
+      import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
+      import { connect } from 'raftline';
+      const exporter = new InMemorySpanExporter();
+      const provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+      provider.register();
+      const client = connect('${store.address}');
+      const handle = (name, work) => tracer.startActiveSpan(name, span => work().finally(() => span.end()));
+      await handle('start', () => client.settings('/traced/', {}).$ready);
+      await Promise.all([
+        handle('save', () => client.set('/traced/a', '1')),
+        handle('create', () => client.create('/traced/a', '2')),
+      ]);
+      await provider.forceFlush();
+      const finished = exporter.getFinishedSpans();
+      for (const { name, parentSpanContext, attributes, status } of finished) {
+        const parent = finished.find(other => other.spanContext().spanId === parentSpanContext?.spanId);
+        if (parent) console.log(parent.name, name, ...Object.values(attributes), status.message ?? 'ok');
+      }
+      await client.close();`);
+    const attributes = `raftline /traced/a ${store.address}`;
+    expect(output).to.equal(`save set ${attributes} ok\ncreate set ${attributes} CONFLICT\n`);
+  });
+
   it('a documented example releases its locks when it is terminated by a signal', async () => {
     const [handler = ''] = programsOf('guides/client-library.md', 'Graceful shutdown');
     const prelude = `import { connect } from 'raftline'; const client = connect('${store.address}');`;

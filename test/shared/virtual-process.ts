@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { EventEmitter } from 'node:events';
 import { PassThrough } from 'node:stream';
+import { backgroundScope } from '../../client/connection/background.ts';
 import type { SimHost } from '../../sim/system/host.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Network } from '../../src/ports/platform.ts';
@@ -86,6 +87,9 @@ function virtualiseProcess(): void {
       return method.call(signals ?? process, event, listener);
     };
   }
+  // A client's background work leaves the context of its caller, but must stay in its process.
+  const runInScope = backgroundScope.runInAsyncScope.bind(backgroundScope);
+  backgroundScope.runInAsyncScope = work => runInScope(keepContext(work as () => never));
   const { kill } = process;
   process.kill = (pid, signal = 'SIGTERM') => {
     const current = running.getStore();
