@@ -1,4 +1,4 @@
-/** Judges a whole chapter: first single rules, then safety, and then real servers. Each phase needs the one before. */
+/** Judges a whole chapter: first single rules, then safety and progress, and then real servers. Each phase needs the one before. */
 import { colourise } from '../../cli/program/output.ts';
 import { openTasks } from './chapter.ts';
 import type { ChapterExercise } from './exercise.ts';
@@ -23,7 +23,7 @@ export async function judgeChapter(
   return withAttempt(exercise, attempt, async tree => {
     for (const [activity, tests] of [
       [
-        'Checking safety in scenarios, random faults and all short histories (can take minutes)',
+        'Checking safety and progress in scenarios, random faults and all short histories (can take minutes)',
         exercise.safetyTests,
       ],
       ['Running real servers with your chapter', exercise.serverTests],

@@ -59,7 +59,7 @@ function listExercises(exercises: readonly Exercise[]): void {
 function titleWithSize(exercise: Exercise): string {
   if (exercise.kind !== 'write the chapter') return exercise.title;
   const { title, tasks } = exercise;
-  return `${title} (${tasks.length} methods, ${linesToWrite(sourceOf(exercise), tasks).length} lines in our solution)`;
+  return `${title} (${linesToWrite(sourceOf(exercise), tasks).length} lines)`;
 }
 
 function printIntroduction(exercise: Exercise): void {

@@ -71,6 +71,7 @@ long.describe('npm run learn', function () {
     const list = learn();
     expect(await list.exit).to.equal(0);
     for (const { name, title } of EXERCISES) expect(list.output).to.include(name).and.include(title);
+    expect(list.output).to.match(/write leader election \(\d+ lines\)/);
     expect(list.output).to.include(`0 of ${EXERCISES.length} are done. Next: npm run learn 0/get`);
   });
 
