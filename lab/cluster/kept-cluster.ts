@@ -6,7 +6,6 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOptionalFile } from '../../cli/program/optional-file.ts';
 import { parseJson } from '../../src/wire/json.ts';
-import type { LabSettings } from './lab-settings.ts';
 
 const RECORD_NAME = '.lab.json';
 
@@ -43,7 +42,7 @@ export function findAddedNodes(data: string, ids: readonly string[]): string[] {
 }
 
 /** Throws if a flag contradicts the cluster. */
-export function checkResumable(kept: KeptCluster, { data, given }: LabSettings): void {
+export function checkResumable(kept: KeptCluster, data: string, given: Partial<KeptCluster>): void {
   const created = `the cluster in ${data} was created`;
   const advice = 'to resume it, or choose another directory with --data';
   if ((given.nodes ?? kept.nodes) !== kept.nodes)

@@ -103,7 +103,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     },
   };
   try {
-    if (isFixed) checkResumable(kept, settings);
+    if (isFixed) checkResumable(kept, String(data), given);
     if (settings.isSecure)
       certificates = new LabCertificates(Array.from({ length: nodes }, (_, index) => `n${index + 1}`));
     const cluster = await Cluster.start(options);

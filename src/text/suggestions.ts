@@ -1,5 +1,3 @@
-import { getOwn } from '../collections/get-own.ts';
-
 type NameKind = 'option' | 'field' | 'command';
 
 /**
@@ -27,7 +25,9 @@ export function foreignMeaning(
   name: string,
   candidates?: readonly string[],
 ): string | undefined {
-  return getOwn(FOREIGN_NAMES[kind], name)?.find(meaning => candidates?.includes(meaning) ?? true);
+  const names = FOREIGN_NAMES[kind];
+  if (!Object.hasOwn(names, name)) return undefined;
+  return names[name]?.find(meaning => candidates?.includes(meaning) ?? true);
 }
 
 /** The candidate that an unknown name probably stands for, by its meaning or else by its spelling. */
