@@ -10,11 +10,13 @@ import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { type RunResult, raftline } from '../../shared/program.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 
 /** On a busy machine, loading the gRPC library can outlast the default timeout. */
 const LONG_TIMEOUT = ['--timeout', '60s'];
 
 describe('the client over gRPC', () => {
+  allowWarnings();
   const cluster = new TestCluster();
   let address: string;
 

@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
+import { tryKill } from '../../../../cli/program/child-command.ts';
 import { advanceDuringChild, waitForFile } from '../../../shared/child-time.ts';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
@@ -21,7 +22,7 @@ describe(
       cluster.node('n1').pause();
       for (let count = 0; count < signals; count += 1) wrapper.kill('SIGTERM');
       await advanceDuringChild(waitMs);
-      process.kill(Number(readFileSync(cluster.path('pid'), 'utf8')), 'SIGUSR1');
+      tryKill(Number(readFileSync(cluster.path('pid'), 'utf8')), 'SIGUSR1');
       await waitForFile(cluster.path('answered'), wrapper.exit);
       expect(existsSync(cluster.path('answered')), 'the server runs while it is listed').to.equal(true);
       return wrapper;

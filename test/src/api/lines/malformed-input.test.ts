@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { long, slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { allowWarnings } from '../../../shared/warnings.ts';
 import { connectorTo, MEBIBYTE } from './line-helpers.ts';
 
 const NOT_UTF8: readonly (readonly [string, readonly number[]])[] = [
@@ -25,6 +26,7 @@ const REMOVE_ALL = '{"op":"remove","prefix":""}';
 describe(
   'errors below the level of JSON: encoding, line length, and other protocols',
   simulated(() => {
+    allowWarnings();
     const connect = connectorTo(() => cluster.address('n1'));
     const cluster = TestCluster.forEachTest();
 
