@@ -145,11 +145,14 @@ export function versionAfterRollback(file: ClassifiedFile): FileVersion | undefi
 
 /** Whether the file was changed and reverted since `applied`. The job of the reverted commit may still be to come. */
 export function hasNewRevert({ current, applied, knowledge }: ClassifiedFile): boolean {
-  if (!isTracked(current) || current.editId !== undefined || knowledge.is !== 'seen') return false;
-  const known = current.blob === applied?.blob ? applied.reverted : [];
-  if (known === undefined || applied?.commit === current.history.head.id) return false;
+  if (!isTracked(current) || applied === undefined || knowledge.is !== 'seen') return false;
+  const { blob, editId, history } = current;
+  if (editId !== undefined || applied.commit === history.head.id) return false;
   const reverted = revertedBy(current) ?? [];
-  return reverted.length > known.length && known.every(blob => reverted.includes(blob));
+  const known = blob === applied.blob ? applied.reverted : [];
+  if (known !== undefined) return reverted.length > known.length && known.every(id => reverted.includes(id));
+  // The recorded run lacked its history. Only a descendant of its commit is sure to have all its reverts.
+  return reverted.length > 0 && applied.commit !== undefined && history.lookUp(applied.commit).is === 'seen';
 }
 
 export function wasCommittedSince(

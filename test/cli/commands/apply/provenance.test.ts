@@ -395,6 +395,17 @@ describe(
           },
         );
 
+      long.it('records a revert after a run that lacked its history', async () => {
+        commit(2);
+        cloneShallow('main');
+        await repo.apply();
+        returnToFullClone();
+        for (const size of [3, 2]) commit(size);
+        await repo.apply();
+        git('checkout', 'HEAD~');
+        await repo.expectNoWrite(1, MISSING);
+      });
+
       long.it('records a revert only if the user may write the record', async () => {
         for (const size of [2, 1]) commit(size);
         await cluster.run('role', 'set', 'reader', '--read=/');

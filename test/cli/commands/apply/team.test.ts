@@ -24,6 +24,9 @@ class Expectation {
     // Nobody has put the rollback into the file yet, so the bad value must not return.
     if (this.isRolledBack) return run.file === applied.file ? 'stops' : 'either';
     if (run.seen.includes(applied.file)) return 'passes';
+    // A user may replace their own uncommitted edit by another edit of the same content, whatever they did in between.
+    const isOwnEdit = run.editedIn !== undefined && run.editedIn === applied.editedIn;
+    if (isOwnEdit && run.file.replaces?.size === applied.file.replaces?.size) return 'passes';
     // The run may start from an edit with the same size. That undoes nothing, unless its next edit was reverted since.
     const isReverted = (edit: Edit | undefined) =>
       edit?.replaces?.size === this.size && applied.seen.includes(edit);
@@ -134,9 +137,8 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
       main.edit(good);
       main.commit();
       queueJob();
-      const wasApplied = expected.verdictOn(delayed[1]) === 'passes' && expected.size === good;
+      if (expected.size !== good || expected.verdictOn(delayed[1]) !== 'passes') return;
       const args = ['apply', '--strict', '--file', join(main.directory, 'raftline.yaml')];
-      if (!wasApplied) return;
       expect(await cluster.run(...args), story.join('\n')).to.include({ status: 0, err: '' });
       expected.onRevertRecorded(main.head);
       await runJob(delayed);

@@ -15,6 +15,8 @@ export interface Knowledge {
   readonly file: Edit;
   /** The edits that have reached it, in order. */
   readonly seen: readonly Edit[];
+  /** The working tree in which `file` is not yet committed. */
+  readonly editedIn?: string | undefined;
 }
 
 export type Job = readonly [commit: string, head: Knowledge];
@@ -35,6 +37,7 @@ export class Clone {
     return {
       file: this.uncommitted.at(-1) ?? this.head.file,
       seen: [...this.head.seen, ...this.uncommitted],
+      editedIn: this.uncommitted.length > 0 ? this.directory : undefined,
     };
   }
 
