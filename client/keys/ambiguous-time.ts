@@ -14,8 +14,8 @@ export function undoneChangeCheck(when: Date, chosen: ChangesReply['before']): (
   return change => {
     if (change.type === 'access' || change.time === undefined) return;
     const changeMs = Date.parse(change.time);
-    if (changeMs > when.getTime() || 'lease' in (change.type === 'set' ? change : (change.prev ?? {})))
-      return;
+    const isDatedEarlier = changeMs <= when.getTime();
+    if (!isDatedEarlier || 'lease' in (change.type === 'set' ? change : (change.prev ?? {}))) return;
     const finding = `a leader's clock was wrong, so ${formatIsoTime(when.getTime())} fits revision ${chosen.rev}, and also revision ${change.rev} or a later one`;
     const advice = 'find the revision with raftline changes, and give it instead of a time';
     // By its date, this change has replaced the chosen revision before the requested time.

@@ -97,17 +97,14 @@ export async function readPastState(
   // One compacted key makes the lookup fail for the whole prefix. Then start from the revision that the first key
   // gives. The reads below name any key that is compacted at that revision.
   reader.rev = (await revisionOf(target)) ?? (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
-  if (typeof when !== 'number') {
-    const ranges = rangesOf(keys);
-    const matters = (key: string): boolean =>
-      ranges.some(range => isInRange(key, range)) && !exclusion.covers(key.slice(base.length));
-    await checkTimeIsUnambiguous(context, target, when, matters, options);
-  }
+  const matters = (key: string): boolean =>
+    rangesOf(keys).some(range => isInRange(key, range)) && !exclusion.covers(key.slice(base.length));
   while (reader.rev !== undefined && lostPatterns.length < MAX_REPORTED_KEYS) {
     try {
       const state = await reader.read(context, options);
-      if (lostPatterns.length === 0) return { ...state, skippedPaths };
-      break;
+      if (lostPatterns.length > 0) break;
+      if (typeof when !== 'number') await checkTimeIsUnambiguous(context, target, when, matters, options);
+      return { ...state, skippedPaths };
     } catch (error) {
       if (!hasCode(error, 'COMPACTED')) throw error;
       firstError ??= error;
