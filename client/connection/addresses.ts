@@ -137,7 +137,6 @@ export class AddressList {
   #needsLookup: boolean;
   #targets: readonly DialTarget[];
   #currentIndex = 0;
-  #hasHadReply = false;
   /** The leader's address from a redirect, if it is not in the list. It is dialled next. */
   #leaderHint: Address | undefined;
   /** Consecutive failures since the last reply. */
@@ -189,8 +188,7 @@ export class AddressList {
    * the connection error reports the DNS failure.
    */
   async #resolveTargets(configured: Address): Promise<readonly DialTarget[]> {
-    // A new client could not tell that the answer of an earlier one leads to another cluster by now.
-    const resolved = await resolveAddress(configured, this.#lookup, this.#platform, !this.#hasHadReply);
+    const resolved = await resolveAddress(configured, this.#lookup, this.#platform);
     const ordered = this.#shuffle ? shuffleWithinIpFamilies(resolved, this.#platform.random) : resolved;
     if (ordered.length > 0) return ordered.map(address => toDialTarget(address, configured));
     return this.#targets.filter(target => target.configuredName === formatAddress(configured));
@@ -288,7 +286,6 @@ export class AddressList {
   }
 
   recordReply(): void {
-    this.#hasHadReply = true;
     this.#failures = 0;
     this.#silentConnections = 0;
     this.#hasNodeFallenSilent = false;
@@ -357,14 +354,13 @@ export async function resolveAddress(
   address: Address,
   find?: Lookup,
   platform: Platform = currentPlatform(),
-  waitsForLookup = false,
 ): Promise<readonly Address[]> {
   const { host, port } = address;
   if (isIP(host) !== 0) return [address];
   const lookup =
     find?.(host) ??
     Resolver.of(platform)
-      .resolve(host, waitsForLookup)
+      .resolve(host)
       .then(found => found.map(({ address: ip }) => ip));
   const timerController = new AbortController();
   const timedOut = sleep(platform.clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);

@@ -56,7 +56,7 @@ export class Resolver {
     return new Resolver(this.#lookups, new Set());
   }
 
-  async resolve(name: string, _waitsForLookup = false): Promise<Addresses> {
+  async resolve(name: string): Promise<Addresses> {
     if (this.#awaitedNames?.has(name) !== false) return this.#lookups.promptAnswer(name);
     const addresses = await this.#lookups.nextAnswer(name);
     this.#awaitedNames.add(name);
