@@ -29,6 +29,7 @@ import { lockWorkloads } from './locks.ts';
 import { observePair } from './observers.ts';
 import { checkRestore, restoreInPlace } from './restore.ts';
 import { FAULT_DURATIONS_MS, Run, TTL_SECONDS } from './run.ts';
+import { syncWorkloads } from './sync.ts';
 import { checkTimeliness } from './timeliness/timeliness.ts';
 import { transfer, Views } from './views.ts';
 
@@ -107,6 +108,7 @@ class Deployment {
       ...coordinationWorkloads(),
       ...keyWorkloads(),
       ...etcdWorkloads(),
+      ...syncWorkloads(),
     };
     this.#workloads = rng.shuffled(Object.entries(workloads)).slice(0, rng.between(3, 8));
     this.#clientFaults = rng.shuffled(CLIENT_FAULTS).slice(0, rng.between(1, 3));
