@@ -43,6 +43,33 @@ const WITHOUT_PACKAGES = {
   invalid: 'npm install ajv',
 };
 
+/** A service with live settings. It prints what it has seen, and the requests that were traced in its own context. */
+const SERVICE = `
+  import { AsyncLocalStorage } from 'node:async_hooks';
+  import { tracingChannel } from 'node:diagnostics_channel';
+  import { OpenFeature } from '@openfeature/server-sdk';
+  import { connect } from 'raftline-client';
+  import { flagProvider } from './flag-provider.mjs';
+
+  async function serve() {
+    const client = connect(process.env.ADDRESS, { user: undefined, timeout: 60000 }).namespace('/' + process.pid);
+    const request = new AsyncLocalStorage();
+    const traced = [];
+    tracingChannel('raftline:request').asyncEnd.subscribe(({ op }) => request.getStore() && traced.push(op));
+    const settings = client.settings('/', { apiKey: '' }, { required: ['apiKey'], onInvalid() {} });
+    const missing = await settings.$ready.catch(error => error.code);
+    await OpenFeature.setProviderAndWait(flagProvider(client, '/'));
+    const beta = { state: 'ENABLED', variants: { yes: true }, defaultVariant: 'yes' };
+    await client.set('/flags', JSON.stringify({ beta }));
+    await request.run('save', () => client.set('/apiKey', 'k'));
+    await client.sync({ signal: undefined });
+    const hasBeta = await OpenFeature.getClient().getBooleanValue('beta', false);
+    await client.close();
+    return JSON.stringify({ missing, apiKey: settings.apiKey, hasBeta, traced });
+  }
+  serve().then(console.log);`;
+const SERVED = { missing: 'KEY_NOT_FOUND', apiKey: 'k', hasBeta: true, traced: ['set'] };
+
 long.describe('an application on the packed packages', function () {
   this.timeout(600_000).slow(30_000);
   let directory: string;
@@ -89,6 +116,9 @@ long.describe('an application on the packed packages', function () {
     const clientArchive: string = packClient(root, directory);
     createProject('alone', 'raftline-client', clientArchive, []);
     createProject('optional', 'raftline-client', clientArchive, OPTIONAL_PACKAGES);
+    createProject('service', 'raftline-client', clientArchive, ['@openfeature']);
+    writeFileSync(join(directory, 'service', 'service.mjs'), SERVICE);
+    cpSync(join(root, 'examples', 'flag-provider.js'), join(directory, 'service', 'flag-provider.mjs'));
     const { filename } = pack(root, '--pack-destination', directory);
     const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     createProject('full', 'raftline', join(directory, filename), Object.keys(dependencies));
@@ -158,6 +188,15 @@ long.describe('an application on the packed packages', function () {
       expect(JSON.parse(await runNode(deployed, 'main.js'))).to.deep.equal(WORKING);
     });
   }
+
+  it('a service syncs, requires and traces its settings with raftline-client, bundled and not', async () => {
+    const project = join(directory, 'service');
+    expect(JSON.parse(await runNode(project, 'service.mjs')), 'not bundled').to.deep.equal(SERVED);
+    for (const [bundler, bundle] of Object.entries(bundlers)) {
+      expect(await bundle(project, 'service.mjs'), bundler).to.deep.equal([]);
+      expect(JSON.parse(await runNode(project, 'out/main.js')), bundler).to.deep.equal(SERVED);
+    }
+  });
 
   it('esbuild bundles the installed optional packages for the CommonJS entry of raftline-client', async () => {
     const project = join(directory, 'optional');
