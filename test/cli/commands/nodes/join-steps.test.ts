@@ -8,7 +8,7 @@ import {
   type ScriptedServer,
   startScriptedServer,
 } from '../../../shared/scripted-server.ts';
-import { simulated } from '../../../shared/simulated.ts';
+import { simulated, simulation } from '../../../shared/simulated.ts';
 
 describe(
   'joining a cluster with --join',
@@ -44,6 +44,34 @@ describe(
       const signal = new AbortController().signal;
       await joinCluster({ self, seeds: cluster.address, cluster: 'c', wantsVote: true, log() {}, signal });
       expect(statuses).to.deep.equal([]);
+    });
+
+    it('a node leaves a seed that is no member for the next one', async () => {
+      const self = { id: 'n2', address: '127.0.0.1:7002' };
+      const status = { ok: true, rev: 0, cluster: 'c', members: [{ ...self, role: 'voter' }] };
+      cluster = await startScriptedServer(({ id }, socket) => reply(socket, id, status));
+      const empty = await startScriptedServer(({ id }, socket) =>
+        reply(socket, id, { ...status, node: 'n3', cluster: null, members: [] }),
+      );
+      const stop = new AbortController();
+      const timer = simulation().main.clock.after(10_000, () => stop.abort(new Error('it has not joined')));
+      const options = { self, cluster: 'c', wantsVote: true, signal: stop.signal };
+      const messages: string[] = [];
+      try {
+        // The first seed is chosen at random.
+        for (let attempt = 0; attempt < 20 && messages.length === 0; attempt += 1)
+          await joinCluster({
+            ...options,
+            seeds: [empty.address, cluster.address],
+            log: text => messages.push(text),
+          });
+      } finally {
+        timer.stop();
+        await empty.close();
+      }
+      expect(messages).to.deep.equal([
+        'cannot join yet, and will retry: n3 is not a member of a cluster yet',
+      ]);
     });
 
     it('each completed step of joining is reported once, even if its reply was lost', async () => {
