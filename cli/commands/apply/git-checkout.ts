@@ -3,9 +3,9 @@ import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { relative, sep } from 'node:path';
-import type { Commit } from '../../../client/tooling/apply/provenance.ts';
 import type {
   Checkout,
+  Commit,
   CommitRelation,
   FileChange,
   GitHistory,

@@ -1,8 +1,8 @@
 /* Finds the repositories that the files of a run come from. A file in a submodule has its own. */
 import { existsSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, relative } from 'node:path';
-import { type ByRole, mapRoles } from '../../../client/tooling/apply/provenance.ts';
-import type { HistoryGap, RunFile, RunSource } from '../../../client/tooling/apply/run-source.ts';
+import { mapRoles } from '../../../client/tooling/apply/provenance.ts';
+import type { ByRole, HistoryGap, RunFile, RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import type { Manifest } from '../../manifest/manifest.ts';
 import { warn } from '../../manifest/problems.ts';

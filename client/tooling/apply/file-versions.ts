@@ -8,8 +8,14 @@
  * history `good, bad` has not seen it. So a version also lists the blobs that it has reverted.
  */
 import { isObject } from '../../../src/wire/json.ts';
-import type { Commit } from './provenance.ts';
-import { type FileChange, type HistoryGap, isTracked, type RunFile, type TrackedFile } from './run-source.ts';
+import {
+  type Commit,
+  type FileChange,
+  type HistoryGap,
+  isTracked,
+  type RunFile,
+  type TrackedFile,
+} from './run-source.ts';
 
 /** SHA-1 or SHA-256. */
 const OBJECT_ID = /^[\da-f]{40,64}$/;

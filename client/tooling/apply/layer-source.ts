@@ -12,8 +12,15 @@ import {
   versionOf,
   wasCommittedSince,
 } from './file-versions.ts';
-import { type Commit, FILE_ROLES, type FileRole, mapRoles, type Provenance } from './provenance.ts';
-import { type CommitRelation, isTracked, type RunSource } from './run-source.ts';
+import { mapRoles, type Provenance } from './provenance.ts';
+import {
+  type Commit,
+  type CommitRelation,
+  FILE_ROLES,
+  type FileRole,
+  isTracked,
+  type RunSource,
+} from './run-source.ts';
 
 export type ProvenanceConflict =
   | { readonly code: 'other-name'; readonly name: string }

@@ -18,7 +18,7 @@ import {
   type LayerChanges,
   type LayerState,
 } from './members.ts';
-import { type FileRole, type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
+import { type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
 import {
   driftOf,
   isRecorded,
@@ -28,7 +28,7 @@ import {
   recordWriteOf,
   unrecordedRolesOf,
 } from './record.ts';
-import type { RunSource } from './run-source.ts';
+import type { FileRole, RunSource } from './run-source.ts';
 
 export interface WantedLayer {
   readonly prefix: string;

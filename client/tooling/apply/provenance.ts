@@ -10,19 +10,7 @@ import type { Write } from '../../../src/config/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import type { Entry } from '../../results.ts';
 import { type FileVersion, isFileVersion, isObjectId } from './file-versions.ts';
-
-/** The files that make up a layer: its own has the members, and the other two have its policy. */
-export const FILE_ROLES = ['layer', 'manifest', 'schema'] as const;
-export type FileRole = (typeof FILE_ROLES)[number];
-export type ByRole<Value> = { readonly [Role in FileRole]?: Value | undefined };
-
-export interface Commit {
-  readonly id: string;
-  /** The committer date, in ISO 8601. */
-  readonly time: string;
-  /** The files had uncommitted changes, so their own commit is a later one. */
-  readonly isDirty?: true;
-}
+import { type ByRole, type Commit, FILE_ROLES, type FileRole } from './run-source.ts';
 
 export interface Provenance {
   readonly name?: string | undefined;

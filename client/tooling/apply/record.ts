@@ -19,7 +19,7 @@ import {
   type MemberChange,
   typedTextOf,
 } from './members.ts';
-import { type ByRole, FILE_ROLES, type FileRole } from './provenance.ts';
+import { type ByRole, FILE_ROLES, type FileRole } from './run-source.ts';
 
 export const RECORD_PREFIX = '/.raftline-apply/';
 

@@ -1,5 +1,17 @@
 /* What `apply` needs to know about the files of a run and their repositories. The CLI gets it from git. */
-import type { ByRole, Commit } from './provenance.ts';
+
+/** The files that make up a layer: its own has the members, and the other two have its policy. */
+export const FILE_ROLES = ['layer', 'manifest', 'schema'] as const;
+export type FileRole = (typeof FILE_ROLES)[number];
+export type ByRole<Value> = { readonly [Role in FileRole]?: Value | undefined };
+
+export interface Commit {
+  readonly id: string;
+  /** The committer date, in ISO 8601. */
+  readonly time: string;
+  /** The files had uncommitted changes, so their own commit is a later one. */
+  readonly isDirty?: true;
+}
 
 /** Where the files of this run come from. */
 export interface RunSource {
