@@ -8,7 +8,6 @@ import type { Stream, StreamListener } from '../connection/link.ts';
 import { warn } from '../connection/notifications.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { SyncableView } from '../views/sync.ts';
 
 declare global {
   // For `await using`. Projects whose `lib` has no esnext.disposable need it to compile the types of the client.
@@ -25,6 +24,18 @@ export interface ClientIdentity {
   readonly user: string;
   /** Changes when the cluster is replaced. Empty until a node has been reached. */
   readonly cluster: string;
+}
+
+/** The limits of one call of `sync`. `deadline` is a time of the `awakeClock`. */
+export interface SyncLimits {
+  readonly timeout: number;
+  readonly deadline: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+export interface SyncableView {
+  /** Resolves once the view has all that was committed before the call, or is closed. */
+  sync(limits: SyncLimits): Promise<void>;
 }
 
 /** The parts of a client that the recipes use. */

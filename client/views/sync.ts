@@ -3,22 +3,10 @@
  * revision. If its own keys have not changed, it gets there through a progress notification.
  */
 import { onAbort } from '../connection/signals.ts';
-import { type ClientContext, interruptedError } from '../context/context.ts';
+import { type ClientContext, interruptedError, type SyncLimits } from '../context/context.ts';
 import { closedError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { WatchTarget } from './watch.ts';
-
-/** The limits of one call of `sync`. `deadline` is a time of the `awakeClock`. */
-export interface SyncLimits {
-  readonly timeout: number;
-  readonly deadline: number;
-  readonly signal: AbortSignal | undefined;
-}
-
-export interface SyncableView {
-  /** Resolves once the view has all that was committed before the call, or is closed. */
-  sync(limits: SyncLimits): Promise<void>;
-}
 
 export async function sync(
   context: ClientContext,
