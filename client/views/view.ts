@@ -5,7 +5,12 @@ import { inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort } from '../connection/signals.ts';
-import { type ClientContext, SlowStartWarning, type SyncableView, type SyncLimits } from '../context/context.ts';
+import {
+  type ClientContext,
+  SlowStartWarning,
+  type SyncableView,
+  type SyncLimits,
+} from '../context/context.ts';
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
