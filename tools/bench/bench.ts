@@ -39,7 +39,7 @@ const FULL_FLEET = {
   killsPerRound: 7,
   restSeconds: 100,
   idleSeconds: 50,
-  settleSeconds: 15,
+  settleSeconds: 30,
   fleetRestSeconds: 20,
   leaseSeconds: 140,
 };

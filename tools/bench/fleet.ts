@@ -43,7 +43,10 @@ export interface FleetPlan {
    */
   readonly restSeconds: number;
   readonly idleSeconds: number;
-  /** How long a fleet that has started settles, and how long it is then observed: whole intervals of progress lines. */
+  /**
+   * How long a fleet that has started settles, while V8 optimises what runs at rest, and how long it is then observed:
+   * whole intervals of progress lines.
+   */
   readonly settleSeconds: number;
   readonly fleetRestSeconds: number;
   /** A multiple of the TTL, so that the window has whole renewal periods. */
