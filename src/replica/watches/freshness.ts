@@ -29,6 +29,8 @@ export class Freshness {
   #caughtUpRev = 0;
   /** When this node counts as behind, unless another read succeeds. Undefined while nobody needs a proof. */
   #dueAt: number | undefined;
+  /** The start of the last read whose proof was extended for a pause. */
+  #extendedProof: number | undefined;
   #sweptAt = 0;
   #readAt = Number.NEGATIVE_INFINITY;
   readonly #waiting: (() => void)[] = [];
@@ -89,17 +91,27 @@ export class Freshness {
   sweep(hasWatchers: boolean): void {
     const { clock, hasHeartbeats } = this.#context;
     const now = clock.now();
-    const pausedMs = this.isBehind ? 0 : Math.max(0, now - this.#sweptAt - MAX_SWEEP_GAP_MS);
+    const wasPaused = now - this.#sweptAt > MAX_SWEEP_GAP_MS;
     this.#sweptAt = now;
     // Before stage 5 there is no linearizable read at a follower.
     if (!hasHeartbeats || !(hasWatchers || this.isBehind || this.#waiting.length > 0)) {
       this.#dueAt = undefined;
       return;
     }
-    this.#dueAt = this.#dueAt === undefined ? now + this.#firstProofMs : this.#dueAt + pausedMs;
+    this.#dueAt ??= now + this.#firstProofMs;
+    if (wasPaused) this.#excusePause(this.#dueAt, now + this.#firstProofMs);
     this.#judge();
     if (now - Math.max(this.#readAt, this.#reads.confirmedAt) >= this.#proofMs / READS_PER_PROOF)
       this.#read();
+  }
+
+  /** A paused process gets time for a proof, but only once: the watchers of one that keeps pausing do go stale. */
+  #excusePause(dueAt: number, extendedDueAt: number): void {
+    const { confirmedAt } = this.#reads;
+    const isExpiring = extendedDueAt > Math.max(dueAt, this.#provenUntil);
+    if (this.isBehind || !isExpiring || this.#extendedProof === confirmedAt) return;
+    this.#extendedProof = confirmedAt;
+    this.#dueAt = extendedDueAt;
   }
 
   get #provenUntil(): number {

@@ -65,6 +65,20 @@ describe(
       await connection.close();
     });
 
+    slow.it('a node that keeps pausing reports within 5 s that it is behind', async () => {
+      await nodes.bootstrap();
+      const { connection } = await watchAt('n3');
+      await nodes.cutOff('n3');
+      for (let count = 0; count < 5; count += 1) {
+        cluster.node('n3').pause();
+        await advance(900);
+        cluster.node('n3').resume();
+        await advance(50);
+      }
+      expect(await connection.request({ op: 'ping' })).to.include({ behind: true });
+      await connection.close();
+    });
+
     slow.it('status and the metrics name the node, also after its watchers have left', async () => {
       await nodes.bootstrap(3, { http: ANY_PORT });
       const { connection } = await watchAt('n3');
