@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks';
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
@@ -162,11 +163,17 @@ export class Machine {
     const stopping = new AbortController();
     const { signal } = stopping;
     const main = async () => {
-      await manageMembership(node, { stage, options, bootstrap, log: { announce() {} }, signal }).catch(
-        error => {
-          if (!signal.aborted) throw error;
-        },
-      );
+      // A rejoin belongs to this process, and not to the command that happened to be running when the node was released.
+      const onMemberState: typeof node.onMemberState = listener =>
+        node.onMemberState?.(AsyncResource.bind(listener));
+      await manageMembership(
+        { ...node, onMemberState },
+        { stage, options, bootstrap, log: { announce() {} }, signal },
+      ).catch(error => {
+        if (!signal.aborted) throw error;
+      });
+      // Like `serve`, the process lasts as long as its node.
+      if (!signal.aborted) await new Promise(resolve => signal.addEventListener('abort', resolve));
       return 0;
     };
     const { exit } = new VirtualProcess(
