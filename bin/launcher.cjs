@@ -9,8 +9,10 @@ const isClone = existsSync(join(__dirname, '../tools/build/launch.mjs'));
 if (isClone) {
   // A child command must not get the descriptors that the build opens (see cli/program/descriptors.ts).
   if (existsSync('/proc/self/fd'))
-    globalThis.descriptorsAtLaunch = readdirSync('/proc/self/fd')
-      .map(Number)
-      .filter(fd => existsSync(`/proc/self/fd/${fd}`));
+    Object.assign(globalThis, {
+      descriptorsAtLaunch: readdirSync('/proc/self/fd')
+        .map(Number)
+        .filter(fd => existsSync(`/proc/self/fd/${fd}`)),
+    });
   void import('../tools/build/launch.mjs').then(({ buildForLaunch }) => buildForLaunch()).then(runProgram);
 } else runProgram();

@@ -14,7 +14,7 @@ export const PREFACE_LINE = 'PRI * HTTP/2.0';
 const WARNING_INTERVAL_MS = 600_000;
 
 interface Server {
-  readonly port: number;
+  readonly port: number | undefined;
   now(): number;
 }
 
