@@ -55,7 +55,8 @@ describe(
       expect((await pipe('get /none', ' # and nothing behind it')).status).to.equal(1);
       expect((await pipe('gte /a')).err).to.include('did you mean get?');
       expect((await pipe('set /a -')).status).to.equal(2);
-      expect((await pipe('lock x -- ls')).err).to.include('run it from a shell');
+      for (const wrapper of ['lock x', 'elect x', 'register web w1 web-1:80'])
+        expect((await pipe(`${wrapper} -- ls`)).err).to.include('run it from a shell');
     });
 
     it('a JSON line is sent unchanged, and its reply is printed unchanged', async () => {
