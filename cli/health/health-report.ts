@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
-import { contextOfClient } from '../../client/config/target.ts';
 import type { StatusReply } from '../../client/results.ts';
+import { timeoutOf } from '../../client/tooling/connections.ts';
 import { monotonicNow, sleep } from '../program/clock.ts';
 import { formatCount } from '../program/output.ts';
 import { ClusterHealth } from './cluster-health.ts';
@@ -29,7 +29,7 @@ export async function surveyCluster(
   signal?: AbortSignal,
 ): Promise<Health> {
   const startedAt = monotonicNow();
-  const probes = await probeMembers(seedStatus, contextOfClient(client).timeout, signal);
+  const probes = await probeMembers(seedStatus, timeoutOf(client), signal);
   // Either those members have just failed, or only this machine cannot reach them, as through a tunnel. The leader and
   // the seed know better than this machine, but need time to notice a failure.
   const isInDoubt = missesLeaderOrMajority(seedStatus, probes);

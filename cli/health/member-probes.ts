@@ -1,10 +1,10 @@
 /** Asks each member of a cluster for its status, and decides which of the replies belong to that cluster. */
 import { isIP } from 'node:net';
-import { ClientError, connect } from '../../client/client.ts';
+import { ClientError } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { describeCloseReason, hasCode, socketErrorReason } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
-import { RESOLVER, type RootOptions } from '../../client/root.ts';
+import { connectWithKnownLookups } from '../../client/tooling/connections.ts';
 import { Resolver } from '../../src/ports/resolver.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { sleep } from '../program/clock.ts';
@@ -115,9 +115,11 @@ async function fetchStatus(
   login: { readonly user?: string },
 ): Promise<StatusReply> {
   // An outdated answer does no harm here, since `mismatchOf` checks who has replied.
-  const resolver = Resolver.of(currentPlatform());
-  const options: RootOptions = { failFast: true, timeout: MEMBER_TIMEOUT_MS, [RESOLVER]: resolver, ...login };
-  await using client = connect(address, options);
+  await using client = connectWithKnownLookups(address, {
+    failFast: true,
+    timeout: MEMBER_TIMEOUT_MS,
+    ...login,
+  });
   return await client.status(signal && { signal });
 }
 

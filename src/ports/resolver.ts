@@ -1,13 +1,19 @@
-import type { LookupAddress } from 'node:dns';
+import type { LookupAddress, lookup } from 'node:dns';
 import type { LookupFunction } from 'node:net';
-import type { Timer } from './clock.ts';
-import type { Network, Platform } from './platform.ts';
+import type { Clock, Timer } from './clock.ts';
 
 /** After this long, the last good answer stands in for a lookup. */
 const SLOW_LOOKUP_MS = 250;
 
 type Addresses = readonly [LookupAddress, ...LookupAddress[]];
-type Host = Pick<Platform, 'clock' | 'network' | 'resolver'>;
+type Network = { readonly lookup: typeof lookup };
+
+/** What a resolver needs of a `Platform`. */
+interface Host {
+  readonly clock: Clock;
+  readonly network: Network;
+  readonly resolver?: Resolver;
+}
 
 interface Answer {
   readonly addresses: Addresses;

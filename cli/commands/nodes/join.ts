@@ -1,11 +1,11 @@
 import { type Client, connect } from '../../../client/client.ts';
-import { contextOfClient } from '../../../client/config/target.ts';
 import { parseTargets, resolveAddress } from '../../../client/connection/addresses.ts';
 import type { ReplyTo } from '../../../client/connection/call.ts';
 import { type ClusterId, isSameCluster } from '../../../client/connection/cluster-identity.ts';
 import { describeClusters, sightingOf } from '../../../client/connection/cluster-survey.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
+import { switchNode } from '../../../client/tooling/connections.ts';
 import type { Security } from '../../../src/net/security.ts';
 import { removedNodeMessage } from '../../../src/peers/handshake.ts';
 import { queryNode } from '../../../src/peers/query-node.ts';
@@ -168,7 +168,7 @@ function createUserSender(client: Client, { signal }: JoinOptions): Sender {
     if (outcome.ok) return outcome;
     throw new RaftlineError(outcome.error);
   };
-  return { send, switchSeed: () => contextOfClient(client).switchNode('cannot add this node') };
+  return { send, switchSeed: () => switchNode(client, 'cannot add this node') };
 }
 
 /** Turns the `status` of a seed that is itself still joining into an error, since its member list is incomplete. */
