@@ -284,7 +284,7 @@ class Raftline:
             self._addresses.append(self._addresses.pop(0))
             try:
                 connection = self._open(GLANCE)
-            except (OSError, ValueError):
+            except (OSError, ValueError, RaftlineError):
                 continue
             if connection.is_promising:
                 self.close()
