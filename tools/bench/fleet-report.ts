@@ -67,6 +67,7 @@ const ROWS: readonly FleetRow[] = [
   { name: 'with registrations, CPU', quantity: 'registeredCpuShare', unit: '%', scale: 0.01 },
   { name: 'with registrations, written', quantity: 'registeredBytesPerMs', unit: 'kB/s', scale: 1 },
   { name: 'with the crowd, CPU', quantity: 'crowdCpuShare', unit: '%', scale: 0.01 },
+  { name: 'with the crowd, written', quantity: 'crowdBytesPerMs', unit: 'kB/s', scale: 1 },
   {
     name: 'idle CPU of a node',
     quantity: 'idleCpuShare',
