@@ -24,6 +24,8 @@ export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
 interface PromptOptions {
   /** The client's addresses, as `--address` takes them, for commands that open connections of their own. */
   readonly address: string | undefined;
+  /** The prompt's own `--user`, which outranks a user in those addresses. */
+  readonly user?: string | undefined;
   /** Applies to raw protocol requests, in milliseconds. */
   readonly timeout: number;
 }
@@ -32,17 +34,18 @@ interface PromptOptions {
 export class Prompt {
   readonly client: Client;
   readonly #commands: readonly ClientCommand[];
-  readonly #defaultFlags: { readonly address?: string };
+  /** For a line without an `--address` of its own. */
+  readonly #defaultFlags: { readonly address?: string; readonly user?: string };
   readonly #timeout: number;
   #rawConnection: RawLineConnection | undefined;
   #currentLineController: AbortController | undefined;
   /** The exit status of the last line. */
   status = 0;
 
-  constructor(client: Client, commands: readonly ClientCommand[], { address, timeout }: PromptOptions) {
+  constructor(client: Client, commands: readonly ClientCommand[], { address, user, timeout }: PromptOptions) {
     this.client = client;
     this.#commands = commands;
-    this.#defaultFlags = address === undefined ? {} : { address };
+    this.#defaultFlags = { ...(address !== undefined && { address }), ...(user && { user }) };
     this.#timeout = timeout;
   }
 
@@ -76,9 +79,10 @@ export class Prompt {
       errorPrefix = name;
       if (args.includes('--help')) return await this.#printHelp([name]);
       const parsed = parseInvocation(command, args);
-      const invocation = { ...parsed, flags: { ...this.#defaultFlags, ...parsed.flags } };
-      errorPrefix = errorPrefixOf(command, invocation);
       const { address, timeout, user } = parsed.flags;
+      const defaultFlags = address === undefined ? this.#defaultFlags : {};
+      const invocation = { ...parsed, flags: { ...defaultFlags, ...parsed.flags } };
+      errorPrefix = errorPrefixOf(command, invocation);
       const needsOwnClient = address !== undefined || timeout !== undefined || user !== undefined;
       checkTlsFlags(command.name, parsed);
       if (user && command.flags.user === CLIENT_FLAGS.user && command.contactsNode?.(invocation) !== false)

@@ -31,9 +31,9 @@ user's password. The TLS options are fixed when the prompt starts.
   async run(invocation) {
     exitOnOutputError();
     const client = clientFor(invocation);
-    const { address, timeout = RAW_LINE_TIMEOUT_MS } = invocation.flags;
+    const { address, user, timeout = RAW_LINE_TIMEOUT_MS } = invocation.flags;
     const commands = await loadClientCommands();
-    const prompt = new Prompt(client, commands, { address, timeout });
+    const prompt = new Prompt(client, commands, { address, user, timeout });
     try {
       if (process.stdin.isTTY) await runInteractive(prompt, commands);
       else await runPiped(prompt);

@@ -27,6 +27,17 @@ describe(
       expect(usersIn(out)).to.deep.equal(['app', 'root']);
     });
 
+    slow.it(
+      "a line with its own client keeps the prompt's --user, unless its address names one",
+      async () => {
+        const address = cluster.address('n1');
+        const lines = `whoami\nwhoami --timeout 9000\nwhoami --address root@${address}`;
+        const env = { RAFTLINE_ADDRESS: `root@${address}`, RAFTLINE_PASSWORD: PASSWORD };
+        const { out } = await runInProcess(['repl', '--user', 'app'], env, lines);
+        expect(usersIn(out)).to.deep.equal(['app', 'app', 'root']);
+      },
+    );
+
     it('--user is rejected if there is no password for it', async () => {
       const { status, err } = await pipe({}, 'set /app/x 1 --user app');
       expect(status).to.equal(2);
