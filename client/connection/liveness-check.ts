@@ -5,6 +5,8 @@ import type { Reply } from './link.ts';
 import type { NodeSearch } from './node-search.ts';
 
 const CHECK_INTERVAL_MS = 2_000;
+/** A client that has left a node that was behind has little time left. By now, the next one knows whether it is too. */
+const CHECK_AFTER_MOVE_MS = 1_000;
 /** Pings leave at multiples of this on the wall clock, so that a node wakes up once for the pings of many clients. */
 const PING_GRID_MS = 50;
 /** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
@@ -36,6 +38,8 @@ export class LivenessCheck {
   #timer: Timer | undefined;
   #canReportBehind = false;
   #hasPendingStreams = false;
+  /** What a node has said last. It may be one that the client has left. */
+  #wasBehind = false;
   /** Data that arrives after this time replaces the next `ping`. */
   #heardAt = 0;
   #leaderlessChecks = 0;
@@ -59,7 +63,8 @@ export class LivenessCheck {
       // A fleet that has started together must not ask together.
       this.#heardAt = this.#owner.lastReceivedAt;
       this.#checkIn(this.#random() * CHECK_INTERVAL_MS);
-    } else if (this.#timer === undefined) this.#checkIn(CHECK_INTERVAL_MS);
+    } else if (this.#timer === undefined)
+      this.#checkIn(this.#wasBehind ? CHECK_AFTER_MOVE_MS : CHECK_INTERVAL_MS);
   }
 
   stop(): void {
@@ -76,6 +81,7 @@ export class LivenessCheck {
 
   /** The current node has said whether it is behind. */
   observe(isBehind: boolean): void {
+    this.#wasBehind = isBehind;
     const needsBetterNode = isBehind || this.#leaderlessChecks >= MAX_LEADERLESS_CHECKS;
     if (needsBetterNode && this.#timer !== undefined) this.#search.start();
     else this.#search.stop();

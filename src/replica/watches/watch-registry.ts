@@ -78,9 +78,11 @@ export class WatchRegistry {
     } else if (core.membership.isRemoved) responder.reply(failed(noLeader(core)));
     else if (this.#mayAckEarly(client, request, responder))
       this.#open(client, request, responder, watcher => this.#confirmLater(watcher));
-    else if (this.#needsBarrier(request))
+    else if (this.#needsBarrier(request)) {
+      // The barrier of a node that is behind never passes. Its client needs to hear why, although it is no watcher yet.
+      this.#freshness.whenKnown(responder.deadline, () => {});
       this.#reads.confirm(responder, () => this.#open(client, request, responder));
-    else if (request.cluster) this.#open(client, request, responder);
+    } else if (request.cluster) this.#open(client, request, responder);
     else {
       // A snapshot may start to load while the request waits.
       const open = () => this.#reads.whenLoaded(responder, () => this.#open(client, request, responder));

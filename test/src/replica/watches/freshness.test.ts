@@ -55,6 +55,19 @@ describe(
       await Promise.all([broken.connection.close(), healthy.connection.close()]);
     });
 
+    slow.it('a node without watchers finds that it is behind when a watch waits for a revision', async () => {
+      await nodes.bootstrap();
+      await nodes.cutOff('n3');
+      const { rev } = await cluster.set('n1', '/app/flag', 'on');
+      await advance(4_000);
+      expect(await behindIn('n3')).to.deep.equal([undefined, undefined, undefined]);
+      const watching = watchAt('n3', { from: Number(rev) + 1 });
+      await advance(900);
+      expect(await behindIn('n3')).to.deep.equal([true, true, true]);
+      nodes.repair();
+      await (await watching).connection.close();
+    });
+
     slow.it('a watch with a short timeout is accepted without waiting for a proof', async () => {
       await nodes.bootstrap();
       await nodes.cutOff('n3');
