@@ -10,21 +10,21 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: FRESHNESS_FILE,
     find: 'const isBehind = now > this.#dueAt;',
     replace: 'const isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 1 },
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 5 },
   },
   {
     name: 'timeliness: a view is current although its node is behind',
     file: 'client/views/watch.js',
     find: 'isBehind = push.behind === true;',
     replace: 'isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 1 },
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 5 },
   },
   {
     name: 'timeliness: a client stays with a node that is behind, as long as that knows a leader',
     file: 'client/connection/liveness-check.js',
     find: 'const needsBetterNode = isBehind ||',
     replace: 'const needsBetterNode =',
-    caughtBy: { run: 'applications', property: TIMELINESS, fromSeed: 1 },
+    caughtBy: { run: 'applications', property: TIMELINESS, fromSeed: 14 },
   },
   {
     name: 'timeliness: a client moves to a node that is no better',
@@ -38,6 +38,6 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: 'src/api/etcd/call-dispatcher.js',
     find: 'if (behind !== true) this.#currentAt = now;',
     replace: 'this.#currentAt = now;',
-    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 1 },
+    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 14 },
   },
 ];

@@ -129,11 +129,13 @@ export class Follower {
 
   check(): void {
     for (const { way, meter, isCurrent } of this.#observers) {
-      const { lagMs = 0 } = meter;
-      if (lagMs <= MAX_DELAY_MS) continue;
-      const details = `the ${way} of ${this.name} has lacked a change for ${lagMs} ms`;
-      this.#run.check(HONESTY, isCurrent?.() !== true, details);
-      this.#run.check(TIMELINESS, lagMs <= this.maxDelayMs, details);
+      const { lagMs = 0, delaysMs } = meter;
+      // A delay may have ended since the last check.
+      const longestMs = Math.max(lagMs, ...delaysMs);
+      if (longestMs <= MAX_DELAY_MS) continue;
+      const details = `the ${way} of ${this.name} has lacked a change for ${longestMs} ms`;
+      this.#run.check(HONESTY, lagMs <= MAX_DELAY_MS || isCurrent?.() !== true, details);
+      this.#run.check(TIMELINESS, longestMs <= this.maxDelayMs, details);
     }
   }
 

@@ -7,7 +7,9 @@ import type { Run } from '../run.ts';
 const BALLAST = { keys: ['/ballast/a', '/ballast/b', '/ballast/c', '/ballast/d'], bytes: 250_000 };
 /** More than the entries that a machine keeps before its snapshot. */
 const COMPACTED_WRITES = 12;
-const STALL = { durationMs: 4_000, pauseMs: 2_000 };
+const STALL = { durationMs: 4_000, gapMs: 2_000 };
+/** Each pause is too short for a client to take the node for dead. */
+const STUTTER = { durationMs: 800, gapMs: 50 };
 const DOWNTIMES_MS = [300, 4_000];
 /** Long enough for each client to ask all nodes, and some of them twice. */
 const NO_QUORUM_MS = 9_000;
@@ -41,7 +43,7 @@ export interface Trouble {
 export const TROUBLES: Readonly<Record<string, Trouble>> = {
   'full disk': { inflict: lasting('full disk'), needsBacklog: true },
   'hung disk': { inflict: lasting('hung disk'), needsBacklog: true },
-  'stalling disk': { inflict: stallRepeatedly, needsBacklog: true },
+  'stalling disk': { inflict: recurring('hung disk', STALL), needsBacklog: true },
   'slow disks': { inflict: slowDownAllDisks, affectsAll: true },
   'no quorum': { inflict: isolateAll, affectsAll: true, stopsService: true },
   cut: { inflict: lasting('partition') },
@@ -52,6 +54,7 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
   'lone restart': { inflict: restartCutOff },
   'slow snapshot': { inflict: sendSnapshotSlowly },
   removed: { inflict: removeLearner, needsLearner: true },
+  stuttering: { inflict: stutterCutOff, needsLearner: true },
 };
 
 function idsOf(machines: readonly Machine[]): string[] {
@@ -66,16 +69,26 @@ function lasting(fault: NodeFault): Trouble['inflict'] {
   return (scene, end) => suffer(scene, fault, () => end);
 }
 
-async function stallRepeatedly(scene: Scene, end: Promise<void>): Promise<void> {
-  const { run } = scene;
-  let isOver = false;
-  void end.then(() => {
-    isOver = true;
-  });
-  while (!isOver) {
-    await suffer(scene, 'hung disk', () => Promise.race([end, run.sleep(STALL.durationMs)]));
-    await Promise.race([end, run.sleep(STALL.pauseMs)]);
-  }
+function recurring(fault: NodeFault, { durationMs, gapMs }: typeof STALL): Trouble['inflict'] {
+  return async (scene, end) => {
+    const { run } = scene;
+    let isOver = false;
+    void end.then(() => {
+      isOver = true;
+    });
+    while (!isOver) {
+      await suffer(scene, fault, () => Promise.race([end, run.sleep(durationMs)]));
+      await Promise.race([end, run.sleep(gapMs)]);
+    }
+  };
+}
+
+/** As on a machine that swaps, or in a process that mostly collects garbage. */
+async function stutterCutOff(scene: Scene, end: Promise<void>): Promise<void> {
+  const { network } = scene.run.simulation;
+  network.partition([idsOf(scene.victims), idsOf(scene.healthy)]);
+  await recurring('node pause', STUTTER)(scene, end);
+  network.heal();
 }
 
 async function slowDownAllDisks({ run, healthy, victims }: Scene, end: Promise<void>): Promise<void> {
