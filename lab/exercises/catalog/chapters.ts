@@ -197,7 +197,7 @@ const SNAPSHOTS: ChapterExercise = {
     },
     {
       method: 'compactLog',
-      rule: 'discard entries through `state`: none after `throughIndex`, and if possible none after any of the `retainedIndexes`.',
+      rule: 'discard entries through `state`: none after `throughIndex`. To spare followers another snapshot, you may also keep the entries after the lowest of the `retainedIndexes`.',
       before: ['const { progress', 'const neededIndexes', 'const retainedIndexes'],
     },
     {
@@ -225,7 +225,7 @@ const SNAPSHOTS: ChapterExercise = {
     { method: '#sendChunk', rule: "the arguments of InstallSnapshot. Leave the host's fields empty." },
     {
       method: '#onAppendAccepted',
-      rule: 'the follower is receiving `progress.pendingSnapshot`, and acknowledges an entry that this log no longer continues. Either the response is late, or the follower now has all of that snapshot: then `progress.acknowledge` it, and send a newer one. Log replication must not see the message.',
+      rule: 'the follower is receiving `progress.pendingSnapshot`, and this leader has discarded the entry after `matchIndex`. If `matchIndex` covers that snapshot, the follower has installed it: call `progress.acknowledge`, and `startSending` a newer one. Otherwise the response is late. Return true in both cases, so that log replication does not see the message.',
       before: ['const progress', 'log.base.index'],
     },
   ],
