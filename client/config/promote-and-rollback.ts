@@ -71,7 +71,7 @@ export async function planRollback(
   const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
   const [scope] = await selectScopes(context, [keys], settings.plainPrefix, options, when);
   const target = await readState(context, scope, options);
-  const past = await readPastState(context, target, when, options, exclusion);
+  const past = await readPastState(context, target, when, options, exclusion, 'rollback');
   const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
   const { entries, skippedPaths } = past;
   const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;

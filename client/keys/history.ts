@@ -9,7 +9,7 @@ import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
 import { entryOf, streamWatch, type WatchTarget } from '../views/watch.ts';
-import { undoneChangeCheck } from './ambiguous-time.ts';
+import { type PastUse, undoneChangeCheck } from './ambiguous-time.ts';
 
 /** The largest page size that a node accepts. */
 const PAGE_SIZE = 10_000;
@@ -159,7 +159,7 @@ export async function* listAt(
 ): AsyncGenerator<Entry, void, void> {
   const moment = await momentAt(context, { prefix }, when, options);
   const { rev } = moment;
-  const checkUndone = typeof when === 'number' ? undefined : undoneChangeCheck(when, moment);
+  const checkUndone = typeof when === 'number' ? undefined : undoneChangeCheck(when, moment, 'read');
   const entries = new Map<string, Entry>();
   let after: string | undefined;
   do {
@@ -204,12 +204,13 @@ export async function revisionAt(
   return (await momentAt(context, target, when, options)).rev;
 }
 
-/** Rejects if the time fits several revisions, between which one of the keys that matter has changed. */
+/** Warns or rejects if the time fits several revisions, between which one of the keys that matter has changed. */
 export async function checkTimeIsUnambiguous(
   context: ClientContext,
   target: WatchTarget,
   when: Date,
   matters: (key: string) => boolean,
+  use: PastUse,
   options: CallOptions,
 ): Promise<void> {
   let checkUndone: ((change: Change) => void) | undefined;
@@ -217,7 +218,7 @@ export async function checkTimeIsUnambiguous(
     ...options,
     since: new Date(when.getTime() + 1),
   })) {
-    checkUndone ??= undoneChangeCheck(when, page.before);
+    checkUndone ??= undoneChangeCheck(when, page.before, use);
     for (const change of page.changes)
       if (change.type !== 'access' && matters(change.key)) checkUndone(change);
   }

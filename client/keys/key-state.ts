@@ -7,6 +7,7 @@ import type { ClientContext } from '../context/context.ts';
 import { ClientError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
+import type { PastUse } from './ambiguous-time.ts';
 import { Exclusion } from './exclusion.ts';
 import { checkTimeIsUnambiguous, revisionAt } from './history.ts';
 import { baseOf, rangesOf, type Scope } from './key-selection.ts';
@@ -75,6 +76,7 @@ export async function readPastState(
   when: number | Date,
   options: CallOptions,
   exclusion = new Exclusion(),
+  use: PastUse = 'read',
 ): Promise<PastState> {
   const { keys, base } = present;
   const reader = new StateReader(present);
@@ -103,7 +105,8 @@ export async function readPastState(
     try {
       const state = await reader.read(context, options);
       if (lostPatterns.length > 0) break;
-      if (typeof when !== 'number') await checkTimeIsUnambiguous(context, target, when, matters, options);
+      if (typeof when !== 'number')
+        await checkTimeIsUnambiguous(context, target, when, matters, use, options);
       return { ...state, skippedPaths };
     } catch (error) {
       if (!hasCode(error, 'COMPACTED')) throw error;

@@ -94,11 +94,9 @@ describe('a write under a clock that is ahead', () => {
 
   slow.it('makes a time before its date ambiguous, but only for the keys that changed since', async () => {
     await write({ first: 0, ahead: 121, second: 2, third: 3 });
-    for (const command of ['rollback', 'diff', 'export']) {
-      const { status, err } = await cluster.run(command, '/app/', '--at', timeOf(110));
-      expect(err, command).to.include('the time is ambiguous');
-      expect(status, command).to.equal(2);
-    }
+    const { status, err } = await cluster.run('rollback', '/app/', '--at', timeOf(110));
+    expect(err).to.include('the time is ambiguous');
+    expect(status).to.equal(2);
     expect(await cluster.client().get('/app/mode')).to.include({ value: 'third' });
     expect(await cluster.run('export', '/other/', '--at', timeOf(110))).to.include({ status: 0 });
     expect(await cluster.run('rollback', '/app/', '--exclude=mode', '--at', timeOf(110))).to.include({
@@ -110,6 +108,17 @@ describe('a write under a clock that is ahead', () => {
 
   describe('or behind', () => {
     const warnings = collectProcessWarnings(/a leader's clock was wrong/);
+    beforeEach(() => warnings.splice(0));
+
+    slow.it('lets export and diff read the nearest revision, with a warning', async () => {
+      await write({ good: 0, bad: 10, late: 5 });
+      const exported = await cluster.run('export', '/app/', '--at', timeOf(9));
+      expect(exported.status, exported.err).to.equal(0);
+      expect(exported.out).to.include('good');
+      await eventually('export warns', () => warnings.length === 1);
+      expect((await cluster.run('diff', '/app/', '--at', timeOf(9))).out).to.include('good');
+      await eventually('diff warns', () => warnings.length === 2);
+    });
 
     slow.it(
       'causes a warning if a time undoes a change that is dated before the chosen revision',
