@@ -83,7 +83,7 @@ function printIntroduction(exercise: Exercise): void {
   if (workspace.isOutdated(exercise)) {
     print();
     printParagraph(
-      `${fileOf(exercise)} has changed since you started. If your file no longer works with the project, restart with --again.`,
+      `${fileOf(exercise)} has changed since you started. If your file no longer works with the project, restart with --again, which keeps your file with the suffix .old.`,
     );
   }
 }

@@ -67,7 +67,7 @@ export class Workspace {
     const file = this.fileOf(exercise);
     // An exercise that has moved to another file since it was solved stays solved.
     const isDone = !existsSync(file) && this.isDone(exercise);
-    if (existsSync(file)) renameSync(file, `${file}.old`);
+    if (existsSync(file)) keepAsOld(file);
     const directory = this.#directoryOf(exercise);
     mkdirSync(join(PROJECT_ROOT, directory), { recursive: true });
     writeFileSync(join(PROJECT_ROOT, directory, 'tsconfig.json'), tsconfigFor(basename(file)));
@@ -124,6 +124,15 @@ export class Workspace {
     const updated = { ...progress, [name]: { ...before, ...update } };
     writeFileSync(this.#progressFile, `${JSON.stringify(updated, undefined, 2)}\n`);
   }
+}
+
+/** The latest attempt is always `FILE.old`. Earlier ones move to `FILE.1.old`, `FILE.2.old` and so on, oldest first. */
+function keepAsOld(file: string): void {
+  const latest = `${file}.old`;
+  let number = 1;
+  while (existsSync(`${file}.${number}.old`)) number += 1;
+  if (existsSync(latest)) renameSync(latest, `${file}.${number}.old`);
+  renameSync(file, latest);
 }
 
 function hashOf(exercise: Exercise): string {

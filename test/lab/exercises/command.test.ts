@@ -137,6 +137,20 @@ long.describe('npm run learn', function () {
     expect(readFileSync(`${FILE}.old`, 'utf8')).to.include(CORRECT_SOLUTION);
   });
 
+  it('a repeated --again keeps every earlier attempt', async () => {
+    await learn('2/majority', '--hint').exit;
+    for (const attempt of ['first', 'second', 'third']) {
+      writeFileSync(FILE, attempt);
+      await learn('2/majority', '--again', '--hint').exit;
+    }
+    const kept = (suffix: string) => readFileSync(`${FILE}${suffix}`, 'utf8');
+    expect({ oldest: kept('.1.old'), earlier: kept('.2.old'), latest: kept('.old') }).to.deep.equal({
+      oldest: 'first',
+      earlier: 'second',
+      latest: 'third',
+    });
+  });
+
   it('the former name of an exercise still works, and so does a workspace that uses it', async () => {
     const root = join(PROJECT_ROOT, DIRECTORY);
     expect(await learn('6/patience', '--hint').exit).to.equal(0);
