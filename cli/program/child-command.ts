@@ -9,7 +9,7 @@ import { currentPlatform } from '../../client/connection/platform.ts';
 import { inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
-import { exitCodeForSignal, isAtTerminal, SIGNAL_RULES, signalsWhere, stopBySignal } from './signals.ts';
+import { isAtTerminal, SIGNAL_RULES, signalsWhere, stopBySignal } from './signals.ts';
 import { killProcessTree, type SpawnSpec, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
@@ -80,7 +80,6 @@ export class ChildCommand {
   readonly #child: ChildProcess | undefined;
   readonly #watchdog: ChildProcess | undefined;
   readonly #onSignal = (signal: NodeJS.Signals) => void this.#forwardSignal(signal);
-  readonly #receivedSignals = new Set<NodeJS.Signals>();
   #beforeStop: ChildCommandOptions['beforeStop'];
   #isPreparingStop = false;
   #sigtermSentAt = Number.NEGATIVE_INFINITY;
@@ -144,10 +143,11 @@ export class ChildCommand {
     // The command may exit without reading its input.
     stdin?.on('error', () => {});
     stdin?.end(input);
-    this.status = once(this.#child, 'exit').then(([status, signal]) => {
-      if (status !== null) return status;
-      return this.#receivedSignals.has(signal) ? stopBySignal(signal) : exitCodeForSignal(signal);
-    }, reportSpawnError);
+    // After Ctrl-C, the child's exit can arrive before this process's own SIGINT, so only the child's signal counts.
+    this.status = once(this.#child, 'exit').then(
+      ([status, signal]) => status ?? stopBySignal(signal),
+      reportSpawnError,
+    );
   }
 
   get hasLostTerminal(): boolean {
@@ -156,7 +156,6 @@ export class ChildCommand {
 
   /** Forwards a signal to the command, unless the terminal has sent it to the command, too. */
   async #forwardSignal(signal: NodeJS.Signals): Promise<void> {
-    this.#receivedSignals.add(signal);
     const { target, isStop, comesFromTerminal } = SIGNAL_RULES.get(signal) ?? {};
     if (isStop && this.#beforeStop !== undefined) {
       if (this.#isPreparingStop) return;

@@ -48,7 +48,7 @@ export function isAtTerminal(): boolean {
 
 let isInterrupted = false;
 
-/** The exit status after this process has received a signal, which has ended its command or the wait to start it. */
+/** The exit status after a signal has ended the command, or the wait to start it. */
 export function stopBySignal(name: NodeJS.Signals): number {
   isInterrupted ||= name === 'SIGINT' && isAtTerminal();
   return exitCodeForSignal(name);

@@ -89,6 +89,18 @@ long.describe('a wrapped command', function () {
         expect(await heldKeys()).to.deep.equal([]);
       });
 
+    it('ends the script even if the command dies before raftline has received the signal', async () => {
+      const steps = `export SCRIPT=$$\n${RAFTLINE} ${WRAPPERS.env}\necho "second step"\n`;
+      const terminal = start(
+        ['script', '-qec', `exec bash ${cluster.write('steps.sh', steps)}`, '/dev/null'],
+        {
+          COMMAND: 'kill -INT $SCRIPT $$',
+        },
+      );
+      const [status] = await terminal.closed;
+      expect({ status, output: terminal.output }).to.deep.equal({ status: 130, output: '' });
+    });
+
     it('ends a script that waits for a lock', async () => {
       const lock = await cluster.client().lock('web', { ttl: 600 });
       const result = await interrupt(WRAPPERS.lock, 'true', async () => (await heldKeys()).length === 2);
