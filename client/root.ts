@@ -7,7 +7,7 @@ import { excerpt } from '../src/wire/text.ts';
 import { Identity } from './age/identity.ts';
 import { parseTargets } from './connection/addresses.ts';
 import { AwakeClock } from './connection/awake-clock.ts';
-import { backgroundClock, inBackground } from './connection/background.ts';
+import { backgroundClock, captureScope, inBackground } from './connection/background.ts';
 import { Call, type Fields, type ReplyTo } from './connection/call.ts';
 import { Exchange } from './connection/exchange.ts';
 import type { Stream, StreamListener } from './connection/link.ts';
@@ -134,7 +134,9 @@ export class RootContext implements UntypedContext {
     const stopController = new AbortController();
     const end = () => stopController.abort();
     const unregister = this.endOnClose(async () => end());
-    const onLeader = listener as (leader: ClientEvents['leader']) => void;
+    const inOwnerScope = captureScope();
+    const onLeader = (leader: ClientEvents['leader']) =>
+      inOwnerScope(() => listener(leader as ClientEvents[Name]));
     void inBackground(() => followLeader(this, onLeader, stopController.signal).then(unregister));
     return end;
   }

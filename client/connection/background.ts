@@ -13,6 +13,12 @@ export function inBackground<T>(work: () => T): T {
   return backgroundScope.runInAsyncScope(work);
 }
 
+/** Returns a function that runs work in the present context. The application's listeners may need its stores. */
+export function captureScope(): (work: () => void) => void {
+  const scope = new AsyncResource('raftline');
+  return work => scope.runInAsyncScope(work);
+}
+
 /** A clock whose callbacks run in the background. */
 export function backgroundClock(clock: Clock): Clock {
   return {

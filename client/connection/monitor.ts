@@ -1,6 +1,7 @@
 import type { Clock } from '../../src/ports/clock.ts';
 import { type CloseReason, describeCloseReason } from '../errors.ts';
 import type { ClusterEvent } from '../results.ts';
+import { captureScope } from './background.ts';
 import { notifyListeners } from './notifications.ts';
 
 /** The events of `client.on`. */
@@ -19,11 +20,13 @@ export interface ClientEvents {
 const DEBUG_NAMESPACE = 'raftline:client';
 
 type ConnectionEvent = 'connected' | 'disconnected';
-type Listeners = { readonly [Name in ConnectionEvent]: Set<(payload: ClientEvents[Name]) => void> };
+type Listener<Name extends ConnectionEvent> = (payload: ClientEvents[Name]) => void;
+/** Maps each listener to a function that calls it in the context in which it was added. */
+type Listeners = { readonly [Name in ConnectionEvent]: Map<Listener<Name>, Listener<Name>> };
 
 /** Emits connection events, and logs them with `DEBUG=raftline*`. The log never contains keys, values or passwords. */
 export class ConnectionMonitor {
-  readonly #listeners: Listeners = { connected: new Set(), disconnected: new Set() };
+  readonly #listeners: Listeners = { connected: new Map(), disconnected: new Map() };
   readonly #log: ((line: string) => void) | undefined;
   /** The last reported node; null after a disconnect, and undefined initially. */
   #address: string | null | undefined;
@@ -32,8 +35,9 @@ export class ConnectionMonitor {
     this.#log = createDebugLogger(clock);
   }
 
-  on<Name extends ConnectionEvent>(event: Name, listener: (payload: ClientEvents[Name]) => void): () => void {
-    this.#listeners[event].add(listener);
+  on<Name extends ConnectionEvent>(event: Name, listener: Listener<Name>): () => void {
+    const inOwnerScope = captureScope();
+    this.#listeners[event].set(listener, payload => inOwnerScope(() => listener(payload)));
     return () => this.#listeners[event].delete(listener);
   }
 
@@ -49,7 +53,7 @@ export class ConnectionMonitor {
     if (this.#address === address) return;
     this.#address = address;
     this.#log?.(`connected to ${address}`);
-    notifyListeners(this.#listeners.connected, { address });
+    notifyListeners(this.#listeners.connected.values(), { address });
   }
 
   /** `isLast`: no other address is left to try in this round. */
@@ -57,7 +61,7 @@ export class ConnectionMonitor {
     this.#log?.(`disconnected from ${address}: it ${reason.summary}`);
     if (this.#address === null || (this.#address === undefined && !isLast)) return;
     this.#address = null;
-    notifyListeners(this.#listeners.disconnected, { address, reason: describeCloseReason(reason) });
+    notifyListeners(this.#listeners.disconnected.values(), { address, reason: describeCloseReason(reason) });
   }
 
   /** `reason` starts with the node's address. */

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
-import { inBackground } from '../connection/background.ts';
+import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { ClientError, closedError, hasCode, localError } from '../errors.ts';
@@ -30,6 +30,7 @@ export class Lease {
   readonly ttl: number;
   readonly #context: ClientContext;
   readonly #lostController = new AbortController();
+  readonly #inOwnerScope = captureScope();
   readonly #unregister: () => void;
   /** Aborted when the cluster that granted the lease has been replaced. */
   readonly #clusterReplaced: AbortSignal;
@@ -196,7 +197,7 @@ export class Lease {
     if (this.#isRenewalStopped) return;
     this.#stopRenewing();
     this.#unregister();
-    this.#lostController.abort(error);
+    this.#inOwnerScope(() => this.#lostController.abort(error));
   }
 
   #stopRenewing(): void {

@@ -2,7 +2,7 @@ import { sleep } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { inBackground } from '../connection/background.ts';
+import { captureScope, inBackground } from '../connection/background.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
 import {
   type ClientContext,
@@ -433,6 +433,7 @@ export class QueueEntry {
   readonly create: number;
   readonly #lease: Lease;
   readonly #lostController = new AbortController();
+  readonly #inOwnerScope = captureScope();
   readonly #stopController = new AbortController();
   readonly #unregister: () => void;
   #isReleased = false;
@@ -467,7 +468,7 @@ export class QueueEntry {
     if (this.#isReleased || this.#lostController.signal.aborted) return;
     this.#stopController.abort();
     this.#unregister();
-    this.#lostController.abort(reason);
+    this.#inOwnerScope(() => this.#lostController.abort(reason));
   }
 
   get lost(): AbortSignal {

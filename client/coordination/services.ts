@@ -1,6 +1,6 @@
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { inBackground } from '../connection/background.ts';
+import { captureScope, inBackground } from '../connection/background.ts';
 import { withAnySignal } from '../connection/signals.ts';
 import { backOff, type ClientContext, startWithRetry } from '../context/context.ts';
 import { ClientError, closedError, hasCode, isQuotaExceeded, localError } from '../errors.ts';
@@ -148,6 +148,7 @@ export class Registration {
   readonly #stopController = new AbortController();
   readonly #unregister: () => void;
   readonly #listeners = new Set<() => void>();
+  readonly #inOwnerScope = captureScope();
   /** Every lease under which this process may have written the key. */
   readonly #leases = new Set<number>();
   #lease: Lease | undefined;
@@ -285,7 +286,7 @@ export class Registration {
     this.#leases.add(lease.id);
     lease.lost.addEventListener('abort', () => {
       this.#notifyIfChanged();
-      void this.#reconcile();
+      void inBackground(() => this.#reconcile());
     });
     if (this.#stopController.signal.aborted) await lease.revoke().catch(() => {});
     return lease;
@@ -375,6 +376,6 @@ export class Registration {
     const state = JSON.stringify([isThere, successor?.address, failure?.message]);
     if (state === this.#lastNotifiedState) return;
     this.#lastNotifiedState = state;
-    for (const listener of this.#listeners) listener();
+    for (const listener of this.#listeners) this.#inOwnerScope(listener);
   }
 }

@@ -1,7 +1,7 @@
 import type { Secret } from '../../src/config/secrets.ts';
 import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import type { Identity } from '../age/identity.ts';
-import { inBackground } from '../connection/background.ts';
+import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort } from '../connection/signals.ts';
@@ -83,6 +83,7 @@ export class View implements SyncableView {
   readonly #secrets: ViewSecrets | undefined;
   readonly #feeds = new Map<string, Feed>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
+  readonly #inOwnerScope = captureScope();
   readonly #stopController = new AbortController();
   readonly #syncWaiters: SyncWaiters;
   /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
@@ -354,7 +355,7 @@ export class View implements SyncableView {
     this.rev = rev;
     this.#content = {};
     this.#wakeLoad();
-    notifyListeners(this.#listeners, changes);
+    this.#inOwnerScope(() => notifyListeners(this.#listeners, changes));
   }
 
   // ---- Decrypting ----

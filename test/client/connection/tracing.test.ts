@@ -117,24 +117,30 @@ long.describe('the background work of a client', function () {
   after(() => cluster.close());
 
   for (const protocol of ['lines', 'gRPC'])
-    it(`does not inherit the context of the request that started it, over ${protocol}`, async () => {
+    it(`does not inherit the context of a request, and calls listeners in that of their owner, over ${protocol}`, async () => {
       const seen = new Map<string, Set<string | undefined>>();
       const note = (name: string) => () =>
         void seen.set(name, (seen.get(name) ?? new Set()).add(caller.getStore()));
       const client = await caller.run('first request', async () => {
         const address = protocol === 'gRPC' ? `grpc://${grpcAddress}` : cluster.address('n1');
         const created = connect(address, { timeout: 60_000 }).namespace(`/${protocol}/`);
-        for (const event of ['connected', 'disconnected', 'leader'] as const) created.on(event, note(event));
+        for (const event of ['connected', 'disconnected', 'leader'] as const)
+          caller.run(event, () => created.on(event, note(event)));
         // So many reads are sent at once, from within the call.
         await Promise.all(Array.from({ length: 100 }, () => created.get('a')));
-        created.settings('', { size: 0 }).$onChange(note('settings'));
-        (await created.register('web', { id: '1', address: 'a:1' }, { ttl: 600 })).onChange(
-          note('registration'),
-        );
-        const lock = await created.lock('job', { ttl: 600 });
+        caller.run('settings', () => created.settings('', { size: 0 })).$onChange(note('settings'));
+        (
+          await caller.run('registration', () =>
+            created.register('web', { id: '1', address: 'a:1' }, { ttl: 600 }),
+          )
+        ).onChange(note('registration'));
+        const lock = await caller.run('lost', () => created.lock('job', { ttl: 600 }));
         lock.lost.addEventListener('abort', note('lost'));
         await created.set('size', '1');
         await created.sync();
+        const expired = await caller.run('lease', () => created.lease(1));
+        expired.lost.addEventListener('abort', note('lease'));
+        await created.revoke(expired.id).catch(() => {});
         // On a busy machine, a lease may be lost before its first renewal.
         const isRenewed = () => summaries().some(text => text.startsWith('renew'));
         while (!isRenewed()) {
@@ -147,12 +153,20 @@ long.describe('the background work of a client', function () {
       try {
         await cluster.node('n1').restart();
         await client.register('web', { id: '1', address: 'successor:1' }, { ttl: 600 });
-        for (const name of ['connected', 'disconnected', 'leader', 'settings', 'registration', 'lost'])
+        for (const name of [
+          'connected',
+          'disconnected',
+          'leader',
+          'settings',
+          'registration',
+          'lost',
+          'lease',
+        ])
           await eventually(`the listener for ${name} was called`, () => seen.has(name));
       } finally {
         await client.close();
       }
-      for (const [name, callers] of seen) expect([...callers], name).to.deep.equal([undefined]);
+      for (const [name, callers] of seen) expect([...callers], name).to.deep.equal([name]);
       const inherited = ended()
         .filter(event => event.caller !== undefined)
         .map(({ message }) => message.op);
