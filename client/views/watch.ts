@@ -93,6 +93,8 @@ export async function* watch(
             });
         }
         if (push.isReply || push.progress) isBehind = push.behind === true;
+        // Before the update, which the reader would otherwise take for a confirmation of its values.
+        if (isBehind) onCurrent?.(false);
         nextRev ??= push.rev + 1;
         if (!push.isReply && push.rev >= nextRev) {
           nextRev = push.rev + 1;
@@ -101,7 +103,6 @@ export async function* watch(
             yield { type: 'events', rev: push.rev, ...attributionOf(push), events } satisfies EventsUpdate;
         }
         if (nextRev > nodeRev) onCurrent?.(!isBehind, requestProgress);
-        else if (isBehind) onCurrent?.(false);
       }
       if (!isReopening) onCurrent?.(false);
     } catch (error) {

@@ -99,6 +99,18 @@ describe(
       expect(state()).to.deep.equal({ value: 'on', isCurrent: true, moves: [] });
     });
 
+    slow.it('the notice that a node is behind does not count as a confirmation of the values', async () => {
+      await nodes.bootstrap();
+      const { cache } = await follow(['n3']);
+      // The notice then carries a revision that is new to the cache.
+      await cluster.set('n1', '/other', 'x');
+      await advance(200);
+      await nodes.cutOff('n3');
+      let elapsedMs = 0;
+      for (; cache.isCurrent && elapsedMs < BOUND_MS; elapsedMs += 100) await advance(100);
+      expect(cache.stale?.ageMs).to.be.at.least(elapsedMs);
+    });
+
     slow.it('a watch reports when it stops and starts being current', async () => {
       await nodes.bootstrap();
       const log: unknown[] = [];
