@@ -51,7 +51,8 @@ export async function* watch(
   { from, initial = false, prev, who, progress, signal, onCurrent: listener }: WatchOptions = {},
   hooks: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
-  const { onCurrent = listener && reportChanges(listener), onRead } = hooks;
+  const isEnding = () => signal?.aborted === true || context.closing.aborted;
+  const { onCurrent = listener && reportChanges(listener, isEnding), onRead } = hooks;
   if (initial && from !== undefined) {
     const message = '"initial" and "from" are mutually exclusive';
     throw localError('BAD_REQUEST', message, { op: 'watch' });
@@ -113,11 +114,17 @@ export async function* watch(
   }
 }
 
-/** Passes on only the changes of the state. An exception of the listener must not end the watch. */
-function reportChanges(listener: (isCurrent: boolean) => void): NonNullable<WatchHooks['onCurrent']> {
+/**
+ * Passes on only the changes of the state, and none once the application ends the watch, which is no outage. An
+ * exception of the listener must not end the watch.
+ */
+function reportChanges(
+  listener: (isCurrent: boolean) => void,
+  isEnding: () => boolean,
+): NonNullable<WatchHooks['onCurrent']> {
   let wasCurrent: boolean | undefined;
   return isCurrent => {
-    if (isCurrent !== wasCurrent) notifyListeners([listener], isCurrent);
+    if (isCurrent !== wasCurrent && !isEnding()) notifyListeners([listener], isCurrent);
     wasCurrent = isCurrent;
   };
 }

@@ -111,6 +111,22 @@ describe(
       expect(cache.stale?.ageMs).to.be.at.least(elapsedMs);
     });
 
+    for (const ending of ['close', 'abort'] as const)
+      slow.it(`a watch that the application ends by ${ending} does not report an outage`, async () => {
+        await nodes.bootstrap();
+        const [client, controller, states] = [cluster.client(['n3']), new AbortController(), [] as boolean[]];
+        const onCurrent = (isCurrent: boolean) => states.push(isCurrent);
+        const updates = client.watch('/app/', { onCurrent, signal: controller.signal });
+        const ended = updates.next().catch(error => error.name);
+        await advance(100);
+        if (ending === 'close') await client.close();
+        else controller.abort();
+        expect(await ended).to.deep.equal(
+          ending === 'close' ? { done: true, value: undefined } : 'AbortError',
+        );
+        expect(states).to.deep.equal([true]);
+      });
+
     slow.it('a watch reports when it stops and starts being current', async () => {
       await nodes.bootstrap();
       const log: unknown[] = [];
