@@ -6,7 +6,7 @@ import type { NodeSearch } from './node-search.ts';
 
 const CHECK_INTERVAL_MS = 2_000;
 /** A client that has left a node that was behind has little time left. By now, the next one knows whether it is too. */
-const CHECK_AFTER_MOVE_MS = 1_000;
+const CHECK_AFTER_MOVE_MS = 1_250;
 /** Pings leave at multiples of this on the wall clock, so that a node wakes up once for the pings of many clients. */
 const PING_GRID_MS = 50;
 /** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */

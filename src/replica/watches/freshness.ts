@@ -31,6 +31,8 @@ export class Freshness {
   #dueAt: number | undefined;
   /** The start of the last read whose proof was extended for a pause. */
   #extendedProof: number | undefined;
+  /** Until then, a watch that waits for its read barrier counts as a watcher. */
+  #expectedUntil = Number.NEGATIVE_INFINITY;
   #sweptAt = 0;
   #readAt = Number.NEGATIVE_INFINITY;
   readonly #waiting: (() => void)[] = [];
@@ -87,14 +89,20 @@ export class Freshness {
     this.#read();
   }
 
+  /** Keeps judging this node until any earlier proof has expired, although it may have no watcher yet. */
+  expectWatcher(): void {
+    this.#expectedUntil = this.#context.clock.now() + this.#proofMs + this.#firstProofMs;
+  }
+
   /** Called periodically. */
   sweep(hasWatchers: boolean): void {
     const { clock, hasHeartbeats } = this.#context;
     const now = clock.now();
     const wasPaused = now - this.#sweptAt > MAX_SWEEP_GAP_MS;
     this.#sweptAt = now;
+    const isNeeded = hasWatchers || this.isBehind || this.#waiting.length > 0 || now < this.#expectedUntil;
     // Before stage 5 there is no linearizable read at a follower.
-    if (!hasHeartbeats || !(hasWatchers || this.isBehind || this.#waiting.length > 0)) {
+    if (!hasHeartbeats || !isNeeded) {
       this.#dueAt = undefined;
       return;
     }

@@ -80,7 +80,7 @@ export class WatchRegistry {
       this.#open(client, request, responder, watcher => this.#confirmLater(watcher));
     else if (this.#needsBarrier(request)) {
       // The barrier of a node that is behind never passes. Its client needs to hear why, although it is no watcher yet.
-      this.#freshness.whenKnown(responder.deadline, () => {});
+      this.#freshness.expectWatcher();
       this.#reads.confirm(responder, () => this.#open(client, request, responder));
     } else if (request.cluster) this.#open(client, request, responder);
     else {

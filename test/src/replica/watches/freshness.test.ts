@@ -68,6 +68,18 @@ describe(
       await (await watching).connection.close();
     });
 
+    slow.it('a proof from just before the fault does not hide it from a watch that waits', async () => {
+      await nodes.bootstrap();
+      await cluster.request('n3', { op: 'get', key: '/app/flag' });
+      await nodes.fillDisk('n3');
+      const { rev } = await cluster.set('n1', '/app/flag', 'on');
+      const watching = watchAt('n3', { from: Number(rev) + 1, timeout: 20_000 });
+      await advance(3_200);
+      expect(await behindIn('n3')).to.deep.equal([true, true, true]);
+      nodes.repair();
+      await (await watching).connection.close();
+    });
+
     slow.it('a watch with a short timeout is accepted without waiting for a proof', async () => {
       await nodes.bootstrap();
       await nodes.cutOff('n3');
