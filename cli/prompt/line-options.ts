@@ -4,7 +4,6 @@ import { hasPromptedPassword } from '../../client/connection/login.ts';
 import type { ClientCommand } from '../program/command-context.ts';
 import { type Invocation, UsageError } from '../program/command-spec.ts';
 import { readOptionalFile } from '../program/optional-file.ts';
-import { quoteIfNeeded } from '../program/output.ts';
 
 /**
  * Throws if a line names other TLS files than the prompt's. They hold for the whole process, and the prompt's own client
@@ -37,7 +36,7 @@ export async function runAsUser(
     const { user: _, ...flags } = invocation.flags;
     if (certified?.user === user) return command.run({ ...invocation, flags });
     throw new UsageError(
-      `${command.name}: --user ${quoteIfNeeded(user)}: this prompt has no password for that user; pass --user to raftline repl, or run the command from a shell`,
+      `${command.name}: --user: this prompt has no password for that user; pass --user to raftline repl, or run the command from a shell`,
     );
   }
   // The command may also connect to nodes that it discovers.

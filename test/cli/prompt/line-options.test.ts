@@ -41,7 +41,7 @@ describe(
     it('--user is rejected if there is no password for it', async () => {
       const { status, err } = await pipe({}, 'set /app/x 1 --user app');
       expect(status).to.equal(2);
-      expect(err).to.include('set: --user app: this prompt has no password for that user');
+      expect(err).to.include('set: --user: this prompt has no password for that user');
     });
 
     for (const flag of ['--tls-ca', '--tls-cert', '--tls-key'])
