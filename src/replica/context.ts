@@ -10,6 +10,9 @@ import type { LevelHold } from '../state/command-levels.ts';
 import type { Store } from '../state/store.ts';
 import type { Scheduler } from './scheduler.ts';
 
+/** How often timeouts are checked and other periodic work runs. */
+export const SWEEP_INTERVAL_MS = 100;
+
 /** Persists an operator's `hold-level`, which keeps the feature level from rising (see `ClusterFeatureLevel`). */
 export interface LevelHoldStore {
   /** The latest hold, which may have been released since. */

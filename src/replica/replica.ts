@@ -14,16 +14,13 @@ import { Store } from '../state/store.ts';
 import type { Health } from './cluster/health.ts';
 import { leaderTimeoutOf } from './cluster/leadership.ts';
 import { type ComponentOptions, type Components, createComponents } from './components.ts';
-import type { LevelHoldStore, ReplicaContext } from './context.ts';
+import { type LevelHoldStore, type ReplicaContext, SWEEP_INTERVAL_MS } from './context.ts';
 import { Idleness } from './idleness.ts';
 import { hasMemoryForEntries } from './memory/entry-admission.ts';
 import { isHeartbeat, Messenger } from './messenger.ts';
 import { ReplicaReport } from './report.ts';
 import type { RequestRouter } from './request-router.ts';
 import { Scheduler } from './scheduler.ts';
-
-/** How often timeouts are checked and other periodic work runs. */
-const SWEEP_INTERVAL_MS = 100;
 
 const FIRST_STAGE_WITH_HEARTBEATS = 5;
 

@@ -3,7 +3,7 @@ import type { Timing } from '../../raft/core.ts';
 import { NODE_BEHIND_AFTER_MS } from '../../wire/limits.ts';
 import { type Notice, notice } from '../../wire/notice.ts';
 import { electionTimeoutOf } from '../cluster/leadership.ts';
-import type { ReplicaContext } from '../context.ts';
+import { type ReplicaContext, SWEEP_INTERVAL_MS } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
 
 /** A proof must outlast an election, which takes longer when nodes are far apart. */
@@ -11,8 +11,8 @@ const PROOF_ELECTION_TIMEOUTS = 6;
 const READS_PER_PROOF = 3;
 /** A longer gap between two sweeps is a pause of this process, in which it could prove nothing. */
 const MAX_SWEEP_GAP_MS = 250;
-/** A request waits for a first proof only if its timeout is this many times as long as that wait. */
-const MIN_TIMEOUT_IN_WAITS = 3;
+/** The share of its remaining time that a request may wait for a first proof, before its client would give up. */
+const MAX_WAIT_SHARE = 1 / 3;
 
 type Context = Pick<ReplicaContext, 'state' | 'store' | 'clock' | 'hasHeartbeats'>;
 
@@ -78,15 +78,19 @@ export class Freshness {
   whenKnown(deadline: number, callback: () => void): void {
     const { clock, hasHeartbeats } = this.#context;
     const now = clock.now();
-    const isKnown = !hasHeartbeats || this.isBehind || this.#provenUntil >= now;
-    if (isKnown || deadline - now < MIN_TIMEOUT_IN_WAITS * this.#firstProofMs) {
+    if (!hasHeartbeats || this.isBehind || this.#provenUntil >= now) {
       callback();
       return;
     }
-    if (this.#waiting.push(callback) > 1) return;
-    this.#dueAt = now + this.#firstProofMs;
-    this.#sweptAt = now;
-    this.#read();
+    if (this.#waiting.push(callback) === 1) {
+      this.#dueAt = now + this.#firstProofMs;
+      this.#sweptAt = now;
+      this.#read();
+    }
+    // The verdict comes with the next sweep, or at once if the request cannot wait even for that.
+    const latestAt = now + (deadline - now) * MAX_WAIT_SHARE - SWEEP_INTERVAL_MS;
+    this.#dueAt = Math.min(this.#dueAt ?? latestAt, latestAt);
+    this.#judge();
   }
 
   /** Keeps judging this node until any earlier proof has expired, although it may have no watcher yet. */

@@ -80,15 +80,17 @@ describe(
       await (await watching).connection.close();
     });
 
-    slow.it('a watch with a short timeout is accepted without waiting for a proof', async () => {
-      await nodes.bootstrap();
-      await nodes.cutOff('n3');
-      await advance(10_000);
-      const { connection, reply } = await watchAt('n3', { from: 1, timeout: 200 });
-      expect(reply).to.include({ ok: true });
-      expect(await connection.readReply()).to.include({ behind: true });
-      await connection.close();
-    });
+    slow.it(
+      'a watch with a short timeout is accepted in time, and is not told that the node is current',
+      async () => {
+        await nodes.bootstrap();
+        await nodes.cutOff('n3');
+        await advance(10_000);
+        const { connection, reply } = await watchAt('n3', { from: 1, timeout: 200 });
+        expect(reply).to.include({ ok: true, behind: true });
+        await connection.close();
+      },
+    );
 
     slow.it('a node that keeps pausing reports within 5 s that it is behind', async () => {
       await nodes.bootstrap();
