@@ -14,14 +14,9 @@ type Observer = (operation: Operation, receiver: unknown, args: unknown[]) => un
 let pendingOperations = 0;
 const children = new Set<ChildProcess>();
 const observed = new WeakSet<object>();
-let onWorkEnded = (): void => {};
 
-/**
- * From the first call on, this lasts as long as the process. The listener replaces the previous one, and is called
- * whenever `hasRealWork` may have become false.
- */
-export function observeRealWork(listener: () => void): void {
-  onWorkEnded = listener;
+/** From the first call on, this lasts as long as the process. */
+export function observeRealWork(): void {
   if (observed.has(fs)) return;
   observeMethods(fs, countUntilCallback, name => `${name}Sync` in fs);
   observeMethods(fs.promises, countUntilSettled);
@@ -38,15 +33,11 @@ export function hasRealWork(): boolean {
 
 function observeChild(child: ChildProcess): void {
   children.add(child);
-  const forget = (): void => {
-    children.delete(child);
-    onWorkEnded();
-  };
-  child.once('exit', forget);
+  child.once('exit', () => children.delete(child));
   // Nothing waits for a child that runs in the background.
   const unref = child.unref.bind(child);
   child.unref = () => {
-    forget();
+    children.delete(child);
     unref();
   };
 }
@@ -64,16 +55,11 @@ function observeMethods(
       Reflect.set(owner, name, new Proxy(value, { apply }));
 }
 
-function endOperation(): void {
-  pendingOperations -= 1;
-  if (pendingOperations === 0) onWorkEnded();
-}
-
 const countUntilCallback: Observer = (operation, receiver, args) => {
   const callback = args.at(-1);
   if (typeof callback !== 'function') return operation.apply(receiver, args);
   const onDone = (...results: unknown[]): void => {
-    endOperation();
+    pendingOperations -= 1;
     callback(...results);
   };
   const result = operation.apply(receiver, args.with(-1, onDone));
@@ -86,7 +72,9 @@ const countUntilSettled: Observer = (operation, receiver, args) => {
   // `writeFile` can take a stream, whose source may wait for simulated time.
   if (!(result instanceof Promise) || args.some(arg => Symbol.asyncIterator in Object(arg))) return result;
   pendingOperations += 1;
-  return result.then(observeFileHandle).finally(endOperation);
+  return result.then(observeFileHandle).finally(() => {
+    pendingOperations -= 1;
+  });
 };
 
 /** Node.js does not export the class `FileHandle`, so its methods are found through the result of `open`. */

@@ -73,9 +73,9 @@ export class Simulation {
 
   /** Lets time run until `stop`. Only one simulation can run at a time. */
   start(): void {
-    observeRealWork(this.#resume);
+    observeRealWork();
     this.#realPlatform = replacePlatform(this.main);
-    this.#resume();
+    if (this.#queuedSteps === 0) this.#queueBatch();
   }
 
   stop(): void {
@@ -90,31 +90,29 @@ export class Simulation {
       return await work;
     } finally {
       this.#holds -= 1;
-      this.#resume();
     }
   }
 
-  /** Queues the next batch of steps, unless one is still running. */
-  readonly #resume = (): void => {
-    if (this.#realPlatform === undefined || this.#queuedSteps > 0) return;
+  #queueBatch(): void {
     for (; this.#queuedSteps < STEPS_PER_BATCH; this.#queuedSteps += 1) setImmediate(this.#step);
-  };
+  }
 
   readonly #step = (): void => {
     this.#queuedSteps -= 1;
     if (this.#realPlatform === undefined) return;
-    // Real work, such as reading a file, takes no simulated time, so the speed of the machine has no effect on the order
-    // of events. Its end resumes the steps, since polling would take a core from that work and from other tests.
-    if (this.#holds > 0 || hasRealWork()) return;
-    const mayAdvance = !this.#hasUnobservedWork();
-    this.#resume();
+    const mayAdvance = !this.#isRealWorkPending();
+    if (this.#queuedSteps === 0) this.#queueBatch();
     if (!mayAdvance) return;
     STEP_CHANNEL.publish(this);
     if (!this.timeline.isEmpty) this.timeline.step(Number.POSITIVE_INFINITY);
   };
 
-  /** Whether there is real work whose end cannot be observed: the loading of a module, or an immediate of other code. */
-  #hasUnobservedWork(): boolean {
+  /**
+   * Real work, such as loading a module or reading a file, takes no simulated time. So the speed of the machine has no
+   * effect on the order of events.
+   */
+  #isRealWorkPending(): boolean {
+    if (this.#holds > 0 || hasRealWork()) return true;
     let immediates = 0;
     for (const resource of process.getActiveResourcesInfo()) {
       if (resource === 'Immediate') immediates += 1;

@@ -1,11 +1,9 @@
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { AddressInfo, Server, Socket } from 'node:net';
-import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import type { Platform } from '../../src/ports/platform.ts';
-import { long, slow } from '../shared/long.ts';
+import { long } from '../shared/long.ts';
 import { advance, now, simulated, simulation } from '../shared/simulated.ts';
 
 let server: Server;
@@ -87,22 +85,6 @@ describe(
       await advance(86_400_000);
       expect(now() - startedAt).to.be.within(86_400_000, 86_400_001);
     });
-
-    slow.it(
-      'time stands still during real work, without polling, and goes on when the work ends',
-      async () => {
-        const startedAt = now();
-        const child = spawn(process.execPath, ['-'], { stdio: ['pipe', 'ignore', 'ignore'] });
-        const second = advance(1_000);
-        for (let turn = 0; turn < 3; turn += 1) await setImmediate();
-        const waiting = { elapsedMs: now() - startedAt, resources: process.getActiveResourcesInfo() };
-        child.stdin.end();
-        await second;
-        expect(waiting.elapsedMs).to.equal(0);
-        // One is the immediate in which this test has looked.
-        expect(waiting.resources.filter(resource => resource === 'Immediate')).to.have.length.below(2);
-      },
-    );
 
     it('a process that resumes runs its overdue timers before it reads its sockets', async () => {
       const host = simulation().createHost('paused');
