@@ -25,6 +25,13 @@ const STEPS_PER_BATCH = 16;
  * `process.getActiveResourcesInfo`.
  */
 const INTERNAL_REQUEST = /Req/;
+/**
+ * Polling for the end of real work would take a core from that work, and from the other tests. So after this many steps,
+ * which outlast most file operations, the thread sleeps once in each batch.
+ */
+const POLLS_BEFORE_SLEEP = 20 * STEPS_PER_BATCH;
+const POLL_SLEEP_MS = 1;
+const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(4));
 /** `npm run mutate` counts the steps, idle ones too, to detect a test that hangs without measuring real time. */
 const STEP_CHANNEL = channel('raftline:simulation:step');
 
@@ -47,6 +54,8 @@ export class Simulation {
   #realPlatform: Platform | undefined;
   #queuedSteps = 0;
   #holds = 0;
+  /** How many steps in a row have waited for a file, a child process or the thread pool. */
+  #polls = 0;
 
   constructor(seed: number) {
     this.rng = new Rng(seed);
@@ -100,19 +109,21 @@ export class Simulation {
   readonly #step = (): void => {
     this.#queuedSteps -= 1;
     if (this.#realPlatform === undefined) return;
-    const mayAdvance = !this.#isRealWorkPending();
-    if (this.#queuedSteps === 0) this.#queueBatch();
+    // Real work, such as reading a file, takes no simulated time. So the speed of the machine has no effect on the order
+    // of events.
+    this.#polls = this.#holds > 0 || hasRealWork() ? this.#polls + 1 : 0;
+    const mayAdvance = this.#polls === 0 && !this.#hasUnobservedWork();
+    if (this.#queuedSteps === 0) {
+      if (this.#polls > POLLS_BEFORE_SLEEP) Atomics.wait(NEVER_NOTIFIED, 0, 0, POLL_SLEEP_MS);
+      this.#queueBatch();
+    }
     if (!mayAdvance) return;
     STEP_CHANNEL.publish(this);
     if (!this.timeline.isEmpty) this.timeline.step(Number.POSITIVE_INFINITY);
   };
 
-  /**
-   * Real work, such as loading a module or reading a file, takes no simulated time. So the speed of the machine has no
-   * effect on the order of events.
-   */
-  #isRealWorkPending(): boolean {
-    if (this.#holds > 0 || hasRealWork()) return true;
+  /** Whether a module is being loaded, or other code has queued an immediate. */
+  #hasUnobservedWork(): boolean {
     let immediates = 0;
     for (const resource of process.getActiveResourcesInfo()) {
       if (resource === 'Immediate') immediates += 1;
