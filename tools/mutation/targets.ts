@@ -16,6 +16,9 @@ export interface Target {
   readonly exercise?: ChapterExercise;
 }
 
+/** Matches the paths that start with one of these patterns. */
+const filesOf = (...patterns: readonly string[]): RegExp => new RegExp(`^(${patterns.join('|')})`);
+
 const CORE_TEST_FILES =
   /^test\/(stages\/|src\/(kv|state|replica|disk)\/|released\/levels\.|sim\/(model|replay)\.)/;
 
@@ -64,6 +67,43 @@ export const TARGETS: readonly Target[] = [
     name: 'client',
     sources: /^client\//,
     testFiles: /^test\/client\//,
+    includesSimulated: true,
+    minPercent: 80,
+  },
+  {
+    // The mechanisms of docs/design/health.md that have a file of their own, outside the chapters.
+    name: 'health',
+    sources: filesOf(
+      'src/replica/cluster/(health|stall-poll|stall-timers|leader-preference|member-reach|leadership-transfers)\\.',
+      'src/(replica/watches/freshness|peers/stall-detector|node/(hand-over|peer-reachability)|api/readiness)\\.',
+      'client/connection/(liveness-check|node-search|slow-links)\\.',
+    ),
+    testFiles: filesOf(
+      'test/sim/(health|stall-poll|slow-disks)\\.',
+      'test/src/replica/(cluster/(health|stall|leader)|watches/freshness)',
+      'test/src/(node/(failover|hand-over|leader-priority|peer-reachability|shutdown)|peers/large-packets|api/readiness)',
+      'test/client/(views/timeliness\\.|connection/(at-rest|exchange|host-names|liveness-check|node-search|slow-))',
+    ),
+    includesSimulated: true,
+    minPercent: 80,
+  },
+  {
+    name: 'wrappers',
+    sources: filesOf(
+      'cli/(program/child-command|commands/(coordination/(lock|services)|env/env|render/render))\\.',
+    ),
+    testFiles: filesOf(
+      'test/cli/commands/(coordination/|render/(hooks|document)|import-export/configuration)',
+      'test/cli/watching/(commands|view)',
+    ),
+    includesSimulated: true,
+    // What a signal or a terminal does is tested with real processes, which are left out here.
+    minPercent: 50,
+  },
+  {
+    name: 'apply',
+    sources: filesOf('client/tooling/apply/'),
+    testFiles: filesOf('test/client/tooling/apply/', 'test/cli/commands/(apply/(?!team)|secrets/)'),
     includesSimulated: true,
     minPercent: 80,
   },
