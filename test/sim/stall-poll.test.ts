@@ -51,6 +51,23 @@ slow.describe('a healthy majority', () => {
       });
     });
 
+  it('replaces a leader whose disk hangs while it cannot hear a follower that is behind', () => {
+    play(3, driver => {
+      const { world } = driver;
+      world.kill(driver.node(3));
+      driver.elapse(1_000);
+      driver.restart(driver.node(1));
+      driver.establishLeader(driver.node(1));
+      // The new leader does not learn where the log of n3 ends. So n3 gets no entry that it could wait for.
+      world.filter = (from, to) => from !== 'n3' || to !== 'n1';
+      world.start(driver.node(3));
+      driver.node(1).disk.stalls = () => true;
+      driver.elapse(500);
+      expectCommitWithin(driver, 4_000);
+      world.filter = () => true;
+    });
+  });
+
   it('elects at once when a voter returns to a candidate that has backed off', () => {
     play(3, driver => {
       raiseBackoff(driver);
@@ -81,6 +98,25 @@ slow.describe('a healthy majority', () => {
       expect(learner.raft?.state).to.include({ role: 'follower', term: driver.node(2).raft?.state.term });
       world.filter = () => true;
       expectCommitWithin(driver, 3_000);
+    });
+  });
+
+  it('keeps a leader that has recovered before the answers to a poll arrive', () => {
+    play(3, driver => {
+      const { world } = driver;
+      const term = world.leader?.raft?.state.term;
+      const answers = driver.holdMessages((_from, _to, { type }) => type === 'vote');
+      driver.node(1).disk.stalls = () => true;
+      world.path('n3', 'n1').cut(false);
+      driver.waitUntil(() => answers.count() > 0, 'a follower agrees that it is waiting');
+      driver.node(1).disk.unstall();
+      expectCommitWithin(driver, 100);
+      // A follower that waits for the next commit has not waited too long for it.
+      driver.node(1).disk.stalls = () => true;
+      driver.elapse(600);
+      answers.release();
+      driver.elapse(300);
+      expect(world.leader?.raft?.state).to.include({ id: 'n1', term });
     });
   });
 

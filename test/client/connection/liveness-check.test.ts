@@ -52,6 +52,19 @@ describe(
       expect(node.isSearching).to.equal(true);
     });
 
+    for (const [event, end] of Object.entries({
+      'the node has caught up': (check: LivenessCheck) => check.observe(false),
+      'the client has left the node': (check: LivenessCheck) => check.forgetNode(),
+      'the client has no streams': (check: LivenessCheck) => check.stop(),
+    }))
+      it(`the search for a better node ends when ${event}`, () => {
+        const { node, check } = follow('0.12.0');
+        check.observe(true);
+        expect(node.isSearching).to.equal(true);
+        end(check);
+        expect(node.isSearching).to.equal(false);
+      });
+
     it('other traffic replaces the ping, which follows the last of it within 2 s', async () => {
       const { node } = follow('1.0.0', () => 0.999);
       for (let elapsed = 0; elapsed < 10_000; elapsed += 500) {

@@ -174,6 +174,17 @@ describe(
           }
         });
 
+      slow.it('a cache does not move to a node that knows a leader, but is behind too', async () => {
+        await nodes.bootstrap(5);
+        const followers = [await follow(['n4', 'n5']), await follow(['n5'])];
+        await nodes.fillDisk('n5');
+        await advance(BOUND_MS);
+        await nodes.fillDisk('n4');
+        await advance(15_000);
+        for (const { cache, moves } of followers)
+          expect({ isCurrent: cache.isCurrent, moves }).to.deep.equal({ isCurrent: false, moves: [] });
+      });
+
       slow.it('only the clients of a killed leader move', async () => {
         await nodes.bootstrap();
         const followers = await followEach();

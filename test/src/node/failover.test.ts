@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
+import { FaultyCluster } from '../../shared/faulty-cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -57,6 +58,15 @@ describe(
       expect(await cluster.leader(...followers)).to.be.oneOf(followers);
     });
 
+    slow.it('a write that was forwarded to a frozen leader fails soon after the election', async () => {
+      const [leader, follower = ''] = await start();
+      cluster.node(leader).pause();
+      const pausedAt = now();
+      const { error } = await cluster.request(follower, { op: 'set', key: '/k', value: '', timeout: 30_000 });
+      expect(error).to.include({ code: 'LEADER_LOST', definite: false });
+      expect(now() - pausedAt).to.be.below(3_000);
+    });
+
     const bothWays = (a: string, b: string) => [[a, b] as const, [b, a] as const];
     const PROXIES: Record<string, (leader: string, followers: string[]) => (readonly [string, string])[]> = {
       'in front of the leader': (leader, followers) => followers.map(id => [id, leader]),
@@ -103,5 +113,24 @@ describe(
         expect(await cluster.request(leader, { op: 'get', key: '/leased' })).to.include({ value: 'here' });
       },
     );
+  }),
+);
+
+describe(
+  'a leader whose disk is full',
+  simulated(() => {
+    const nodes = FaultyCluster.forEachTest();
+    const { cluster } = nodes;
+
+    slow.it('hands over to a follower with space, so that writes go on', async () => {
+      await nodes.bootstrap();
+      nodes.disk('n1').freeBytes = 0;
+      const client = cluster.client(['n2', 'n3']);
+      for (let count = 1; count <= 20; count += 1) {
+        expect(await client.add('/count', 1, { timeout: 2_000 })).to.include({ value: count });
+        await advance(100);
+      }
+      expect(await cluster.leader()).to.be.oneOf(['n2', 'n3']);
+    });
   }),
 );

@@ -53,6 +53,10 @@ describe(
         simulation().network.refuse('n3', 'n2');
         cluster.resetConnections('n2', 'n3');
       },
+      'refuses the connections of that follower': () => {
+        simulation().network.refuse('n2', 'n3');
+        cluster.resetConnections('n2', 'n3');
+      },
     };
     for (const [fault, breakLink] of Object.entries(BROKEN_LINKS))
       slow.it(`the preferred voter is not chosen while its link to a follower ${fault}`, async () => {

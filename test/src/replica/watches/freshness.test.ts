@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { FaultyCluster } from '../../../shared/faulty-cluster.ts';
 import { slow } from '../../../shared/long.ts';
-import { advance, now, simulated } from '../../../shared/simulated.ts';
+import { advance, now, simulated, simulation } from '../../../shared/simulated.ts';
 import { ANY_PORT } from '../../../shared/test-cluster.ts';
 import { WatchStream } from '../../api/etcd/watch-stream.ts';
 
@@ -53,6 +53,31 @@ describe(
       expect(broken.reply).to.include({ ok: true, behind: true });
       expect(healthy.reply).to.have.all.keys('ok', 'rev', 'watch');
       await Promise.all([broken.connection.close(), healthy.connection.close()]);
+    });
+
+    slow.it('the first watch of a healthy node waits only for one read', async () => {
+      await nodes.bootstrap();
+      for (let count = 0; count < 3; count += 1) {
+        await advance(10_017); // until the last proof has expired, and at another point between two sweeps
+        const startedAt = now();
+        const { connection } = await watchAt('n3', { from: 1 });
+        expect(now() - startedAt).to.be.below(10);
+        await connection.close();
+      }
+    });
+
+    slow.it('a healthy node is not behind while a watch waits for a future revision', async () => {
+      await nodes.bootstrap();
+      const prober = await cluster.connect(cluster.address('n3'));
+      for (const id of ['n1', 'n2']) simulation().network.delay(id, 'n3', 200);
+      await advance(10_000);
+      const watching = watchAt('n3', { from: 2 });
+      for (let count = 0; count < 20; count += 1) {
+        await advance(25);
+        expect(await prober.request({ op: 'ping' })).not.to.have.property('behind');
+      }
+      await cluster.set('n1', '/app/flag', 'on');
+      await (await watching).connection.close();
     });
 
     slow.it('a node without watchers finds that it is behind when a watch waits for a revision', async () => {
