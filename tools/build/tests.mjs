@@ -20,8 +20,9 @@ function slowestFirst(specs) {
   return specs.toSorted((a, b) => rank(a) - rank(b));
 }
 
-/** The number of test files that run in parallel. Most keep a core busy, and the few on real time mostly wait. */
-const JOBS = availableParallelism() + 1;
+/** The number of test files that run in parallel. Most quick tests keep a core busy, but many long ones wait on real time. */
+const jobs = () =>
+  availableParallelism() + (['all', 'full'].includes(process.env.RAFTLINE_TEST ?? '') ? 2 : 1);
 
 /**
  * The paths below test/ that a selector may mean. A stage's number or name stands for its directory: `6/failover`,
@@ -139,7 +140,7 @@ export async function test(args) {
  * @param {string[]} flags
  */
 function runMocha(specs, flags = []) {
-  const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(JOBS)] : [];
+  const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(jobs())] : [];
   const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
   return run(process.execPath, mocha, { isGroup: true });
 }
