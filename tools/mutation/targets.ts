@@ -103,7 +103,10 @@ export const TARGETS: readonly Target[] = [
   {
     name: 'apply',
     sources: filesOf('client/tooling/apply/'),
-    testFiles: filesOf('test/client/tooling/apply/', 'test/cli/commands/(apply/(?!team)|secrets/)'),
+    testFiles: filesOf(
+      'test/client/tooling/apply/',
+      'test/cli/(commands/(apply/(?!team)|secrets/)|console/applied-layers)',
+    ),
     includesSimulated: true,
     minPercent: 80,
   },

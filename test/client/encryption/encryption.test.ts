@@ -659,7 +659,7 @@ describe(
       }
     });
 
-    describe('and a damaged value', () => {
+    describe('a damaged value', () => {
       collectProcessWarnings(/cannot be decrypted/);
 
       long.it(

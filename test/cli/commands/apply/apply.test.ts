@@ -86,6 +86,15 @@ describe(
       }
     });
 
+    long.it('a dry run accepts a value that only the new schema of the same run allows', async () => {
+      await repo.apply();
+      repo.replace('schema.json', '100', '777');
+      repo.replace('common.yaml', 'size: 10', 'size: 500');
+      const { status, out, err } = await repo.run(['apply', '--dry-run']);
+      expect(status, err).to.equal(0);
+      expect(out).to.include('would change');
+    });
+
     long.it('shows a new schema as one line, and what differs in a changed one', async () => {
       expect(await repo.apply()).to.include('+ (policy) schema\n');
       repo.replace('schema.json', '100', '777');
@@ -464,6 +473,11 @@ describe(
         const error = await commit(() => void own.set('/app/a', 'emergency')).catch(error => error);
         expect(error).to.include({ code: 'CONFLICT' });
         expect(await client.get('/app/a')).to.include({ value: 'emergency' });
+        const { entries } = await client.range('/.raftline-apply/', { to: '/.raftline-apply0' });
+        expect(
+          entries.filter(({ lease }) => lease),
+          'locks that the next run would wait for',
+        ).to.deep.equal([]);
       });
 
       long.it('does not replace a policy that was set after the diff', async () => {

@@ -607,45 +607,6 @@ describe(
         }
       });
 
-      long.it('render writes to a bind-mounted file of another user if the file mode allows it', function () {
-        const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-        const file = join(mountPoint, 'file');
-        writeFileSync(file, 'old');
-        for (const path of [mountPoint, file]) chmodSync(path, 0o777);
-        if (spawnSync('mount', ['--bind', file, file]).status !== 0)
-          skip(this, 'needs the permission to mount');
-        process.seteuid?.(12_345);
-        try {
-          stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
-        } finally {
-          process.seteuid?.(0);
-          spawnSync('umount', [file]);
-        }
-        expect(readFileSync(file, 'utf8')).to.equal('new');
-        rmSync(mountPoint, { recursive: true });
-      });
-
-      long.it('render overwrites a writable file in a read-only directory', function () {
-        if (process.getuid?.() !== 0) skip(this, 'needs root');
-        const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
-        const file = join(mountPoint, 'file');
-        writeFileSync(file, 'old');
-        chmodSync(mountPoint, 0o755);
-        chmodSync(file, 0o666);
-        process.seteuid?.(12_345);
-        try {
-          const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
-          expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
-          draft?.commit();
-          expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
-          expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
-        } finally {
-          process.seteuid?.(0);
-        }
-        expect(readFileSync(file, 'utf8')).to.equal('new');
-        rmSync(mountPoint, { recursive: true });
-      });
-
       long.it(
         'render reports a missing key or a template error with its line, and writes nothing',
         async () => {
@@ -965,4 +926,44 @@ describe('configuration commands with a small heap, or with a child command that
       expect(missing.status).to.equal(127);
     },
   );
+});
+
+long.describe('an output file whose directory the user may not change', () => {
+  it('render writes to a bind-mounted file of another user if the file mode allows it', function () {
+    const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+    const file = join(mountPoint, 'file');
+    writeFileSync(file, 'old');
+    for (const path of [mountPoint, file]) chmodSync(path, 0o777);
+    if (spawnSync('mount', ['--bind', file, file]).status !== 0) skip(this, 'needs the permission to mount');
+    process.seteuid?.(12_345);
+    try {
+      stageIfChanged(file, 'new', { mayOverwrite: true })?.commit();
+    } finally {
+      process.seteuid?.(0);
+      spawnSync('umount', [file]);
+    }
+    expect(readFileSync(file, 'utf8')).to.equal('new');
+    rmSync(mountPoint, { recursive: true });
+  });
+
+  it('render overwrites a writable file in a read-only directory', function () {
+    if (process.getuid?.() !== 0) skip(this, 'needs root');
+    const mountPoint = mkdtempSync(join(tmpdir(), 'raftline-mounted-'));
+    const file = join(mountPoint, 'file');
+    writeFileSync(file, 'old');
+    chmodSync(mountPoint, 0o755);
+    chmodSync(file, 0o666);
+    process.seteuid?.(12_345);
+    try {
+      const draft = stageIfChanged(file, 'new', { mayOverwrite: true });
+      expect(readFileSync(draft?.tempPath ?? '', 'utf8'), 'for --check').to.equal('new');
+      draft?.commit();
+      expect(existsSync(draft?.tempPath ?? '')).to.equal(false);
+      expect(() => stageIfChanged(file, 'newer')).to.throw('EACCES');
+    } finally {
+      process.seteuid?.(0);
+    }
+    expect(readFileSync(file, 'utf8')).to.equal('new');
+    rmSync(mountPoint, { recursive: true });
+  });
 });

@@ -53,7 +53,7 @@ describe(
       watch: (hook: string) => ['watch', '/app/', '--', hook],
     };
     for (const [name, argsFor] of Object.entries(commands))
-      slow.it(`of ${name} is named in a warning after 30 s, and runs to its end`, async () => {
+      slow.it(`a slow hook of ${name} is named in a warning after 30 s, and runs to its end`, async () => {
         const script = 'cd "$(dirname "$0")"; : > started; until [ -e go ]; do sleep 0.02; done; : > ended';
         const hook = cluster.write('hook', `#!/bin/sh\n${script}\n`);
         chmodSync(hook, 0o755);
