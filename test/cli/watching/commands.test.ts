@@ -56,12 +56,36 @@ describe(
       },
     );
 
+    slow.it('render saves its cache file although the output file is up to date', async () => {
+      await client.set('/app/size', '1');
+      const [out, cacheFile] = [cluster.path('app.json'), cluster.path('cache')];
+      await run('render', '/app/', '--out', out);
+      expect((await run('render', '/app/', '--out', out, '--cache-file', cacheFile)).out).to.include(
+        'unchanged',
+      );
+      expect(readFileSync(cacheFile, 'utf8')).to.include('/app/size');
+    });
+
+    slow.it('watch goes on after a command that does not read its input', async () => {
+      const log = cluster.write('log', '');
+      const watcher = cluster.launch('watch', '/app/', '--', 'sh', '-c', `echo ran >> ${log}`);
+      await advance(500);
+      for (const letter of ['a', 'b']) {
+        const before = readFileSync(log, 'utf8');
+        await client.set('/app/large', letter.repeat(500_000));
+        await eventually('the command has run', () => readFileSync(log, 'utf8') !== before);
+      }
+      expect(await watcher.terminate()).to.deep.equal({ status: 0, signal: null });
+    });
+
     it('options that would have no effect are rejected', async () => {
       for (const [args, message] of [
         [['env', '/a/', '--format', 'yaml'], '--format must be shell or dotenv'],
         [['env', '/a/', '--format', 'shell', '--json'], '--format cannot be combined'],
         [['env', '/a/', '--settle', '1s'], '--settle requires --watch'],
         [['render', 'a.liquid', '--settle', '1s'], '--settle requires --watch'],
+        [['render', 'a.liquid', '--then', 'true'], '--then require --out'],
+        [['register', 'web', 'one', 'a:1', '--every', '1s'], '--every requires --check'],
         [['watch', '/a/', '--settle', '1s'], '--settle requires a command'],
         [['export', '/a/', '--bytes'], '--bytes requires --to'],
       ] as const) {
@@ -138,6 +162,27 @@ long.describe('env --watch with a command that keeps running', function () {
     await client.remove('/kept/PATH');
     await program.waitForOutput(/port 81\n/);
     expect(program.output).to.equal('port 80\nport 81\n');
+  });
+
+  it('env --watch does not start its command again after SIGTERM during a restart', async () => {
+    await client.set('/stopped/port', '80');
+    const script = `trap 'echo stopping; kill -TERM $PPID; sleep 0.3; exit 4' TERM; echo "port $PORT"; sleep 600 & wait`;
+    const program = start('env', '/stopped/', '--watch', '--', 'sh', '-c', script);
+    await program.waitForOutput(/port 80\n/);
+    await client.set('/stopped/port', '81');
+    await eventually(
+      'env exits or restarts',
+      () => program.child.exitCode !== null || /81/.test(program.output),
+    );
+    expect(program.output).not.to.include('port 81');
+  });
+
+  it('env --watch warns while it receives no changes', async () => {
+    await client.set('/stale/port', '80');
+    const program = start('env', '/stale/', '--watch', '--', 'sh', '-c', 'echo started; exec sleep 600');
+    await program.waitForOutput(/started\n/);
+    await cluster.stop('n1');
+    await eventually('env warns', () => program.errors.includes('env /stale/: not receiving changes'));
   });
 
   it('env does not act halfway through a move', async () => {

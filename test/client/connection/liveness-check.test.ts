@@ -65,6 +65,21 @@ describe(
         expect(node.isSearching).to.equal(false);
       });
 
+    it('a client that has left a node that was behind checks the next node sooner', async () => {
+      const [moved, restarted] = [follow('0.12.0'), follow('0.12.0')];
+      moved.check.observe(true);
+      for (const { check } of [moved, restarted]) {
+        check.stop();
+        check.forgetNode();
+        check.run(true);
+      }
+      await advance(2_100);
+      expect({ moved: moved.node.askedAt, restarted: restarted.node.askedAt }).to.deep.equal({
+        moved: [1_250],
+        restarted: [2_000],
+      });
+    });
+
     it('other traffic replaces the ping, which follows the last of it within 2 s', async () => {
       const { node } = follow('1.0.0', () => 0.999);
       for (let elapsed = 0; elapsed < 10_000; elapsed += 500) {

@@ -3,7 +3,7 @@ import type { Client } from '../../../client/client.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { FaultyCluster } from '../../shared/faulty-cluster.ts';
 import { long, slow } from '../../shared/long.ts';
-import { advance, simulated } from '../../shared/simulated.ts';
+import { advance, simulated, simulation } from '../../shared/simulated.ts';
 
 /** The promise of docs/design/guarantees.md. */
 const BOUND_MS = 5_000;
@@ -221,11 +221,16 @@ describe(
         await nodes.bootstrap();
         const watcher = await LineClient.connect(cluster.address('n3'));
         await watcher.request({ op: 'watch', prefix: '/app/' });
-        cluster.delay('n3', 150);
+        const prober = await cluster.connect(cluster.address('n3'));
+        await advance(2_000);
+        for (const id of ['n1', 'n2']) simulation().network.delay(id, 'n3', 200);
         cluster.node('n3').pause();
         await advance(5_000);
         cluster.node('n3').resume();
-        expect(await watcher.request({ op: 'ping' })).not.to.have.property('behind');
+        for (let count = 0; count < 20; count += 1) {
+          expect(await prober.request({ op: 'ping' })).not.to.have.property('behind');
+          await advance(25);
+        }
         await watcher.close();
       });
     });

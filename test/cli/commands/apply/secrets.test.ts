@@ -30,8 +30,9 @@ describe(
       });
 
     slow.it('encrypt takes a token for its secret', async () => {
-      const token = await repo.token('hunter2');
-      expect(await repo.encrypt('/prod/db/password', `${token}\n`)).to.equal(token);
+      // The token of 1234 is for a key, and would not fit into a list.
+      for (const token of [await repo.token('hunter2'), await repo.token('1234')])
+        expect(await repo.encrypt('/prod/db/password', `${token}\n`)).to.equal(token);
     });
 
     slow.it('encrypt warns of a token that does not fit its place', async () => {

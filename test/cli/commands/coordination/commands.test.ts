@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -374,6 +374,18 @@ describe(
         },
       );
 
+      slow.it('services --watch prints only the instances that have changed', async () => {
+        const follow = startCommand('services', 'pair', '--watch');
+        const client = cluster.client();
+        for (const id of ['one', 'two']) {
+          await client.register('pair', { id, address: 'a:1' });
+          await follow.waitForOutput(new RegExp(id));
+        }
+        await follow.terminate();
+        await client.close();
+        expect(linesOf(follow.output)).to.deep.equal(['up\tone\ta:1', 'up\ttwo\ta:1']);
+      });
+
       it('register rejects an invalid id or invalid metadata', async () => {
         const meta = await run(['register', 'cli', 'one', 'a', '--meta', '{']);
         expect(meta).to.include({ status: 2 });
@@ -558,6 +570,50 @@ describe('the child commands of lock, elect and register', function () {
       expect(didRun, 'programs know the same runs').to.equal(false);
     },
   );
+
+  long.it('lock --once records a run whose command handles a signal and succeeds', async () => {
+    const args = (script: string) => ['lock', 'graceful', '--once', 'day 1', '--', 'sh', '-c', script];
+    const first = startCommand(...args('trap "exit 0" TERM; echo in; while :; do sleep 0.05; done'));
+    await first.waitForOutput(/in\n/);
+    expect(await first.terminate(), first.errors).to.deep.equal({ status: 0, signal: null });
+    expect(await run(args('echo again'))).to.deep.equal({ status: 0, out: '', err: '' });
+  });
+
+  long.it('the command of a lost lock gets time to clean up', async () => {
+    const script = 'trap "sleep 0.3; echo clean; exit" TERM; echo in; while :; do sleep 0.05; done';
+    const lock = startCommand('lock', 'grace', '--ttl', '600', '--', 'sh', '-c', script);
+    await lock.waitForOutput(/in\n/);
+    await cluster.client().remove({ prefix: '/locks/grace/' });
+    expect(await lock.finish()).to.include({ status: 3, out: 'in\nclean\n' });
+  });
+
+  long.it('register --check terminates its command if the instance can never be registered', async () => {
+    const pidFile = cluster.path('rejected.pid');
+    const command = ['sh', '-c', `echo $$ > ${pidFile}; exec sleep 600`];
+    const check = ['--check', `test -s ${pidFile}`, '--every', '50ms'];
+    const { status, err } = await run(['register', 'web', 'one/two', 'a:1', ...check, '--', ...command]);
+    expect(status, err).to.equal(2);
+    expect(isAlive(Number(readFileSync(pidFile, 'utf8')))).to.equal(false);
+  });
+
+  long.it('register --check keeps trying while no node is reachable', async () => {
+    await cluster.stop('n1');
+    const instance = startCommand('register', 'late', 'one', 'a:1', '--check', 'true', '--every', '50ms');
+    await eventually('the failure is reported', () => instance.errors !== '').finally(() =>
+      cluster.node('n1').start(),
+    );
+    expect(instance.errors).to.include('one of late is not registered yet');
+    await instance.waitForOutput(/one of late is registered/);
+    expect(await instance.terminate()).to.deep.equal({ status: 0, signal: null });
+  });
+
+  long.it('register stops at once while its health check hangs', async () => {
+    const started = cluster.path('check-started');
+    const check = ['--check', `: > ${started}; sleep 600`, '--every', '600s'];
+    const instance = startCommand('register', 'web', 'one', 'a:1', ...check);
+    await eventually('the check runs', () => existsSync(started));
+    expect(await instance.terminate()).to.deep.equal({ status: 0, signal: null });
+  });
 
   long.it('lock terminates its command when the lock is lost', async () => {
     const script = 'trap "" TERM; echo in; while :; do sleep 0.05; done';
