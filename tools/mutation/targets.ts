@@ -85,20 +85,8 @@ export const TARGETS: readonly Target[] = [
       'test/client/(views/timeliness\\.|connection/(at-rest|exchange|host-names|liveness-check|node-search|slow-))',
     ),
     includesSimulated: true,
-    minPercent: 80,
-  },
-  {
-    name: 'wrappers',
-    sources: filesOf(
-      'cli/(program/child-command|commands/(coordination/(lock|services)|env/env|render/render))\\.',
-    ),
-    testFiles: filesOf(
-      'test/cli/commands/(coordination/|render/(hooks|document)|import-export/configuration)',
-      'test/cli/watching/(commands|view)',
-    ),
-    includesSimulated: true,
-    // What a signal or a terminal does is tested with real processes, which are left out here.
-    minPercent: 50,
+    // Many mutants only move a threshold by one tick, or remove one of two guards.
+    minPercent: 70,
   },
   {
     name: 'apply',

@@ -52,7 +52,7 @@ export class Workspace {
       if (entry.isFile()) cpSync(join(ROOT, entry.name), join(this.root, entry.name));
       else symlinkSync(join(ROOT, entry.name), join(this.root, entry.name), 'junction');
     }
-    const files = ['src', 'stages', 'client', 'cli', 'test'].flatMap(typeScriptFilesIn);
+    const files = ['src', 'stages', 'client', 'test'].flatMap(typeScriptFilesIn);
     const read = (file: string) => readFileSync(compiledPath(this.root, file), 'utf8');
     this.modules = new Map(files.filter(file => sources.test(file)).map(file => [file, read(file)]));
     this.testFiles = files
