@@ -49,7 +49,8 @@ export const register = clientCommand({
   usage: 'register SERVICE ID ADDRESS [--check COMMAND] [-- COMMAND…]',
   details: `The instance stays registered until Ctrl-C, or while COMMAND runs; raftline then exits with the status of COMMAND. If this
 process is killed, the instance expires after --ttl seconds. On SIGTERM or SIGINT, the instance is deregistered before COMMAND is
-signalled, so that clients stop using it first. Other signals, such as a reload, leave it registered.
+signalled, so that clients stop using it first. If no node confirms that within a second, COMMAND is signalled anyway. Other
+signals, such as a reload, leave it registered.
 
 --check runs a shell command periodically as a health check, and the instance is registered only while it exits with 0. A check
 times out after 10 s, or after --every if that is longer.
