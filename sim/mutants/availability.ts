@@ -11,7 +11,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     file: 'src/ports/resolver.js',
     find: 'promptAnswer(name) {',
     replace: 'promptAnswer(name) { return lookUpAll(this.#host.network, name);',
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 14 },
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 15 },
   },
   {
     name: 'availability: a node dials the address in its own log, however old that is',
@@ -21,7 +21,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'applications',
       property: 'a member that can reach the leader catches up',
-      fromSeed: 16,
+      fromSeed: 17,
     },
   },
   {
@@ -37,7 +37,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     file: 'src/net/frontend.js',
     find: 'const isOverLimit =',
     replace: 'if (this.isStopping) return void socket.destroy(); const isOverLimit =',
-    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 3 },
+    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 5 },
   },
   {
     name: 'availability: the back-off of elections outlasts a repair',
@@ -47,7 +47,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     morePatches: [
       { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
     ],
-    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 43 },
+    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 186 },
   },
   {
     name: 'availability: heartbeats keep a leader that cannot commit',

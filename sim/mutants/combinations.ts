@@ -29,7 +29,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'applications',
       property: 'writes continue while one node loses large packets',
-      fromSeed: 68,
+      fromSeed: 86,
     },
   },
   {
@@ -57,7 +57,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: RENEWALS_FILE,
     find: 'if (!isInFlight(this.#context.state, awaited))',
     replace: 'if (true)',
-    caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 12 },
+    caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 27 },
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',

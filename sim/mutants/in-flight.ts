@@ -49,7 +49,7 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'world',
       property: 'a leader steps down exactly if it has lost its majority',
-      fromSeed: 10,
+      fromSeed: 32,
     },
   },
   {
@@ -57,6 +57,6 @@ export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
     file: HEARTBEATS_FILE,
     find: 'if (!quorum.hasMajority(',
     replace: `if (!${ONE_MAJORITY}(`,
-    caughtBy: { run: 'world', property: 'a majority confirms each read index', fromSeed: 10 },
+    caughtBy: { run: 'world', property: 'a majority confirms each read index', fromSeed: 11 },
   },
 ];

@@ -17,7 +17,7 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: 'client/views/watch.js',
     find: 'isBehind = push.behind === true;',
     replace: 'isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 5 },
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 11 },
   },
   {
     name: 'timeliness: a client stays with a node that is behind, as long as that knows a leader',
@@ -38,6 +38,6 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: 'src/api/etcd/call-dispatcher.js',
     find: 'if (behind !== true) this.#currentAt = now;',
     replace: 'this.#currentAt = now;',
-    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 14 },
+    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 27 },
   },
 ];
