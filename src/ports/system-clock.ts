@@ -7,6 +7,18 @@ import { withSharedInterval } from './shared-interval.ts';
 // Taken from `node:timers`, so that the client keeps real time when an application's tests fake the global timers.
 const { clearTimeout, setImmediate, setInterval, setTimeout } = timers;
 
+const unmockedNow = performance.now.bind(performance);
+
+/** A test may have mocked either clock, and after Jest's `resetAllMocks` a mock returns undefined. */
+function date(): number {
+  const time = Date.now();
+  return Number.isFinite(time) ? time : Math.floor(performance.timeOrigin + unmockedNow());
+}
+
+function now(): number {
+  return performance.now() ?? unmockedNow();
+}
+
 /** The default tick. A node's other periodic work runs at multiples of it. */
 const SHARED_INTERVAL_MS = 50;
 
@@ -16,8 +28,8 @@ function createSystemClock(keepsProcessAlive: boolean): Clock {
     return { stop: () => clearTimeout(timeout) };
   };
   return {
-    date: () => Date.now(),
-    now: () => performance.now(),
+    date,
+    now,
     soon,
     sendSoon,
     after: (milliseconds, callback) => toTimer(setTimeout(callback, Math.min(milliseconds, MAX_TIMER_MS))),
