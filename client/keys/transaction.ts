@@ -3,6 +3,7 @@ import { hasPrefix } from '../../src/wire/binary-key.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
+import { onAbort } from '../connection/signals.ts';
 import { type ClientContext, interruptedError } from '../context/context.ts';
 import { anchor, anchorOf } from '../context/guards.ts';
 import { ClientError, localError } from '../errors.ts';
@@ -147,7 +148,7 @@ function withDeadline<T>(
     let timer: Timer | undefined;
     const finish = (settle: () => void) => {
       timer?.stop();
-      signal?.removeEventListener('abort', abort);
+      stopListening?.();
       settle();
     };
     const abort = () => finish(() => reject(interruptedError('txn', signal as AbortSignal)));
@@ -157,9 +158,9 @@ function withDeadline<T>(
       if (remainingMs <= 0 && !(attempt.isReading && remainingMs > -READ_GRACE_MS)) giveUp();
       else timer = clock.after(Math.max(remainingMs, MIN_DEADLINE_CHECK_INTERVAL_MS), checkDeadline);
     };
+    const stopListening = signal && onAbort(signal, abort);
     checkDeadline();
     if (signal?.aborted) abort();
-    signal?.addEventListener('abort', abort);
     Promise.resolve(work).then(
       result => (clock.now() < deadline ? finish(() => resolve(result)) : giveUp()),
       error => finish(() => reject(error)),

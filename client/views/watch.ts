@@ -3,6 +3,7 @@ import type { ExactFieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Push, StreamListener } from '../connection/link.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
+import { onAbort } from '../connection/signals.ts';
 import { backOff, type ClientContext, interruptedError, SlowStartWarning } from '../context/context.ts';
 import { ClientError, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
 import type { WatchOptions } from '../options.ts';
@@ -390,13 +391,12 @@ class StreamBuffer implements StreamListener {
 
   async #waitForActivity(signal: AbortSignal | undefined): Promise<void> {
     if (signal?.aborted) throw interruptedError('watch', signal);
-    const wake = () => this.#wake?.();
-    signal?.addEventListener('abort', wake);
+    const stopListening = signal && onAbort(signal, () => this.#wake?.());
     await new Promise<void>(resolve => {
       this.#wake = resolve;
     });
     this.#wake = undefined;
-    signal?.removeEventListener('abort', wake);
+    stopListening?.();
     if (signal?.aborted) throw interruptedError('watch', signal);
   }
 }

@@ -1,3 +1,5 @@
+import { onAbort } from './abort.ts';
+
 /** The time that long work may take before it has to yield to the event loop (see `replica/scheduler.ts`). */
 export interface TimeSlice {
   isOver(): boolean;
@@ -34,11 +36,11 @@ export function sleep(clock: Clock, milliseconds: number, signal?: AbortSignal):
   return new Promise(resolve => {
     const done = (): void => {
       timer.stop();
-      signal?.removeEventListener('abort', done);
+      stopListening?.();
       resolve();
     };
     const timer = clock.after(milliseconds, done);
-    signal?.addEventListener('abort', done);
+    const stopListening = signal && onAbort(signal, done);
   });
 }
 
