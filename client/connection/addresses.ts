@@ -266,8 +266,8 @@ export class AddressList {
     }
     const name = formatAddress(address);
     const index = this.#targets.findIndex(target => target.name === name || target.configuredName === name);
-    if (index === -1) this.#leaderHint = address;
-    else this.#currentIndex = index;
+    this.#leaderHint = index === -1 ? address : undefined;
+    if (index !== -1) this.#currentIndex = index;
   }
 
   recordFailure(name: string, reason: string, code?: string): void {

@@ -162,6 +162,13 @@ long.describe(
       expect(addresses.describeFailures()).to.equal('a:1 was not tried in time, b:1 was not tried in time');
     });
 
+    it('a hint at an address of the list replaces an earlier hint at one outside it', () => {
+      const addresses = list('a:1,b:1');
+      addresses.preferLeader('c:1');
+      addresses.preferLeader('b:1');
+      expect(addresses.nextName).to.equal('b:1');
+    });
+
     it('delays and timeouts double with each round, up to a limit, and a reply resets them', () => {
       const addresses = list('a:1,b:1', { platform: withRandom(0.5) });
       const state = () => [
