@@ -52,6 +52,8 @@ export class RootContext implements UntypedContext {
   /** Maps the release function of each open handle to a function that returns its expiry time, if it has one. */
   readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
   readonly #closeController = new AbortController();
+  readonly #hasLookup: boolean;
+  #inLookupScope: typeof inBackground | undefined;
   #closed: Promise<void> | undefined;
   #unreleased: ClientError | undefined;
 
@@ -68,6 +70,7 @@ export class RootContext implements UntypedContext {
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
+    this.#hasLookup = lookup !== undefined;
     this.ageIdentity = options.identity === undefined ? undefined : new Identity(options.identity);
     const targets = parseTargets(addresses, options, platform);
     this.#addresses = targets.addresses.map(formatAddress);
@@ -79,7 +82,7 @@ export class RootContext implements UntypedContext {
       platform,
       dial: targets.dial,
       failFast,
-      ...(lookup && { find: lookup }),
+      ...(lookup && { find: (name: string) => (this.#inLookupScope ?? inBackground)(() => lookup(name)) }),
       shuffle,
       monitor: this.#monitor,
       encrypter: this.#encrypter,
@@ -156,6 +159,7 @@ export class RootContext implements UntypedContext {
   #submit(op: string, rawFields: Fields, options: CallOptions, wantsLine: boolean): Promise<unknown> {
     return new Promise(resolve => {
       checkOptions(op, options);
+      this.#noteUse();
       const fields = resolveAnchors(rawFields);
       if (op === 'set-policy' && fields.encrypt !== undefined)
         this.#encrypter.prefixes.add([String(fields.prefix)]);
@@ -184,6 +188,11 @@ export class RootContext implements UntypedContext {
     });
   }
 
+  /** The application's `lookup` runs in the context of the first call, since it may read an `AsyncLocalStorage`. */
+  #noteUse(): void {
+    if (this.#hasLookup) this.#inLookupScope ??= captureScope();
+  }
+
   #notePolicies(page: unknown): unknown {
     const { policies = [] } = page as { readonly policies?: readonly ListedPolicy[] };
     this.#encrypter.prefixes.add(
@@ -193,6 +202,7 @@ export class RootContext implements UntypedContext {
   }
 
   open(op: string, fields: Fields, listener: StreamListener): Stream {
+    this.#noteUse();
     const open = (receiver: StreamListener) =>
       inBackground(() => this.#exchange.open(op, fields, this.timeout, receiver));
     const endTrace = startTrace(op, fields, this.#exchange);
@@ -212,6 +222,8 @@ export class RootContext implements UntypedContext {
   }
 
   endOnClose(end: () => Promise<void>, expiresBy?: () => number): () => void {
+    // A view makes all its requests in the background.
+    this.#noteUse();
     this.#handles.set(end, expiresBy);
     return () => this.#handles.delete(end);
   }

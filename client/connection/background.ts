@@ -14,7 +14,7 @@ export function inBackground<T>(work: () => T): T {
 }
 
 /** Returns a function that runs work in the present context. The application's listeners may need its stores. */
-export function captureScope(): (work: () => void) => void {
+export function captureScope(): <T>(work: () => T) => T {
   const scope = new AsyncResource('raftline');
   return work => scope.runInAsyncScope(work);
 }

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import { inspect } from 'node:util';
 import { expect } from 'chai';
-import { connect, type RequestTrace } from '../../../client/client.ts';
+import { type Client, connect, type RequestTrace } from '../../../client/client.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -115,6 +115,24 @@ long.describe('the background work of a client', function () {
     await cluster.bootstrap({ nodes: 1, grpcListen: parseAddress(grpcAddress) });
   });
   after(() => cluster.close());
+
+  for (const [call, use] of Object.entries({
+    request: (client: Client) => client.ping(),
+    view: (client: Client) => client.cached('/').ready,
+  }))
+    it(`calls the option lookup in the context of the first ${call}`, async () => {
+      const lookups = new Set<unknown>();
+      const { host, port } = parseAddress(cluster.address('n1'));
+      const lookup = async () => {
+        lookups.add(caller.getStore());
+        return [host];
+      };
+      await using client = connect(`store.test:${port}`, { lookup, timeout: 60_000 });
+      await caller.run('first', () => use(client));
+      await cluster.node('n1').restart();
+      await client.ping();
+      expect([...lookups]).to.deep.equal(['first']);
+    });
 
   for (const protocol of ['lines', 'gRPC'])
     it(`does not inherit the context of a request, and calls listeners in that of their owner, over ${protocol}`, async () => {
