@@ -66,7 +66,9 @@ export class SettingReader {
     if (absence !== undefined) this.#accepted = previous;
     if (hasIdentity) for (const key of pass.encryptedKeys) pass.parsed.delete(key);
     this.#lastParsed = pass.parsed;
-    this.problems = pass.faultsOf(this.#accepted).map(fault => this.#problemOf(fault));
+    this.problems = pass
+      .faultsOf(this.#accepted)
+      .map(fault => this.problemAt(fault, `${excerpt(fault.key)} ${fault.problem}`));
     if (absence !== undefined) this.problems.push(absence);
     this.findings = [
       ...[...pass.hidden].map(([hiddenBy, keys]) => ({ code: 'hidden', keys, hiddenBy }) as const),
@@ -104,7 +106,7 @@ export class SettingReader {
   }
 
   /** Says what is used instead of an invalid key. */
-  #problemOf({ layer, key, path, problem }: Fault): SettingProblem {
+  problemAt({ layer, key, path }: Omit<Fault, 'problem'>, description: string): SettingProblem {
     const [source] = (this.#accepted?.sources ?? [])
       .filter(([other]) => isWithin(path, other) || isWithin(other, path))
       .flatMap(([, stored]) => (stored.layer <= layer ? stored : []))
@@ -112,7 +114,7 @@ export class SettingReader {
     let consequence = source === undefined ? 'uses its default' : 'keeps its last value';
     if (source !== undefined && source.layer < layer)
       consequence = `uses the value in ${excerpt(source.prefix)}`;
-    const message = `${excerpt(key)} ${problem}: the setting ${consequence}`;
+    const message = `${description}: the setting ${consequence}`;
     return { name: this.#name, key, message, usesDefault: source === undefined };
   }
 }

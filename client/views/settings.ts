@@ -62,7 +62,7 @@ export type Settings<Values> = Readonly<Values> & {
    * function that removes the listener.
    */
   $onChange(listener: (changes: readonly SettingChange<Values>[]) => void): () => void;
-  /** The keys whose stored values are currently invalid, and those that are required and missing. */
+  /** The keys whose stored values are currently invalid or cannot be decrypted, and those that are required and missing. */
   readonly $problems: readonly SettingProblem[];
   /** Stops the updates. The settings keep their values. */
   $close(): void;
@@ -138,6 +138,15 @@ export function settings<Values extends object>(
   }
 
   const allProblems = () => [...readers.values()].flatMap(({ problems }) => problems);
+  /** These are not among the invalid keys of the cache file, since the view saves their last readable values. */
+  const undecryptedProblems = () =>
+    directories.flatMap((prefix, layer) =>
+      [...view.ignoredKeysOf(prefix)].flatMap(([key, { message }]) =>
+        Array.from(readersOf([key]).values(), reader =>
+          reader.problemAt({ layer, key, path: key.slice(prefix.length) }, message),
+        ),
+      ),
+    );
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
     const changed: { name: string; value: unknown; before: unknown }[] = [];
@@ -185,7 +194,7 @@ export function settings<Values extends object>(
     $stale: { get: () => view.stale },
     $failure: { get: () => view.failure },
     $sources: { get: () => Object.fromEntries([...readers.values()].flatMap(({ sources }) => sources)) },
-    $problems: { get: allProblems },
+    $problems: { get: () => [...allProblems(), ...undecryptedProblems()] },
     $onChange: {
       value: (listener: (changes: readonly SettingChange<Values>[]) => void) => {
         listeners.add(listener);

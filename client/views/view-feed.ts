@@ -45,6 +45,8 @@ export class Feed {
   readonly entries = new Map<string, Entry>();
   /** The same entries as the cluster stores them, which differ only if the feed decrypts. */
   readonly storedEntries: Map<string, Entry>;
+  /** The keys whose latest value was left out, each with the reason why it cannot be decrypted. */
+  readonly ignoredKeys = new Map<string, Error>();
   isLoaded = false;
   /** The feed knows every change up to this revision. */
   rev = UNREAD_REV;
@@ -63,6 +65,8 @@ export class Feed {
   #held: EventsUpdate | undefined;
   /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
   #staged: { readonly changes: Map<string, Entry | undefined>; readonly isComplete: boolean } | undefined;
+  /** Becomes part of `ignoredKeys` when the staged changes are published. */
+  readonly #discarded = new Map<string, Error>();
   #resume = (): void => {};
   /** Defined while the watch has caught up, and has no request for progress pending. */
   #requestProgress: (() => void) | undefined;
@@ -107,6 +111,7 @@ export class Feed {
     this.isCurrent = false;
     this.#held = undefined;
     this.#staged = undefined;
+    this.#discarded.clear();
     this.#requestProgress = undefined;
     this.#resume();
   }
@@ -228,7 +233,8 @@ export class Feed {
   }
 
   /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */
-  discard(entry: Entry): void {
+  discard(entry: Entry, error: Error): void {
+    this.#discarded.set(entry.key, error);
     const published = this.storedEntries.get(entry.key);
     this.#stage(entry.key, published === entry ? undefined : published);
   }
@@ -245,6 +251,10 @@ export class Feed {
     this.#staged = undefined;
     this.isLoaded = true;
     if (isComplete) for (const key of this.entries.keys()) if (!changes.has(key)) changes.set(key, undefined);
+    for (const key of this.ignoredKeys.keys())
+      if (isComplete || changes.has(key)) this.ignoredKeys.delete(key);
+    for (const [key, error] of this.#discarded) this.ignoredKeys.set(key, error);
+    this.#discarded.clear();
     const published: CacheChange[] = [];
     for (const [key, stored] of changes) {
       const before = this.entries.get(key);

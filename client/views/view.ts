@@ -155,6 +155,11 @@ export class View implements SyncableView {
     return keys.filter(key => usedKeys.has(key));
   }
 
+  /** The keys of a prefix whose latest value was left out, each with the reason why it cannot be decrypted. */
+  ignoredKeysOf(prefix: string): ReadonlyMap<string, Error> {
+    return this.#feeds.get(idOfTarget({ prefix }))?.ignoredKeys ?? new Map();
+  }
+
   /** Rejects if the identity cannot read one of these secrets, whose use `findSecrets` could not foresee. */
   async checkReadable(secrets: readonly Secret[]): Promise<void> {
     await this.#secrets?.checkReadable(secrets);
@@ -399,7 +404,7 @@ export class View implements SyncableView {
         this.#fail(error);
         return;
       }
-      feed.discard(entry);
+      feed.discard(entry, error);
       hasDiscarded = true;
       (this.#options.onWarning ?? warn)(`${error.message}; this change of the key is ignored`);
     }

@@ -1,5 +1,7 @@
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { generateKeyPair } from '../../../client/age/age.ts';
 import { type Client, type ClientError, type ClientOptions, connect } from '../../../client/client.ts';
@@ -680,6 +682,36 @@ describe(
             expect((await failureOf(client.cached('/app/').ready)).message).to.include(
               '"/app/password" cannot be decrypted: its value is damaged',
             );
+          });
+        },
+      );
+
+      long.it(
+        'is among the problems of settings until it is replaced, and their cache file is still saved',
+        async () => {
+          await encrypt();
+          const writer = cluster.client();
+          const cacheFile = join(cluster.temporaryDirectory, 'settings.json');
+          await writer.set('/app/password', 'first');
+          await using(reader(), async client => {
+            const settings = client.settings('/app/', { password: '', size: 0 }, { cacheFile });
+            await settings.$ready;
+            const stored = (await writer.get('/app/password')).value ?? '';
+            await writer.set('/app/password', stored.replace(/\n.*\n(.*\n-----END)/, '\n$1'));
+            await writer.set('/app/size', '31415926');
+            await eventually('the file has the later write', () =>
+              readFileSync(cacheFile, 'utf8').includes('31415926'),
+            );
+            expect(settings.$problems).to.have.length(1);
+            expect(settings.$problems[0]).to.include({
+              name: 'password',
+              key: '/app/password',
+              usesDefault: false,
+            });
+            expect(settings.$problems[0]?.message).to.match(/cannot be decrypted.*keeps its last value$/);
+            await writer.set('/app/password', 'first');
+            await client.sync();
+            expect(settings.$problems).to.deep.equal([]);
           });
         },
       );
