@@ -9,14 +9,16 @@ import { describeCloseReason, isTruncatedLine, localError, socketErrorReason } f
 import type { Address } from '../../src/wire/address.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { SentRequest } from '../../src/wire/request-fields.ts';
+import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
 import { parseInvocation, unknownCommandMessage } from '../program/arguments.ts';
 import type { ClientCommand } from '../program/command-context.ts';
 import { CLIENT_FLAGS, resolveAlias, UsageError } from '../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../program/error-report.ts';
 import { exitStatus } from '../program/exit-status.ts';
 import { commandHelp, promptHelp } from '../program/help.ts';
-import { print } from '../program/output.ts';
+import { print, printError } from '../program/output.ts';
 import { splitWords } from '../program/split-words.ts';
+import { protectJson } from '../program/unquoted-json.ts';
 import { checkTlsFlags, runAsUser } from './line-options.ts';
 
 export const PROMPT_BUILTINS = ['help', 'quit', 'exit'] as const;
@@ -37,6 +39,7 @@ export class Prompt {
   /** For a line without an `--address` of its own. */
   readonly #defaultFlags: { readonly address?: string; readonly user?: string };
   readonly #timeout: number;
+  readonly #unfinished = new UnfinishedRequest();
   #rawConnection: RawLineConnection | undefined;
   #currentLineController: AbortController | undefined;
   /** The exit status of the last line. */
@@ -54,16 +57,23 @@ export class Prompt {
   }
 
   /** Executes one line. Resolves with false if the line ends the prompt. */
-  async run(line: string): Promise<boolean> {
+  async run(input: string, source: { readonly isTyped: boolean }): Promise<boolean> {
+    if (/^\s*(#|$)/.test(input)) return true;
+    if (!this.#unfinished.admit(input)) {
+      this.status = reportError(new UsageError(PART_OF_REQUEST.message), 'the line');
+      return true;
+    }
+    const { line, warning } = protectJson(input, source);
+    if (warning !== undefined) printError(warning);
     const text = line.trim();
-    if (text === '' || text.startsWith('#')) return true;
+    const isRaw = text.startsWith('{');
     if (text === 'quit' || text === 'exit') return false;
     this.#currentLineController = new AbortController();
     const { signal } = this.#currentLineController;
     try {
-      this.status = text.startsWith('{')
-        ? await this.#sendRawLine(line, signal)
-        : await this.#runCommand(text, signal);
+      this.status = isRaw ? await this.#sendRawLine(line, signal) : await this.#runCommand(text, signal);
+      // A valid command may end in a comma or a bracket, as `set /separator ,` does. Valid JSON cannot.
+      if (isRaw || this.status === exitStatus('BAD_REQUEST')) this.#unfinished.noteMalformed(input);
     } finally {
       this.#currentLineController = undefined;
     }
@@ -126,7 +136,9 @@ export class Prompt {
         if (request !== undefined)
           await this.#rawConnection.send(JSON.stringify(request), this.#timeout, signal);
       }
-      const reply = await this.#rawConnection.send(line, this.#timeout, signal);
+      // The node sees only the raw lines, so it could take an indented one for part of a request that has long ended.
+      const request = parseLine(line) === undefined ? line : line.trimStart();
+      const reply = await this.#rawConnection.send(request, this.#timeout, signal);
       await print(reply);
       // The node closes the connection after `quit`. Close it now, or the next line could be sent on a dead socket.
       if (parseLine(line)?.op === 'quit') this.close();

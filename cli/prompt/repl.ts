@@ -5,9 +5,8 @@ import { loadClientCommands } from '../commands/client-commands.ts';
 import { type ClientCommand, clientFor, closeClient, sendRequest } from '../program/command-context.ts';
 import { CONNECTION_FLAGS, defineCommand, resolveAlias, subcommandsIn } from '../program/command-spec.ts';
 import { reportError } from '../program/error-report.ts';
-import { exitOnOutputError, print, printError } from '../program/output.ts';
+import { exitOnOutputError, print } from '../program/output.ts';
 import { quoteWord } from '../program/split-words.ts';
-import { protectJson } from '../program/unquoted-json.ts';
 import { History, hasSecret } from './history.ts';
 import { PROMPT_BUILTINS, Prompt } from './prompt.ts';
 import { type Completion, Terminal } from './terminal.ts';
@@ -45,15 +44,9 @@ user's password. The TLS options are fixed when the prompt starts.
   },
 });
 
-function runLine(prompt: Prompt, text: string, source: { readonly isTyped: boolean }): Promise<boolean> {
-  const { line, warning } = protectJson(text, source);
-  if (warning !== undefined) printError(warning);
-  return prompt.run(line);
-}
-
 async function runPiped(prompt: Prompt): Promise<void> {
   for await (const line of textLines(process.stdin, 'standard input')) {
-    if (!(await runLine(prompt, line, { isTyped: false }))) break;
+    if (!(await prompt.run(line, { isTyped: false }))) break;
   }
 }
 
@@ -74,7 +67,7 @@ async function runInteractive(prompt: Prompt, commands: readonly ClientCommand[]
       run(line) {
         // Earlier lines have run by now, and may have set a policy.
         history.add(line);
-        return runLine(prompt, line, { isTyped: true });
+        return prompt.run(line, { isTyped: true });
       },
       interrupt() {
         prompt.interrupt();

@@ -4,6 +4,7 @@ import { splitWords, withoutComment } from '../../cli/program/split-words.ts';
 import { protectJson } from '../../cli/program/unquoted-json.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { suggestName } from '../../src/text/suggestions.ts';
+import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
 import { COMMANDS, type LabCluster, type LabNode, NoReplyError, partitionSidesOf } from './commands.ts';
 
 /** Slightly longer than the node's own timeout. */
@@ -14,6 +15,9 @@ const MAX_LINE_CHARS = 100;
 
 /** Matches the password in a JSON line, which must be hidden from others who watch the lab. */
 const PASSWORD_PATTERN = /("password"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
+
+/** Matches the start of a line of JSON, after the node that it may name. */
+const RAW_REQUEST = /^(@\S*\s*)?\{/;
 
 /** Matches the word `leader` in a list of node ids. */
 const LEADER_WORD = /(?<![^\s,|])leader(?![^\s,|])/g;
@@ -45,6 +49,7 @@ export class Session {
   readonly #onDone: (line: string, reply: string) => void;
   readonly #showsBothSides: boolean;
   readonly #warnScript: SessionOptions['warnScript'];
+  readonly #unfinished = new UnfinishedRequest();
   /** The default node, for lines that do not name one. */
   #defaultNode: LabNode | undefined;
   /** True once `quit` has been typed. */
@@ -77,12 +82,16 @@ export class Session {
 
   /** Executes a line, and resolves with the text to print. Never rejects. */
   async execute(text: string): Promise<string> {
+    if (!/^\s*(#|$)/.test(text) && !this.#unfinished.admit(text)) return PART_OF_REQUEST.message;
     const isTyped = this.#warnScript === undefined;
     const { line, warning } = protectJson(text.trim(), { isTyped });
     if (warning !== undefined) this.#warnScript?.(warning);
-    const reply = await this.#execute(line).catch(error =>
-      error instanceof Error ? error.message : String(error),
-    );
+    // A valid command may end in a comma or a bracket, as `set /separator ,` does. Valid JSON cannot.
+    if (RAW_REQUEST.test(line)) this.#unfinished.noteMalformed(text);
+    const reply = await this.#execute(line).catch(error => {
+      this.#unfinished.noteMalformed(text);
+      return error instanceof Error ? error.message : String(error);
+    });
     if (line !== '') this.#onDone(hidePasswords(text.trim()), reply);
     return isTyped && warning !== undefined ? `${warning}\n${reply}`.trimEnd() : reply;
   }

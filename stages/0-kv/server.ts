@@ -22,6 +22,7 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import { OPS, type RequestId } from '../../src/wire/ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
+import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
 import { isMain } from './is-main.ts';
 import { idOf, OPERATIONS, type Request, validate } from './request.ts';
 import { stop, stopWithoutPort } from './stop.ts';
@@ -59,11 +60,17 @@ export function serve(socket: Socket, handle: Handler): void {
 
 /** Handles one request at a time, so those of a connection take effect in order. */
 async function* repliesTo(lines: AsyncIterable<string>, handle: Handler): AsyncGenerator<Reply> {
+  const unfinished = new UnfinishedRequest();
   try {
     for await (const line of lines) {
-      if (line.trim() === 'quit') return; // for telnet, which has no convenient way to hang up
       if (/^[ \t]*$/.test(line)) continue;
+      if (!unfinished.admit(line)) {
+        yield { id: null, ...failed(PART_OF_REQUEST) };
+        continue;
+      }
+      if (line.trim() === 'quit') return; // for telnet, which has no convenient way to hang up
       const reply = await replyTo(Buffer.from(line, 'latin1'), handle);
+      if (reply.id === null) unfinished.noteMalformed(line);
       debug('reply %j', reply);
       yield reply;
     }

@@ -36,6 +36,7 @@ import {
   parseRequestLine,
   startsLikeObject,
 } from '../../wire/request-line.ts';
+import { PART_OF_REQUEST, UnfinishedRequest } from '../../wire/unfinished-request.ts';
 import type { ReplyLine } from '../reply-line.ts';
 import { parseRequestJson } from '../request-memory.ts';
 import { IncomingPeer } from './incoming-peer.ts';
@@ -106,6 +107,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   #readAt = 0;
   /** True while `onLine` handles a request. Other methods then leave the `#updateFlowControl` call to `onLine`. */
   #isHandlingLine = false;
+  /** Created at the first line that cannot be parsed, which most connections never send. */
+  #unfinished: UnfinishedRequest | undefined;
 
   constructor(server: ConnectionHost, connection: ClientConnection) {
     super(connection);
@@ -162,6 +165,10 @@ export class Connection extends Receiver implements ConnectionHandler {
 
   onLine(line: string): void {
     if (!this.#readsLines) return;
+    if (this.#unfinished !== undefined && !isBlank(line) && !this.#unfinished.admit(line)) {
+      this.#replyToText(encodeReply(null, failed(PART_OF_REQUEST)));
+      return;
+    }
     if (!startsLikeObject(line) && this.#handleText(line)) return;
     if (this.#phase.is === 'greeting' && this.#handleHandshake(line, this.#phase.peer)) return;
     const bytes = line.length < MIN_MEASURED_LINE_LENGTH ? line.length : stringBytes(line);
@@ -179,8 +186,11 @@ export class Connection extends Receiver implements ConnectionHandler {
   #serve(line: string, admission: Admission, refusal?: Failure): void {
     this.#isHandlingLine = true;
     const parsed = parseRequestLine(line, this.#server.service.stage, parseRequestJson);
-    if ('failure' in parsed) this.#reject(parsed.id, parsed.failure, admission);
-    else this.#handleRequest(parsed.request, admission, refusal);
+    if ('failure' in parsed) {
+      this.#unfinished ??= new UnfinishedRequest();
+      this.#unfinished.noteMalformed(line);
+      this.#reject(parsed.id, parsed.failure, admission);
+    } else this.#handleRequest(parsed.request, admission, refusal);
     this.#isHandlingLine = false;
   }
 
@@ -215,10 +225,15 @@ export class Connection extends Receiver implements ConnectionHandler {
     if (help === undefined) return false;
     if (this.#phase.is === 'greeting') this.#phase = { is: 'serving' };
     const { stage } = this.#server.service;
-    this.pipeline.enqueueReply(help.topic === undefined ? helpText(stage) : helpTextOf(help.topic, stage));
+    this.#replyToText(help.topic === undefined ? helpText(stage) : helpTextOf(help.topic, stage));
+    return true;
+  }
+
+  /** Replies to a line that is not parsed. */
+  #replyToText(reply: string): void {
+    this.pipeline.enqueueReply(reply);
     this.#chargePending();
     this.#updateFlowControl();
-    return true;
   }
 
   /** Returns false if the line is not a peer handshake. */

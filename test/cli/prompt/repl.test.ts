@@ -10,6 +10,7 @@ import { complete } from '../../../cli/prompt/repl.ts';
 import { connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
+import { indentedTransaction } from '../../shared/conformance/lines.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { InProcessProgram, PROGRAM, type RunResult, runInProcess } from '../../shared/program.ts';
@@ -81,6 +82,24 @@ describe(
         (await pipe('{"op":"quit"}', '{"op":"ping"}')).status,
         'a connection that was left is opened anew',
       ).to.equal(0);
+    });
+
+    it('the prompt executes no inner line of an indented request', async () => {
+      const [, ...rest] = indentedTransaction('/a');
+      for (const first of ['{', 'txn {']) {
+        const { out, err } = await pipe('set /a kept', first, ...rest, 'get /a');
+        expect(out, first).to.match(/\nkept\n$/);
+        expect(err.match(/one line.*jq -c.*raftline txn -/g), first).to.have.length(rest.length - 1);
+      }
+    });
+
+    it('the prompt executes indented lines after a command or comment that ends in a comma or bracket', async () => {
+      const lines = ['set /a , --quiet', '  set /b [', '    get /a', '# then,', '  get /b'];
+      expect(await pipe(...lines)).to.include({ status: 0, out: '/b is set, mod 2\n,\n[\n', err: '' });
+    });
+
+    it('a command at the prompt ends an unfinished request, although the node does not see it', async () => {
+      expect(await pipe('{', 'ping', '  {"op":"ping"}')).to.include({ status: 0, err: '' });
     });
 
     it('the prompt accepts UTF-16 input, and exits at a line that is not valid UTF-8', async () => {

@@ -1,8 +1,10 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
 import { outcomeOf } from '../../../lab/cluster/live.ts';
 import { Session } from '../../../lab/cluster/session.ts';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
+import { indentedTransaction } from '../../shared/conformance/lines.ts';
 
 describe('the nodes in a command of the lab', () => {
   let sandbox: Sandbox;
@@ -35,6 +37,26 @@ describe('the nodes in a command of the lab', () => {
   it('a misspelt id keeps a fault from all nodes', async () => {
     expect(await sandbox.execute('kill n1 n9')).to.include('unknown node "n9"');
     expect(states()).to.deep.equal(['running', 'running', 'running']);
+  });
+});
+
+describe("indented lines at the lab's prompt", () => {
+  it('an inner line of an indented request is rejected, and a line after a valid command is not', async () => {
+    const sandbox = new Sandbox({ stage: 2, size: 1, seed: 1 });
+    const execute = async (line: string) => {
+      const reply = sandbox.execute(line);
+      await nextTurn();
+      sandbox.goTo(sandbox.now + 100);
+      return reply;
+    };
+    await execute('set /a ,');
+    const [, ...rest] = indentedTransaction('/a');
+    for (const first of ['{', '@n1 {', 'txn {']) {
+      expect(await execute('  get /a'), `before ${first}`).to.include('"value":","');
+      await execute(first);
+      for (const line of rest.slice(0, -1)) expect(await execute(line), line).to.include('jq -c');
+      await execute('}');
+    }
   });
 });
 

@@ -2,8 +2,63 @@ import { expect } from 'chai';
 import { slow } from '../long.ts';
 import { expectRejection, type Subject } from './subject.ts';
 
+/** The lines of a transaction as an editor indents it. One of them is a valid `remove`, whose branch must not run. */
+export function indentedTransaction(key: string, indentation = '  '): string[] {
+  return [
+    '{',
+    `${indentation}"op": "txn",`,
+    `${indentation}"if": { "key": "${key}", "exists": true },`,
+    `${indentation}"then": [],`,
+    `${indentation}"else": [`,
+    `${indentation}${indentation}{ "op": "remove", "key": "${key}" }`,
+    `${indentation}]`,
+    '}',
+  ];
+}
+
+/** The small servers run these cases too. */
+export function indentedLines({ connect, uniquePrefix }: Subject): void {
+  describe('a request on several lines', () => {
+    it('each inner line of an indented request gets an error, and none is executed', async () => {
+      const client = await connect();
+      const key = `${uniquePrefix()}k`;
+      await client.request({ op: 'set', key, value: 'kept' });
+      for (const [indentation, newline] of [
+        ['  ', '\n'],
+        ['\t', ' \r\n\r\n'],
+      ]) {
+        const lines = indentedTransaction(key, indentation);
+        client.sendBytes(lines.map(line => line + newline).join(''));
+        const replies = await client.readReplies(lines.length);
+        for (const reply of replies.slice(1, -1))
+          expect(expectRejection(reply, 'BAD_JSON').message).to.match(/one line.*jq -c.*raftline txn -/);
+        expect(await client.request(`  {"op":"get","key":"${key}"}`)).to.include({ value: 'kept' });
+      }
+    });
+
+    for (const [title, lines, isExecuted] of [
+      ['deeper than a line that ends in a bracket', ['[', ' PING'], false],
+      ['deeper than a line that ends in a comma', ['{"op":"txn",', ' PING'], false],
+      ['shallower than an inner line', ['{', '    "then": [', '  PING'], false],
+      ['inside a branch that is not indented', ['{"op":"txn",', '"then": [', '  PING'], false],
+      ['as deep as the malformed line', ['  {"op":"get",', '  PING'], true],
+      ['deeper than other garbage', ['{"op":', '  PING'], true],
+      ['deeper than a valid line that follows the malformed one', ['{', 'PING', '  PING'], true],
+    ] as const) {
+      it(`a valid line ${title} is ${isExecuted ? 'executed' : 'rejected'}`, async () => {
+        const client = await connect();
+        client.send(...lines.map(line => line.replace('PING', '{"op":"ping"}')));
+        expect((await client.readReplies(lines.length)).at(-1)).to.include({ ok: isExecuted });
+      });
+    }
+  });
+}
+
 /** Framing, ids, ordering, and the replies to lines that are not requests. */
-export function lines({ connect, uniquePrefix }: Subject): void {
+export function lines(subject: Subject): void {
+  const { connect, uniquePrefix } = subject;
+  indentedLines(subject);
+
   describe('line protocol framing', () => {
     it('a reply echoes the id of its request, if the request has one', async () => {
       const client = await connect();

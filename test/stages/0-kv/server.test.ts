@@ -12,6 +12,7 @@ import { createKvServer } from '../../../stages/0-kv/server.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { conditions } from '../../shared/conformance/conditions.ts';
 import { keys } from '../../shared/conformance/keys.ts';
+import { indentedLines } from '../../shared/conformance/lines.ts';
 import { lists } from '../../shared/conformance/lists.ts';
 import { expectRejection } from '../../shared/conformance/subject.ts';
 import { strings } from '../../shared/conformance/text.ts';
@@ -29,7 +30,7 @@ describe(
     kvConformance(
       () => listenInSimulation(createKvServer()),
       address => LineClient.connect(address),
-      [keys, conditions, lists, strings],
+      [keys, conditions, lists, strings, indentedLines],
     );
   }),
 );
