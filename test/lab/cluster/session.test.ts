@@ -1,4 +1,3 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
 import { outcomeOf } from '../../../lab/cluster/live.ts';
@@ -42,20 +41,14 @@ describe('the nodes in a command of the lab', () => {
 
 describe("indented lines at the lab's prompt", () => {
   it('an inner line of an indented request is rejected, and a line after a valid command is not', async () => {
-    const sandbox = new Sandbox({ stage: 2, size: 1, seed: 1 });
-    const execute = async (line: string) => {
-      const reply = sandbox.execute(line);
-      await nextTurn();
-      sandbox.goTo(sandbox.now + 100);
-      return reply;
-    };
-    await execute('set /a ,');
-    const [, ...rest] = indentedTransaction('/a');
+    const node = { id: 'n1', state: 'running', request: async () => 'sent' };
+    const cluster = { ids: ['n1'], nodes: [node], node: () => node };
+    const session = new Session(cluster as unknown as LabCluster);
+    const inner = indentedTransaction('/a').slice(1, -1);
     for (const first of ['{', '@n1 {', 'txn {']) {
-      expect(await execute('  get /a'), `before ${first}`).to.include('"value":","');
-      await execute(first);
-      for (const line of rest.slice(0, -1)) expect(await execute(line), line).to.include('jq -c');
-      await execute('}');
+      await session.execute(first);
+      for (const line of inner) expect(await session.execute(line), line).to.include('jq -c');
+      for (const line of ['set /a ,', '  get /a']) expect(await session.execute(line)).to.equal('n1  sent');
     }
   });
 });
