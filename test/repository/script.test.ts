@@ -80,6 +80,20 @@ describe('flags that npm consumes', () => {
   });
 });
 
+describe('flags of Mocha that npm consumes', () => {
+  for (const [flag, setting] of [
+    ['--grep', 'grep'],
+    ['-g', 'global'],
+  ])
+    slow.it(`the error for npm test 6 ${flag} vote shows the command with --`, () => {
+      const args = [join(root, 'tools', 'build', 'raftline.mjs'), 'test', '6', 'vote'];
+      const env = { ...process.env, [`npm_config_${setting}`]: 'true' };
+      const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env });
+      expect(status).to.equal(2);
+      expect(stderr).to.include(`npm test -- ${flag} PATTERN`);
+    });
+});
+
 describe('npm run client', () => {
   slow.it('a request as its arguments is answered with the command that sends it', () => {
     const args = [join(root, 'tools', 'build', 'raftline.mjs'), 'client', 'set', '/app/db', 'two words'];
@@ -410,7 +424,7 @@ long.describe('tools/build/raftline.mjs', function () {
 
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
     const parts = ['reporter', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
-    for (const file of ['.mocharc.json', ...parts]) cpSync(join(root, file), join(project, file));
+    for (const file of ['.mocharc.cjs', ...parts]) cpSync(join(root, file), join(project, file));
     writeTestStubs();
     write(
       'test/stages/2-two/good.test.ts',
@@ -448,7 +462,7 @@ long.describe('tools/build/raftline.mjs', function () {
     const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
 
     beforeEach(() => {
-      for (const file of ['.mocharc.json', 'test/shared/reporter.ts', 'test/shared/long.ts'])
+      for (const file of ['.mocharc.cjs', 'test/shared/reporter.ts', 'test/shared/long.ts'])
         cpSync(join(root, file), join(project, file));
       writeTestStubs();
       write('test/quick/a.test.ts', "const title: string = 'is quick';\nit(title, () => {});\n");
@@ -473,7 +487,7 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(different.output).to.match(/✔ serves.*no rule of Raft was found broken/s);
       const right = new Script(project, ['test', '6'], env);
       expect(await right.exit, right.output).to.equal(0);
-      expect(right.output).to.match(/✔ votes.*✔ serves/s);
+      expect(right.output).to.match(/✔ votes.*✔ serves.*2 passing in all[^\n]*\n$/s);
     });
 
     it('a stage is selected by its name, and a directory by any path to it', async () => {
@@ -483,6 +497,40 @@ long.describe('tools/build/raftline.mjs', function () {
         expect(await script.exit, script.output).to.equal(0);
         expect(script.output).to.contain('✔ copies').and.contain('1 passing');
       }
+    });
+
+    it('a word selects every stage that has it in its name', async () => {
+      write('test/stages/2-naive-copies/a.test.ts', "it('is naive', () => {});\n");
+      write('test/stages/4-log-copies/a.test.ts', "it('has a log', () => {});\n");
+      const script = new Script(project, ['test', 'copies'], env);
+      expect(await script.exit, script.output).to.equal(0);
+      expect(script.output).to.contain('✔ is naive').and.contain('✔ has a log').and.contain('2 passing');
+    });
+
+    it("npx mocha --watch, in a test's directory, runs the test from the root after each save", async () => {
+      const writeTest = (title: string) =>
+        write(
+          'test/quick/a.test.ts',
+          `import { statSync } from 'node:fs';\nit('${title}', () => void statSync('package.json'));\n`,
+        );
+      writeTest('first title');
+      const args = [join(root, 'node_modules/mocha/bin/mocha.js'), '--watch', 'a.test.ts'];
+      const mocha = spawn(process.execPath, args, { cwd: join(project, 'test/quick'), env });
+      const closed = once(mocha, 'close');
+      let output = '';
+      for (const stream of [mocha.stdout, mocha.stderr])
+        stream.on('data', chunk => {
+          output += stripVTControlCharacters(String(chunk));
+        });
+      const prints = (text: string) => eventually(text, () => output.includes(text), 60_000);
+      try {
+        await prints('✔ first title');
+        writeTest('second title');
+        await prints('✔ second title');
+      } finally {
+        mocha.kill('SIGINT');
+      }
+      expect((await closed)[0], output).to.equal(130);
     });
 
     it('a named file runs its long tests, and a selection without tests fails', async () => {

@@ -1,5 +1,5 @@
 /*
- * Mocha loads this before the tests (.mocharc.json). It fails a test file that leaves a real timer, a server, a child
+ * Mocha loads this before the tests (.mocharc.cjs). It fails a test file that leaves a real timer, a server, a child
  * process or a simulation behind, since those disturb the files that run next in the same process. It also fails a
  * file that uses a real timer or socket during a simulation, since simulated time races past it.
  */

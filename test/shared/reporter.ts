@@ -93,8 +93,9 @@ class PerFileReporter extends Base {
           .slice(0, MAX_DETAILED_FAILURES)
           .map(({ test }) => test);
       this.epilogue();
-      const { ONLY_CHOICES_FILE: file } = process.env; // see tools/build/stage-tests.mjs
-      if (file && failures.length > 0 && !failures.some(breaksRule)) writeFileSync(file, '');
+      const { STAGE_RESULT_FILE: file } = process.env; // see tools/build/stage-tests.mjs
+      const failsOnlyChoices = failures.length > 0 && !failures.some(breaksRule);
+      if (file) writeFileSync(file, JSON.stringify({ passes: this.stats.passes, failsOnlyChoices }));
       if (isOneStage && failures.length > 0)
         for (const line of [...describeBrokenRule(failures), '']) print(`  ${line}`.trimEnd());
       else if (!RUNS_LONG_TESTS) print('  Long tests run with npm test [STAGE] -- --all\n');

@@ -1,4 +1,4 @@
-// Mocha loads this first (.mocharc.json), so that `npx mocha test/src/wire/errors.test.ts` works, as editors run it.
+// Mocha loads this first (.mocharc.cjs), so that `npx mocha test/src/wire/errors.test.ts` works, as editors run it.
 //
 // It builds what has changed, and then loads the compiled file in place of each TypeScript file. A loader such as tsx
 // would still need that build, since tests start nodes and workers from dist/. This way there is one copy of each module,
@@ -9,10 +9,14 @@ import { outputOf } from './compile.mjs';
 import { CompleteRun } from './complete-run.mjs';
 import { at, root } from './shell.mjs';
 import { settleEnvironment } from './test-environment.mjs';
-import { allSpecs, buildForTests } from './tests.mjs';
+import { allSpecs, buildForTests, MOCHA } from './tests.mjs';
+import { isWatchFlag, testOnEachChange } from './watch.mjs';
 
 const compiledFileOf = (/** @type {string} */ path) => outputOf(relative(root, path).replaceAll(sep, '/'));
 const args = process.argv.slice(2);
+
+// This never returns, so Mocha's own watcher does not start.
+if (args.some(isWatchFlag)) await testOnEachChange([MOCHA, ...args], { isGroup: true, cwd: process.cwd() });
 
 // `npm test` has already built, and names compiled files. A worker of a parallel run relies on its parent's build.
 const isBuilt = args.some(arg => arg.startsWith('dist/')) || process.env.MOCHA_WORKER_ID !== undefined;
@@ -41,6 +45,8 @@ const run = isWorker ? undefined : new CompleteRun();
 
 /** @this {import('mocha').Runner} */
 export function mochaGlobalSetup() {
+  // Mocha has found its files by now. Tests and reports take paths from the root, wherever the command was typed.
+  process.chdir(root);
   run?.begin(this);
 }
 

@@ -8,7 +8,7 @@ import { compileModules } from './compile.mjs';
 import { CONSOLE_PAGE } from './console.mjs';
 import { isInstalled, rejectInstallWithoutProgram } from './install.mjs';
 import { at, codeOf, exitOnFailure, fail, isWindows, log, npm, root, run, tool } from './shell.mjs';
-import { test } from './tests.mjs';
+import { selectsTests, splitArguments, test } from './tests.mjs';
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
 if (major < 20 || (major === 20 && minor < 19)) {
@@ -215,11 +215,26 @@ if (!Object.hasOwn(commands, command)) {
   process.exit(command === '--help' ? 0 : 2);
 }
 
-/** @param {string} flag */
+/** @param {string} flag its name, and an example of its value if it takes one */
 function lostFlagMessage(flag) {
+  const written = /^\w\b/.test(flag) ? `-${flag}` : `--${flag}`;
   const line = ['start', 'test'].includes(command) ? `npm ${command}` : `npm run ${command}`;
   const dashes = isWindows ? '"--"' : '--'; // PowerShell strips an unquoted --
-  return `npm took --${flag.split(' ')[0]} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} --${flag}`;
+  return `npm took ${written.split(' ')[0]} as a flag of its own: write ${dashes} before it, as in ${line} ${dashes} ${written}`;
+}
+
+/** npm passes the pattern of `--grep vote` on as if it were a stage. Without the other flags, the tests can still run. */
+function reportLostMochaFlags() {
+  const { env } = process;
+  // To npm, -g means --global.
+  const filters = { grep: env.npm_config_grep, fgrep: env.npm_config_fgrep, g: env.npm_config_global };
+  for (const [flag, value] of Object.entries(filters)) {
+    if (!value) continue;
+    const message = lostFlagMessage(`${flag} PATTERN`);
+    if (value === 'true' && !splitArguments(rest).selectors.every(selectsTests)) fail(message, 2);
+    log(message);
+  }
+  if (env.npm_config_bail) log(lostFlagMessage('bail'));
 }
 
 const lostFlag = FLAGS_CONSUMED_BY_NPM.find(flag => process.env[`npm_config_${flag}`]);
@@ -236,4 +251,5 @@ if (
   if (number !== undefined && command !== 'site') fail(lostFlagMessage(`port ${number}`), 2);
   log(lostFlagMessage(`port ${number ?? (lostPort === 'true' ? 'PORT' : lostPort)}`));
 }
+if (command === 'test') reportLostMochaFlags();
 await commands[command]?.();

@@ -43,13 +43,13 @@ export const npm = isWindows
  * Ctrl-C reaches each process of a console, and children end with their parent.
  * @param {string} command
  * @param {string[]} args
- * @param {{ isGroup?: boolean, until?: Promise<void>, stdio?: import('node:child_process').StdioOptions }} options
+ * @param {{ isGroup?: boolean, until?: Promise<void>, cwd?: string, stdio?: import('node:child_process').StdioOptions }} options
  *   the command is stopped when `until` resolves
  * @returns {Promise<number>}
  */
-export function run(command, args, { isGroup = false, until, stdio = 'inherit' } = {}) {
+export function run(command, args, { isGroup = false, until, cwd = root, stdio = 'inherit' } = {}) {
   return new Promise(resolve => {
-    const child = spawn(command, args, { cwd: root, stdio, detached: isGroup && !isWindows });
+    const child = spawn(command, args, { cwd, stdio, detached: isGroup && !isWindows });
     void until?.then(() => child.kill());
     /** @type {NodeJS.Signals | undefined} */
     let forwarded;

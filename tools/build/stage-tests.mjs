@@ -26,21 +26,30 @@ export async function runRulesThenServers(specs, runMocha) {
   log('the rules hold; now testing whole servers');
   const servers = await runPhase(serverSpecs, runMocha);
   const status = servers.status || rules.status;
-  if (status !== 0 && servers.keepsRules)
+  // A broken rule stays the last thing on the screen.
+  if (!servers.keepsRules) return status;
+  log(
+    `${rules.passes + servers.passes} passing in all: ${rules.passes} for the rules, and ${servers.passes} for whole servers`,
+  );
+  if (status !== 0)
     log('no rule of Raft was found broken. Only tests of our own choices or of exact traces have failed');
   return status;
 }
 
 /**
- * test/shared/reporter.ts creates the file that this variable names if no failure of a complete run is that of a rule.
+ * test/shared/reporter.ts writes the result of a run to the file that this variable names.
  * @param {string[]} specs
  * @param {RunMocha} runMocha
  */
 async function runPhase(specs, runMocha) {
   const directory = mkdtempSync(join(tmpdir(), 'raftline-stage-'));
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
-  const file = join(directory, 'only-choices');
-  process.env.ONLY_CHOICES_FILE = file;
+  const file = join(directory, 'result.json');
+  process.env.STAGE_RESULT_FILE = file;
   const status = await runMocha(specs);
-  return { status, keepsRules: status === 0 || existsSync(file) };
+  /** @type {{ passes?: number, failsOnlyChoices?: boolean }} */
+  const { passes = 0, failsOnlyChoices = false } = existsSync(file)
+    ? JSON.parse(readFileSync(file, 'utf8'))
+    : {};
+  return { status, passes, keepsRules: status === 0 || failsOnlyChoices };
 }

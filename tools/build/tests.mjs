@@ -6,7 +6,9 @@ import { build } from './build.mjs';
 import { outputOf } from './compile.mjs';
 import { at, fail, filesIn, root, run } from './shell.mjs';
 import { runRulesThenServers } from './stage-tests.mjs';
-import { testOnEachChange } from './watch.mjs';
+import { isWatchFlag, testOnEachChange } from './watch.mjs';
+
+export const MOCHA = at('node_modules', 'mocha', 'bin', 'mocha.js');
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
 const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'src/node', 'cli', 'stages'];
@@ -25,8 +27,8 @@ const jobs = () =>
   availableParallelism() + (['all', 'full'].includes(process.env.RAFTLINE_TEST ?? '') ? 2 : 1);
 
 /**
- * The paths below test/ that a selector may mean. A stage's number or name stands for its directory: `6/failover`,
- * `election`. So `client` means both test/client and stage 1.
+ * The paths below test/ that a selector may mean. A stage's number, its name or a word of that stands for its directory:
+ * `6/failover`, `election`. So `client` means both test/client and stage 1, and `replication` means stages 2 and 4.
  * @param {string} selector
  */
 function pathsOf(selector) {
@@ -35,8 +37,8 @@ function pathsOf(selector) {
   if (/^test(\/|$)/.test(path)) return [path];
   const [first = '', ...rest] = path.split('/');
   const stages = readdirSync(at('test/stages')).filter(directory => {
-    const [, number, name] = /^(\d+)-(.+)/.exec(directory) ?? [];
-    return first === name || first.split('-')[0] === number;
+    const [, number, name = ''] = /^(\d+)-(.+)/.exec(directory) ?? [];
+    return first === name || name.split('-').includes(first) || first.split('-')[0] === number;
   });
   return [`test/${path}`, ...stages.map(stage => ['test/stages', stage, ...rest].join('/'))];
 }
@@ -46,10 +48,21 @@ function pathsOf(selector) {
  * @param {string[]} specs
  * @param {string} selector
  */
-function selectSpecs(specs, selector) {
-  const selected = pathsOf(selector).flatMap(path =>
+function findSpecs(specs, selector) {
+  return pathsOf(selector).flatMap(path =>
     specs.filter(spec => spec.startsWith(`dist/${path}/`) || spec === `dist/${path}.test.js`),
   );
+}
+
+export const selectsTests = (/** @type {string} */ selector) => findSpecs(allSpecs(), selector).length > 0;
+
+/**
+ * Like `findSpecs`, but exits if there are none.
+ * @param {string[]} specs
+ * @param {string} selector
+ */
+function selectSpecs(specs, selector) {
+  const selected = findSpecs(specs, selector);
   if (selected.length > 0) return selected;
   const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)?.[1]));
   fail(
@@ -109,29 +122,36 @@ export async function buildForTests(specs) {
   await build(namesProgram(specs) ? ['program', ...targets] : targets);
 }
 
-const isWatchFlag = (/** @type {string} */ word) => word === '--watch' || word === '-w';
-
-/**
- * Resolves with the exit status.
- * @param {string[]} args selectors, and then flags for Mocha. `--all` and `--full` may stand anywhere.
- */
-export async function test(args) {
+/** @param {string[]} args selectors, and then flags for Mocha. `--all` and `--full` may stand anywhere. */
+export function splitArguments(args) {
   const words = args.filter(word => word !== '--all' && word !== '--full');
   const firstFlag = words.findIndex(word => word.startsWith('-'));
   const selectors = firstFlag === -1 ? words : words.slice(0, firstFlag);
-  const flags = words.slice(selectors.length);
+  return { selectors, flags: words.slice(selectors.length) };
+}
+
+/**
+ * Resolves with the exit status.
+ * @param {string[]} args
+ */
+export async function test(args) {
+  const { selectors, flags } = splitArguments(args);
   const all = allSpecs();
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
-  if (flags.some(isWatchFlag)) return testOnEachChange(args.filter(word => !isWatchFlag(word)));
+  if (flags.some(isWatchFlag)) return testOnEachChange([at('tools/build/raftline.mjs'), 'test', ...args]);
   await buildForTests(specs);
   // test/shared/long.ts reads this variable, and then adds the long tests or omits the slow ones.
   if (args.includes('--full')) process.env.RAFTLINE_TEST = 'full';
   else if (args.includes('--all')) process.env.RAFTLINE_TEST = 'all';
   else if (selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'full';
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
+  const stages = selectors.flatMap(pathsOf).filter(path => /^test\/stages\/[^/]+$/.test(path));
   const isOneRaftStage =
-    words.length === 1 && selectors.flatMap(pathsOf).some(path => /^test\/stages\/[4-8]-[^/]+$/.test(path));
+    selectors.length === 1 &&
+    flags.length === 0 &&
+    new Set(stages).size === 1 &&
+    /\/[4-8]-/.test(stages[0] ?? '');
   return isOneRaftStage ? runRulesThenServers(specs, runMocha) : runMocha(specs, flags);
 }
 
@@ -141,6 +161,6 @@ export async function test(args) {
  */
 function runMocha(specs, flags = []) {
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(jobs())] : [];
-  const mocha = [at('node_modules', 'mocha', 'bin', 'mocha.js'), ...parallelFlags, ...specs, ...flags];
+  const mocha = [MOCHA, ...parallelFlags, ...specs, ...flags];
   return run(process.execPath, mocha, { isGroup: true });
 }

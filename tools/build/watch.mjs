@@ -1,4 +1,5 @@
-// `npm test -- --watch`. Mocha's own watcher can neither build nor reload ES modules, so each run is a new process.
+// `--watch`, for `npm test` and `npx mocha`. Mocha's own watcher can neither build nor reload ES modules, so each run is a
+// new process.
 import { watch } from 'node:fs';
 import { constants } from 'node:os';
 import { dirname } from 'node:path';
@@ -10,6 +11,8 @@ import { at, filesIn, log, run } from './shell.mjs';
 const SETTLE_MS = 100;
 /** The swap, lock and backup files of editors. */
 const TEMPORARY_FILE = /^[.#]|~$/;
+
+export const isWatchFlag = (/** @type {string} */ word) => ['--watch', '--watch=true', '-w'].includes(word);
 
 /**
  * Resolves when a source changes. It watches directories, since many editors replace a file when they save it.
@@ -28,16 +31,21 @@ async function nextChange() {
 
 /**
  * Runs the tests, and starts over after each change, until this process is interrupted.
- * @param {string[]} args those of `npm test`
+ * @param {string[]} args the script that runs the tests, and its arguments
+ * @param {{ isGroup?: boolean, cwd?: string }} options those of `run`
  * @returns {Promise<never>}
  */
-export async function testOnEachChange(args) {
+export async function testOnEachChange(args, options = {}) {
   // Deferred, so that `run` first passes the signal on to the tests.
   for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP']))
     process.on(signal, () => setImmediate(() => process.exit(128 + constants.signals[signal])));
   for (;;) {
     const change = nextChange();
-    await run(process.execPath, [at('tools/build/raftline.mjs'), 'test', ...args], { until: change });
+    await run(
+      process.execPath,
+      args.filter(word => !isWatchFlag(word)),
+      { ...options, until: change },
+    );
     log('the tests run again after each save; Ctrl-C stops');
     await change;
     await sleep(SETTLE_MS);
