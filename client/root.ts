@@ -16,6 +16,7 @@ import { currentPlatform } from './connection/platform.ts';
 import { endWithError, startTrace, traceOpening } from './connection/tracing.ts';
 import type { ClientIdentity, UntypedContext } from './context/context.ts';
 import { resolveAnchors } from './context/guards.ts';
+import { type PursuitOptions, Pursuits } from './context/pursuits.ts';
 import { notRevokedError } from './coordination/lease.ts';
 import { RequestEncrypter } from './encryption/request-encrypter.ts';
 import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
@@ -46,6 +47,7 @@ export class RootContext implements UntypedContext {
   readonly #encrypter: RequestEncrypter;
   readonly #exchange: Exchange;
   readonly #monitor: ConnectionMonitor;
+  readonly #pursuits: Pursuits;
   readonly #scheme: string;
   readonly #addresses: readonly string[];
   readonly #user: string;
@@ -67,6 +69,9 @@ export class RootContext implements UntypedContext {
     this.random = platform.random;
     this.processName = platform.processName;
     this.#monitor = new ConnectionMonitor(this.clock);
+    this.#pursuits = new Pursuits(this);
+    for (const event of ['connected', 'disconnected'] as const)
+      this.#monitor.on(event, () => this.#pursuits.forgetUse());
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
@@ -152,11 +157,22 @@ export class RootContext implements UntypedContext {
     return this.#submit(op, fields, options, true) as Promise<string>;
   }
 
+  pursue(op: 'revoke', fields: Fields, options: PursuitOptions): void {
+    const send = (callOptions: CallOptions) => this.#submit(op, fields, callOptions, false, true);
+    void inBackground(() => this.#pursuits.run(send, options));
+  }
+
   mayEncrypt(key: string): boolean {
     return this.#encrypter.prefixes.covers(key);
   }
 
-  #submit(op: string, rawFields: Fields, options: CallOptions, wantsLine: boolean): Promise<unknown> {
+  #submit(
+    op: string,
+    rawFields: Fields,
+    options: CallOptions,
+    wantsLine: boolean,
+    isPursued = false,
+  ): Promise<unknown> {
     return new Promise(resolve => {
       checkOptions(op, options);
       this.#noteUse();
@@ -166,6 +182,7 @@ export class RootContext implements UntypedContext {
       const endTrace = startTrace(op, fields, this.#exchange);
       const succeed = (reply: unknown, address?: string) => {
         endTrace?.('ok', address);
+        if (!isPursued) this.#pursuits.recordUse();
         resolve(op === 'policies' && !wantsLine ? this.#notePolicies(reply) : reply);
       };
       const { timeout = this.#explicitTimeout, signal } = options;

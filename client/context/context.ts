@@ -8,6 +8,7 @@ import type { Stream, StreamListener } from '../connection/link.ts';
 import { warn } from '../connection/notifications.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
+import type { PursuitOptions } from './pursuits.ts';
 
 declare global {
   // For `await using`. Projects whose `lib` has no esnext.disposable need it to compile the types of the client.
@@ -60,6 +61,11 @@ export interface ClientContext {
     fields: ExactFieldsOf<'watch', Given>,
     listener: StreamListener,
   ): Stream;
+  /**
+   * Repeats a request that nobody waits for until it succeeds, fails for good, or the client closes. It keeps no process
+   * alive.
+   */
+  pursue(op: 'revoke', fields: Fields, options: PursuitOptions): void;
   /** Normalises a key. Only in a namespace can two different strings name the same key. */
   canonicalKey(key: string): string;
   /** A key with the prefixes of all namespaces. */

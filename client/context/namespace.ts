@@ -8,6 +8,7 @@ import type { Stream, StreamListener } from '../connection/link.ts';
 import type { CallOptions } from '../options.ts';
 import type { ClientContext, ClientIdentity, UntypedContext } from './context.ts';
 import { anchorOf } from './guards.ts';
+import type { PursuitOptions } from './pursuits.ts';
 
 /** The private option with which `Client.namespace` makes a client that shares a connection. */
 export const NAMESPACE: unique symbol = Symbol('namespace');
@@ -94,6 +95,10 @@ export class Namespace implements UntypedContext {
       onPush: (push, size) => listener.onPush({ ...push, ...this.#stripPrefixes(fields, push) }, size),
       onEnd: error => listener.onEnd(error),
     });
+  }
+
+  pursue(op: 'revoke', fields: Fields, options: PursuitOptions): void {
+    this.#parent.pursue(op, fields, options);
   }
 
   canonicalKey(key: string): string {

@@ -13,6 +13,8 @@ const RENEWALS_PER_TTL = 3;
 /** The lease counts as held for this fraction of its TTL. The rest is a margin for clock drift. */
 const SAFE_TTL_FRACTION = 0.9;
 const MIN_RENEW_TIMEOUT_MS = 250;
+/** The least time that work has to stop after a loss, as a fraction of the TTL. */
+const STOP_TTL_FRACTION = 0.1;
 /** How long after its TTL the cluster may take to expire a lease. */
 const EXPIRY_MARGIN_MS = 2_000;
 
@@ -46,6 +48,9 @@ export class Lease {
   /** The latest time at which the lease expires once renewals have stopped, on the monotonic clock. */
   #expiresBy = 0;
   #isRetryingRevoke = false;
+  #isPursuingRevoke = false;
+  /** When the lease was lost, on the monotonic clock. */
+  #lostAt = 0;
   #timer: Timer | undefined;
 
   private constructor(context: ClientContext, { lease, ttl }: LeaseReply, sentAt: number) {
@@ -68,6 +73,12 @@ export class Lease {
     // `close` does not wait for this lease. It has no keys, so it does no harm if it is left to expire.
     context.request('revoke', { lease: reply.lease }).catch(() => {});
     throw closedError('grant');
+  }
+
+  /** Revokes a lost lease in the background, once the work that it protected has had time to stop. */
+  static revokeLost(lease: Lease): void {
+    const stoppedAt = lease.#lostAt + lease.ttl * 1_000 * STOP_TTL_FRACTION;
+    lease.#pursueRevoke(Math.max(0, Math.ceil(stoppedAt - lease.#context.clock.now())));
   }
 
   /** Aborted when the lease is lost, with the reason. Not aborted by `revoke`. */
@@ -121,11 +132,15 @@ export class Lease {
     this.#unregister();
   }
 
-  /** Retries until a node confirms the revocation, or the lease has expired. */
+  /** Retries until a node confirms the revocation. It keeps the process alive only until the lease should have expired. */
   async #retryRevoke(): Promise<void> {
     if (this.#isRetryingRevoke) return;
     this.#isRetryingRevoke = true;
-    for (let failures = 1; this.#context.clock.now() < this.#expiresBy && !this.#isRevoked; failures += 1) {
+    for (let failures = 1; !this.#isRevoked; failures += 1) {
+      if (this.#context.clock.now() >= this.#expiresBy) {
+        this.#pursueRevoke(0);
+        break;
+      }
       await backOff(this.#context, failures);
       try {
         await this.#sendRevoke();
@@ -135,6 +150,13 @@ export class Lease {
     }
     this.#isRetryingRevoke = false;
     this.#unregister();
+  }
+
+  /** An outage does not use up the TTL, so the lease would otherwise outlast it by nearly that long. */
+  #pursueRevoke(delayMs: number): void {
+    if (this.#isPursuingRevoke || this.#isRevoked) return;
+    this.#isPursuingRevoke = true;
+    this.#context.pursue('revoke', { lease: this.id }, { delayMs, signal: this.#clusterReplaced });
   }
 
   get #renewIntervalMs(): number {
@@ -197,6 +219,7 @@ export class Lease {
     if (this.#isRenewalStopped) return;
     this.#stopRenewing();
     this.#unregister();
+    this.#lostAt = this.#context.clock.now();
     this.#inOwnerScope(() => this.#lostController.abort(error));
   }
 

@@ -1,22 +1,15 @@
-import { sleep } from '../../src/ports/clock.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
+import { sleep, type Timer } from '../../src/ports/clock.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { captureScope, inBackground } from '../connection/background.ts';
+import { warn } from '../connection/notifications.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
-import {
-  type ClientContext,
-  interruptedError,
-  retryUntilAborted,
-  startWithRetry,
-} from '../context/context.ts';
+import { type ClientContext, interruptedError, startWithRetry } from '../context/context.ts';
 import { anchor } from '../context/guards.ts';
-import { ClientError, closedError, hasCode, localError } from '../errors.ts';
+import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
-import type { Entry } from '../results.ts';
-import { watch } from '../views/watch.ts';
-import { Lease } from './lease.ts';
+import { holderOf, LockQueue, type QueueEntry } from './lock-queue.ts';
 
+export const DEFAULT_TTL_SECONDS = 10;
 const LOCKS_PREFIX = '/locks/';
 const ELECTIONS_PREFIX = '/elections/';
 const OUTAGE_POLL_INTERVAL_MS = 250;
@@ -54,6 +47,9 @@ export interface Lock extends HeldEntry {
   /**
    * Releases the lock to the next waiter. Rejects if no node confirms it in time; the client then retries in the
    * background, and the error's `failure.until` is the time (ISO 8601) at which the lock expires.
+   *
+   * For a lost lock, it resolves at once. The client frees that lock in the background, no sooner than a tenth of the
+   * TTL after the loss.
    */
   release(): Promise<void>;
 }
@@ -77,10 +73,30 @@ export async function lock(context: ClientContext, name: string, options: LockOp
   return toLock(context, name, await waitForLock(context, name, options));
 }
 
-function waitForLock(context: ClientContext, name: string, options: LockOptions): Promise<QueueEntry> {
+async function waitForLock(context: ClientContext, name: string, options: LockOptions): Promise<QueueEntry> {
   const { value = context.processName(), ...rest } = options;
-  const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name));
-  return waitForTurn(context, queue, `the lock ${excerpt(name)}`, value, rest);
+  const subject = `the lock ${excerpt(name)}`;
+  const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name), subject);
+  const warningTimer = warnIfTimeoutPasses(context, subject, options);
+  try {
+    return await waitForTurn(context, queue, subject, value, rest);
+  } finally {
+    warningTimer?.stop();
+  }
+}
+
+/** A lock ignores `timeout`, which may belong to options that are shared with other calls. */
+function warnIfTimeoutPasses(
+  { awakeClock }: ClientContext,
+  subject: string,
+  { timeout, wait }: LockOptions & CallOptions,
+): Timer | undefined {
+  if (typeof timeout !== 'number' || !(timeout > 0) || wait !== undefined) return undefined;
+  return awakeClock.after(timeout, () =>
+    warn(
+      `still waiting for ${subject} after ${timeout} ms, because "timeout" does not limit the wait for a lock; use "wait", in seconds`,
+    ),
+  );
 }
 
 function toLock(context: ClientContext, name: string, queueEntry: QueueEntry): Lock {
@@ -114,8 +130,8 @@ export async function elect(
   options: KeepOptions = {},
   failsOnTimeout = false,
 ): Promise<Leadership> {
-  const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name));
   const subject = `the election ${excerpt(name)}`;
+  const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name), subject);
   // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
   const { wait: _, ...rest }: LockOptions = options;
   const campaign = () => waitForTurn(context, queue, subject, value, rest);
@@ -160,10 +176,10 @@ async function waitForTurn(
     options.onWait?.(first);
     if (isWaitOver) stopWaiting();
   };
-  const { signal } = options;
+  const { signal, ttl = DEFAULT_TTL_SECONDS } = options;
   try {
     return await withAnySignal([signal, waitController.signal], stopSignal =>
-      queue.acquire(value, { ...options, onWait, signal: stopSignal }),
+      queue.acquire(value, { ttl, onWait, signal: stopSignal }),
     );
   } catch (error) {
     const holderNote = holder === undefined ? '' : `: ${excerpt(holder)} has it`;
@@ -208,10 +224,6 @@ export async function leader(
   return head === undefined ? null : holderOf(head);
 }
 
-function holderOf({ value, key, create }: Entry): Leader {
-  return { value: value ?? '', key, fence: create };
-}
-
 function queuePrefix(root: string, name: string): string {
   if (name !== '') return `${root}${name}/`;
   throw localError('BAD_REQUEST', 'a lock or an election needs a name', { op: 'lock' });
@@ -229,262 +241,4 @@ function toHandle(context: ClientContext, queueEntry: QueueEntry): HeldEntry {
     },
     [Symbol.asyncDispose]: () => queueEntry.release().catch(() => {}),
   };
-}
-
-export const DEFAULT_TTL_SECONDS = 10;
-
-/**
- * A queue of clients for one lock or election. Each client has a key with a lease. The client whose key was created
- * first is the holder, and the others follow in order of creation. A key's create revision is greater than that of
- * every earlier holder's key, so it is the fencing token.
- */
-export class LockQueue {
-  readonly #context: ClientContext;
-  readonly #directory: string;
-  #hasEnqueued = false;
-
-  /** `directory`: the prefix of its keys, which ends in `/`. */
-  constructor(context: ClientContext, directory: string) {
-    this.#context = context;
-    this.#directory = directory;
-  }
-
-  get hasEnqueued(): boolean {
-    return this.#hasEnqueued;
-  }
-
-  /** Waits until this client is the holder. If it loses its place in the queue, it starts again at the end. */
-  async acquire(
-    value: string,
-    { ttl = DEFAULT_TTL_SECONDS, signal, onWait }: Omit<LockOptions, 'value'>,
-  ): Promise<QueueEntry> {
-    for (;;) {
-      const queueEntry = await this.#enqueue(value, ttl, signal);
-      if (queueEntry === undefined) continue;
-      this.#hasEnqueued = true;
-      const isFirst = await this.#waitOrRelease(queueEntry, signal, onWait);
-      // The entry may have been released or lost while the reply was on its way.
-      if (isFirst && queueEntry.isHeld) return queueEntry;
-      void queueEntry.release();
-      if (this.#context.closing.aborted) throw closedError('lock');
-    }
-  }
-
-  /** The holder's entry; undefined if the queue is empty. */
-  async currentHolder(options: CallOptions): Promise<Entry | undefined> {
-    return (await this.#listNeighbours({ since: 0 }, options)).queued[0];
-  }
-
-  /** Adds a key at the end of the queue; undefined when its lease was lost meanwhile. */
-  async #enqueue(
-    value: string,
-    ttl: number,
-    signal: AbortSignal | undefined,
-  ): Promise<QueueEntry | undefined> {
-    const lease = await Lease.grant(this.#context, ttl, signal && { signal });
-    // The random key is unique even across clusters, so a guard that names it is valid only for this entry.
-    const key = `${this.#directory}${Math.floor(this.#context.random() * 2 ** 47)}`;
-    try {
-      const { mod } = await withAnySignal([signal, lease.lost], stopSignal =>
-        this.#context.request(
-          'set',
-          { key, value, lease: lease.id, if: { absent: true } },
-          { signal: stopSignal },
-        ),
-      );
-      return new QueueEntry(this.#context, lease, key, mod);
-    } catch (error) {
-      revokeInBackground(lease);
-      if (signal?.aborted) throw interruptedError('lock', signal);
-      // After a pause, the node can report the expiry before the timer of the lease does.
-      const hasExpired = hasCode(error, 'LEASE_NOT_FOUND');
-      if (!lease.lost.aborted && !hasExpired) throw error;
-      return undefined;
-    }
-  }
-
-  /** Waits until the entry is first in the queue; false if it is lost. Releases the entry before throwing. */
-  async #waitOrRelease(
-    queueEntry: QueueEntry,
-    signal: AbortSignal | undefined,
-    onWait: LockOptions['onWait'],
-  ): Promise<boolean> {
-    try {
-      return await withAnySignal([signal, queueEntry.lost], stopSignal =>
-        this.#waitUntilFirst(queueEntry, stopSignal, onWait),
-      );
-    } catch (error) {
-      if (!signal?.aborted && queueEntry.lost.aborted) return false;
-      void queueEntry.release();
-      throw signal?.aborted ? interruptedError('lock', signal) : error;
-    }
-  }
-
-  async #waitUntilFirst(
-    { key, create }: QueueEntry,
-    signal: AbortSignal,
-    onWait: LockOptions['onWait'],
-  ): Promise<boolean> {
-    for (;;) {
-      const upToOwnEntry = { before: create + 1 };
-      const { queued, rev } = await retryUntilAborted(this.#context, signal, () =>
-        this.#listNeighbours(upToOwnEntry, { signal }),
-      );
-      const [ownEntry, predecessor] = queued;
-      if (ownEntry?.key !== key || ownEntry.create !== create) return false;
-      if (predecessor === undefined) return true;
-      if (onWait !== undefined) {
-        const holder = await retryUntilAborted(this.#context, signal, () => this.currentHolder({ signal }));
-        if (holder === undefined || holder.create >= create) continue;
-        onWait(holderOf(holder));
-      }
-      // Watching only the predecessor avoids a thundering herd when the holder leaves.
-      await retryUntilAborted(this.#context, signal, () =>
-        waitForRemoval(this.#context, predecessor, rev, signal),
-      );
-    }
-  }
-
-  /**
-   * Lists the entries created `before` a revision, newest first, or `since` a revision, oldest first. Callers need only
-   * two entries, so listing stops after two if the cluster can sort by create revision. `rev` is the revision of the
-   * first page.
-   */
-  async #listNeighbours(
-    bound: { readonly since: number } | { readonly before: number },
-    options: CallOptions,
-  ): Promise<{ queued: Entry[]; rev: number }> {
-    if (this.#context.clusterLevel < FEATURE_LEVEL.listByAge) {
-      const { entries, rev } = await this.#listAll(options);
-      if ('since' in bound) return { queued: entries.sort(byCreation), rev };
-      const earlier = entries.filter(({ create }) => create < bound.before);
-      return { queued: earlier.sort(byCreation).reverse(), rev };
-    }
-    const queued: Entry[] = [];
-    let firstRev: number | undefined;
-    for (let from = bound; ; ) {
-      const fields = { prefix: this.#directory, depth: 1, values: true, limit: 2, ...from };
-      const page = await this.#context.request('list', fields, options);
-      firstRev ??= page.rev;
-      const { entries = [] } = page;
-      queued.push(...entries.filter(isQueueEntry));
-      const last = entries.at(-1);
-      if (queued.length >= 2 || page.next === null || last === undefined) return { queued, rev: firstRev };
-      from = 'since' in from ? { since: last.create + 1 } : { before: last.create };
-    }
-  }
-
-  /** All entries of the queue. `rev` is the revision of the first page. */
-  async #listAll(options: CallOptions): Promise<{ entries: Entry[]; rev: number }> {
-    const entries: Entry[] = [];
-    let rev: number | undefined;
-    let after: string | undefined;
-    do {
-      const fields = { prefix: this.#directory, depth: 1, values: true, after };
-      const page = await this.#context.request('list', fields, options);
-      rev ??= page.rev;
-      for (const entry of page.entries ?? []) if (isQueueEntry(entry)) entries.push(entry);
-      after = page.next ?? undefined;
-    } while (after !== undefined);
-    return { entries, rev };
-  }
-}
-
-/**
- * Whether a listed key is part of the queue. A directory (null value) belongs to other locks. A key without a lease was
- * set manually or copied, and is ignored because it would never expire.
- */
-function isQueueEntry({ value, lease }: Entry): boolean {
-  return value !== null && lease !== undefined;
-}
-
-function byCreation(a: Entry, b: Entry): number {
-  return a.create - b.create;
-}
-
-/** Resolves when a key that existed at a revision is removed, or no longer has a lease. */
-async function waitForRemoval(
-  context: ClientContext,
-  { key, create }: Entry,
-  rev: number,
-  signal: AbortSignal,
-): Promise<void> {
-  for await (const update of watch(context, { key }, { from: rev + 1, signal })) {
-    const isRemoved =
-      update.type === 'reset'
-        ? !update.entries.some(entry => entry.create === create && isQueueEntry(entry))
-        : update.events.some(event => event.type === 'remove' || event.lease === undefined);
-    if (isRemoved) return;
-  }
-}
-
-/** Errors are ignored: the lease retries the revocation itself, or else expires. */
-function revokeInBackground(lease: Lease): void {
-  lease.revoke().catch(() => {});
-}
-
-/**
- * A client's key in a lock queue, while the client waits for or holds the lock. The key is watched, so that the client
- * notices at once if another client removes the key or revokes its lease.
- */
-export class QueueEntry {
-  readonly key: string;
-  /** The revision that created the key. */
-  readonly create: number;
-  readonly #lease: Lease;
-  readonly #lostController = new AbortController();
-  readonly #inOwnerScope = captureScope();
-  readonly #stopController = new AbortController();
-  readonly #unregister: () => void;
-  #isReleased = false;
-
-  constructor(context: ClientContext, lease: Lease, key: string, create: number) {
-    this.key = key;
-    this.create = create;
-    this.#lease = lease;
-    // Release the entry before its lease on close. Otherwise the revocation would count as a loss.
-    this.#unregister = context.endOnClose(() => this.release());
-    lease.lost.addEventListener('abort', () => this.markLost(lease.lost.reason));
-    if (lease.lost.aborted) this.markLost(lease.lost.reason);
-    else void inBackground(() => this.#watchOwnKey(context));
-  }
-
-  async #watchOwnKey(context: ClientContext): Promise<void> {
-    const { key, create } = this;
-    const { signal } = this.#stopController;
-    try {
-      await retryUntilAborted(context, signal, () =>
-        waitForRemoval(context, { key, create } as Entry, create, signal),
-      );
-    } catch {
-      // The watch was stopped or has failed permanently. A loss is then detected only through the lease.
-      return;
-    }
-    revokeInBackground(this.#lease);
-    this.markLost(new Error(`${key} was removed, or detached from its lease`));
-  }
-
-  markLost(reason: unknown): void {
-    if (this.#isReleased || this.#lostController.signal.aborted) return;
-    this.#stopController.abort();
-    this.#unregister();
-    this.#inOwnerScope(() => this.#lostController.abort(reason));
-  }
-
-  get lost(): AbortSignal {
-    return this.#lostController.signal;
-  }
-
-  get isHeld(): boolean {
-    return !this.#isReleased && !this.#lostController.signal.aborted && this.#lease.isHeld;
-  }
-
-  /** Releases the entry. Rejects like `Lease.revoke`. */
-  release(): Promise<void> {
-    this.#isReleased = true;
-    this.#stopController.abort();
-    this.#unregister();
-    // A lost entry need not be released.
-    return this.#lostController.signal.aborted ? Promise.resolve() : this.#lease.revoke();
-  }
 }

@@ -7,6 +7,8 @@ export interface TimeSlice {
 
 export interface Timer {
   stop(): void;
+  /** Lets the process exit before the timer fires. Only the timers of a real clock keep a process alive. */
+  unref?(): void;
 }
 
 /** Time and timers. Nodes and clients have no other source of either, so that a simulation can control both. */

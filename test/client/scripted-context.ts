@@ -3,6 +3,7 @@ import type { Fields, ReplyTo } from '../../client/connection/call.ts';
 import type { Stream, StreamListener } from '../../client/connection/link.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { type ClientContext, interruptedError } from '../../client/context/context.ts';
+import { type PursuitOptions, Pursuits } from '../../client/context/pursuits.ts';
 import { type ClientError, closedError, localError } from '../../client/errors.ts';
 import type { CallOptions } from '../../client/options.ts';
 import type { ErrorCode } from '../../src/wire/errors.ts';
@@ -84,6 +85,11 @@ export class ScriptedContext implements ClientContext {
   #replacement = new AbortController();
   readonly #closeController = new AbortController();
   readonly closing: AbortSignal = this.#closeController.signal;
+  readonly #pursuits = new Pursuits(this);
+
+  constructor() {
+    this.#pursuits.recordUse();
+  }
 
   get clusterReplaced(): AbortSignal {
     return this.#replacement.signal;
@@ -157,6 +163,10 @@ export class ScriptedContext implements ClientContext {
   open(_op: string, fields: Fields, listener: StreamListener): Stream {
     this.streams.push(new ScriptedStream(fields, listener));
     return this.stream;
+  }
+
+  pursue(op: 'revoke', fields: Fields, options: PursuitOptions): void {
+    void this.#pursuits.run(callOptions => this.request(op, fields, callOptions), options);
   }
 
   canonicalKey(key: string): string {

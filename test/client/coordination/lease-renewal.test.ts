@@ -170,12 +170,18 @@ long.describe(
       await expectAfter(25, 'revoke');
     });
 
-    it('a revocation is not retried once the lease has expired', async () => {
+    it('a revocation that outlasts the TTL goes on in the background, and no longer delays close', async () => {
       void (await grant()).revoke();
       await advance(11_010);
       await context.refuse('revoke', 'TIMEOUT');
       await advance(1_000);
-      expect([context.ops, context.handles.size]).to.deep.equal([[], 0]);
+      expect({ ops: context.ops, handles: context.handles.size }).to.deep.equal({
+        ops: ['revoke'],
+        handles: 0,
+      });
+      await context.refuse('revoke', 'LEASE_NOT_FOUND');
+      await advance(10_000);
+      expect(context.ops).to.deep.equal([]);
     });
 
     it('a lease that is granted while the client closes is revoked', async () => {

@@ -5,7 +5,7 @@ import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { flush, outcomeOf } from '../outcome.ts';
-import { entry, ScriptedContext } from '../scripted-context.ts';
+import { entry, errorOf, ScriptedContext } from '../scripted-context.ts';
 
 long.describe(
   'the queue of a lock',
@@ -200,6 +200,21 @@ long.describe(
           0,
           isLost,
         ]);
+      }
+    });
+
+    it('a lost lock is not revoked in a cluster that has replaced its own, where the id may be in use', async () => {
+      for (const isReplaced of [false, true]) {
+        const { own, outcome } = await enqueue();
+        await context.answer('list', page([own]));
+        await advance(811_000);
+        await context.refuse('renew', 'TIMEOUT');
+        await outcome.value?.release();
+        await advance(90_000);
+        await (await context.take('revoke', { lease: 7 })).fail(errorOf('NO_LEADER'));
+        if (isReplaced) await context.replaceCluster();
+        await advance(1_000);
+        expect(context.pending.splice(0).map(({ op }) => op)).to.deep.equal(isReplaced ? [] : ['revoke']);
       }
     });
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Client, ClientError, Entry } from '../../../client/client.ts';
 import type { Fields } from '../../../client/connection/call.ts';
-import { LockQueue, type QueueEntry } from '../../../client/coordination/lock.ts';
+import { LockQueue, type QueueEntry } from '../../../client/coordination/lock-queue.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { RootContext } from '../../../client/root.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../../src/wire/limits.ts';

@@ -1,0 +1,95 @@
+import type { Clock } from '../../src/ports/clock.ts';
+import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
+import { backoffMs } from '../connection/backoff.ts';
+import { onAbort, withAnySignal } from '../connection/signals.ts';
+import { ClientError } from '../errors.ts';
+import type { CallOptions } from '../options.ts';
+
+/** The pause before an attempt that needs a connection of its own. The client's last requests time out within it. */
+const IDLE_PAUSE_MS = DEFAULT_REQUEST_TIMEOUT_MS + 1_000;
+/** The timeout of such an attempt, which is the longest that it delays the exit of the process. */
+const IDLE_TIMEOUT_MS = 2_000;
+
+export interface PursuitHost {
+  readonly clock: Clock;
+  readonly random: () => number;
+  readonly closing: AbortSignal;
+  switchNode(reason: string): void;
+}
+
+export interface PursuitOptions {
+  /** The first attempt starts no sooner than this. */
+  readonly delayMs: number;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Repeats requests that nobody waits for, until they succeed, fail for good, or the client closes.
+ *
+ * A job that fails in an outage may never close its client, and must still exit. So the pauses keep no process alive.
+ * Attempts and connections do, so while the application uses no connection, attempts are rare and short, and close the
+ * connection that they have opened.
+ */
+export class Pursuits {
+  readonly #host: PursuitHost;
+  /** Whether the current connection has served a request of the application or its recipes. */
+  #isConnectionInUse = false;
+  readonly #idlePauseEnders = new Set<() => void>();
+
+  constructor(host: PursuitHost) {
+    this.#host = host;
+  }
+
+  /** A request other than a pursued one has succeeded. */
+  recordUse(): void {
+    if (this.#isConnectionInUse) return;
+    this.#isConnectionInUse = true;
+    for (const end of this.#idlePauseEnders) end();
+  }
+
+  /** The client has left its node, or reached another. */
+  forgetUse(): void {
+    this.#isConnectionInUse = false;
+  }
+
+  /** Never rejects. `send` must be safe to repeat. */
+  run(send: (options: CallOptions) => Promise<unknown>, { delayMs, signal }: PursuitOptions): Promise<void> {
+    return withAnySignal([signal, this.#host.closing], async stopSignal => {
+      await this.#pause(delayMs, stopSignal);
+      for (let attempts = 1; !stopSignal.aborted; attempts += 1) {
+        if (!this.#isConnectionInUse) await this.#pause(IDLE_PAUSE_MS, stopSignal, this.#idlePauseEnders);
+        if (stopSignal.aborted || (await this.#attempt(send))) return;
+        await this.#pause(backoffMs(attempts, this.#host.random), stopSignal);
+      }
+    });
+  }
+
+  /** Resolves with false if another attempt may succeed. */
+  async #attempt(send: (options: CallOptions) => Promise<unknown>): Promise<boolean> {
+    try {
+      await send(this.#isConnectionInUse ? {} : { timeout: IDLE_TIMEOUT_MS });
+      return true;
+    } catch (error) {
+      return !(error instanceof ClientError && (error.retry || !error.definite));
+    } finally {
+      if (!this.#isConnectionInUse) this.#host.switchNode('is no longer needed');
+    }
+  }
+
+  /** Like `sleep`, but lets the process exit. Meanwhile, `enders` has a function that ends the pause. */
+  #pause(milliseconds: number, signal: AbortSignal, enders?: Set<() => void>): Promise<void> {
+    if (signal.aborted) return Promise.resolve();
+    return new Promise(resolve => {
+      const end = (): void => {
+        timer.stop();
+        stopListening();
+        enders?.delete(end);
+        resolve();
+      };
+      const timer = this.#host.clock.after(milliseconds, end);
+      timer.unref?.();
+      const stopListening = onAbort(signal, end);
+      enders?.add(end);
+    });
+  }
+}
