@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { delimiter, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { currentPlatform } from '../../client/connection/platform.ts';
-import { inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
+import { hookStdio, inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
 import { isAtTerminal, SIGNAL_RULES, signalsWhere, stopBySignal } from './signals.ts';
@@ -53,6 +53,8 @@ export interface ChildCommandOptions {
   readonly forwardsSignals?: boolean;
   /** If true, this process stands for the child, and also forwards the signals that are for the child alone. */
   readonly isWrapped?: boolean;
+  /** If true, the child gets no inherited descriptor that holds a lock. */
+  readonly isHook?: boolean;
   /** Runs before the first stop signal is forwarded. It must not reject. */
   readonly beforeStop?: () => Promise<void>;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
@@ -119,7 +121,7 @@ export class ChildCommand {
           input === undefined ? 'inherit' : 'pipe',
           output,
           output,
-          ...(onOutput ? [] : inheritedStdio()),
+          ...(onOutput ? [] : options.isHook ? hookStdio() : inheritedStdio()),
         ],
         env: {
           ...process.env,
@@ -251,7 +253,7 @@ export async function runHook(argv: readonly string[], options: ChildCommandOpti
     ),
   );
   try {
-    return await new ChildCommand(argv, options).waitForExit();
+    return await new ChildCommand(argv, { ...options, isHook: true }).waitForExit();
   } finally {
     timer.stop();
   }

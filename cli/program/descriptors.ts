@@ -5,7 +5,7 @@
  * Node.js sets close-on-exec on the low ones when it starts, so that flag does not tell them from its own. They are
  * recognised in /proc instead, before the program opens anything. Other systems pass on none of them.
  */
-import { constants, existsSync, readdirSync, readlinkSync } from 'node:fs';
+import { constants, existsSync, openSync, readdirSync, readlinkSync } from 'node:fs';
 import { readOptionalFile } from './optional-file.ts';
 
 /** What libuv opens for an event loop, besides pipes. */
@@ -20,6 +20,9 @@ interface Descriptor {
 }
 
 let inherited: readonly number[] = [];
+/** The inherited descriptors without close-on-exec. A child gets them unless its `stdio` has something in their place. */
+let leaking: readonly number[] = [];
+let nullDevice: number | undefined;
 
 /** Must be called before the program opens a file or uses a standard stream. */
 export function recordInheritedDescriptors(): void {
@@ -38,16 +41,38 @@ export function recordInheritedDescriptors(): void {
   const ipcChannel = (process.channel as { fd?: number } | undefined)?.fd;
   const isOwn = ({ fd, target }: Descriptor) =>
     fd === ipcChannel || EVENT_LOOP_TARGET.test(target) || (target.startsWith('pipe:') && isOwnPipe(target));
-  // A descriptor without close-on-exec reaches the child anyway, and its number may be huge.
-  inherited = open.flatMap(each =>
-    each.fd > 2 && flagsOf(each.fd) & O_CLOEXEC && !isOwn(each) ? each.fd : [],
-  );
+  const numbers = open.flatMap(each => (each.fd > 2 && !isOwn(each) ? each.fd : []));
+  // A descriptor without close-on-exec need not be listed for the child, and its number may be huge.
+  inherited = numbers.filter(fd => flagsOf(fd) & O_CLOEXEC);
+  leaking = numbers.filter(fd => !inherited.includes(fd));
 }
 
 /** The items of the `stdio` option of `spawn` that follow the three standard streams. */
 export function inheritedStdio(): (number | 'ignore')[] {
-  const all = Array.from({ length: Math.max(2, ...inherited) + 1 }, (_, fd) => fd);
-  return all.slice(3).map(fd => (inherited.includes(fd) ? fd : 'ignore'));
+  return stdioOf(new Map(inherited.map(fd => [fd, fd])));
+}
+
+/**
+ * The same for a hook, which gets no descriptor that holds a lock. A daemon that the hook starts would keep that lock,
+ * and no later run could take it.
+ */
+export function hookStdio(): (number | 'ignore')[] {
+  const sources = new Map(inherited.filter(fd => !holdsLock(fd)).map(fd => [fd, fd]));
+  for (const fd of leaking.filter(holdsLock)) {
+    nullDevice ??= openSync('/dev/null', 'r+');
+    sources.set(fd, nullDevice);
+  }
+  return stdioOf(sources);
+}
+
+/** `sources` maps the descriptors of the child to those of this process. */
+function stdioOf(sources: ReadonlyMap<number, number>): (number | 'ignore')[] {
+  const length = Math.max(2, ...sources.keys()) + 1;
+  return Array.from({ length }, (_, fd) => sources.get(fd) ?? 'ignore').slice(3);
+}
+
+function holdsLock(fd: number): boolean {
+  return /^lock:/m.test(readOptionalFile(`/proc/self/fdinfo/${fd}`));
 }
 
 /** Whether systemd has passed sockets to this process (see sd_listen_fds(3)). */

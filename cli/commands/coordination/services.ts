@@ -15,7 +15,7 @@ import {
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
-import { inheritedStdio } from '../../program/descriptors.ts';
+import { hookStdio } from '../../program/descriptors.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
 import { reserveChildSignals } from '../../program/signals.ts';
 import { killProcessTree, strippedQuotesHint } from '../../program/windows.ts';
@@ -200,7 +200,7 @@ class ManagedRegistration {
 function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
   return new Promise(resolve => {
     const isWindows = process.platform === 'win32';
-    const stdio: StdioOptions = ['ignore', 'ignore', 'ignore', ...inheritedStdio()];
+    const stdio: StdioOptions = ['ignore', 'ignore', 'ignore', ...hookStdio()];
     const child = spawn(check, { shell: true, stdio, detached: !isWindows, windowsHide: true });
     let problem: string | undefined;
     const killCheck = () => {

@@ -147,6 +147,33 @@ long.describe('a wrapped command', function () {
       });
   });
 
+  describe('under flock', () => {
+    const LOCKERS = {
+      'flock FILE COMMAND': (command: string) => `flock lock ${command}`,
+      'flock with descriptor 200': (command: string) => `(flock 200; ${command}) 200>lock`,
+    };
+    // The daemon lives until the test removes its file.
+    const COMMAND = '(while [ -e running ]; do sleep 0.05; done) >/dev/null 2>&1 &';
+
+    for (const [name, locked] of Object.entries(LOCKERS))
+      it(`a daemon that a hook starts does not keep the lock of ${name}`, async function () {
+        need(this, 'bash', 'flock');
+        const line = `: >running; ${locked(`${RAFTLINE} ${WRAPPERS['render --then']}`)}; flock -n lock echo free; rm running`;
+        const run = start(['bash', '-c', line], { COMMAND });
+        await run.closed;
+        expect(run.output).to.equal('free\n');
+      });
+
+    it('a wrapped command has the descriptor of the lock', async function () {
+      need(this, 'flock');
+      const run = start(['sh', '-c', `flock lock ${RAFTLINE} ${WRAPPERS.env}`], {
+        COMMAND: 'grep -c ^lock: /proc/$$/fdinfo/3',
+      });
+      await run.closed;
+      expect(run.output).to.equal('1\n');
+    });
+  });
+
   describe('under socket activation', () => {
     async function activate(...args: string[]) {
       const address = await freeAddress();
