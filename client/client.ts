@@ -64,6 +64,7 @@ import {
   type Txn,
   type WatchOptions,
   type WriteOptions,
+  warnOfUnknownOptions,
 } from './options.ts';
 import type {
   AddReply,
@@ -512,7 +513,9 @@ export class Client implements StoreMethods {
   }
 
   /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */
-  watchCluster({ signal }: Pick<WatchOptions, 'signal'> = {}): AsyncGenerator<ClusterEvent, void, void> {
+  watchCluster(options: Pick<WatchOptions, 'signal'> = {}): AsyncGenerator<ClusterEvent, void, void> {
+    warnOfUnknownOptions('watchCluster', options);
+    const { signal } = options;
     return this.#iterateUntilClosed(watchCluster(this.#context, signal, this.#root.hasExplicitTimeout));
   }
 
@@ -535,6 +538,7 @@ export class Client implements StoreMethods {
    * cache can start while the cluster is down.
    */
   cached(prefix: string, options?: CacheOptions): Cached {
+    warnOfUnknownOptions('cached', options);
     return new Cached(this.#context, prefix, this.#root.hasExplicitTimeout, options);
   }
 
@@ -555,6 +559,7 @@ export class Client implements StoreMethods {
     defaults: Values,
     options: SettingsOptions<Values> = {},
   ): Settings<Values> {
+    warnOfUnknownOptions('settings', options);
     return settings(this.#context, prefix, defaults, options);
   }
 

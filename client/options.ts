@@ -1,6 +1,8 @@
+import { closestMatch } from '../src/text/suggestions.ts';
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition, KeyOp } from '../src/wire/key-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
+import { warn } from './connection/notifications.ts';
 import { localError } from './errors.ts';
 
 /**
@@ -398,5 +400,21 @@ export function checkOptions(op: string, options: object, takesCondition = false
     if (isKnown || value === undefined) continue;
     const message = `${op} has no option ${excerpt(name)}; check the spelling or remove it`;
     throw localError('BAD_REQUEST', message, { op }, { field: name });
+  }
+}
+
+/** The options of `cached` and `settings`. Like the others, they may be in an object that several calls share. */
+const VIEW_OPTION_NAMES = ['cacheFile', 'onInvalid', 'required', 'validate'];
+const warnedOptions = new Set<string>();
+
+/** For the methods that have always accepted unknown options. Warns once for each method and name. */
+export function warnOfUnknownOptions(method: string, options: object | undefined): void {
+  const known = [...VIEW_OPTION_NAMES, ...Object.keys(OPTION_NAMES)];
+  for (const [name, value] of Object.entries(options ?? {})) {
+    const problem = `${method} ignores the unknown option ${excerpt(name)}`;
+    if (known.includes(name) || value === undefined || warnedOptions.has(problem)) continue;
+    warnedOptions.add(problem);
+    const meant = closestMatch(name, known);
+    warn(meant === undefined ? `${problem}; remove it` : `${problem}; did you mean "${meant}"?`);
   }
 }
