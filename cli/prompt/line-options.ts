@@ -32,9 +32,10 @@ export async function runAsUser(
   if (user === RAFTLINE_USER) return command.run(invocation);
   // A password that was typed belongs to the prompt's user, and the line editor cannot ask for another.
   if (hasPromptedPassword() || !(RAFTLINE_PASSWORD || RAFTLINE_PASSWORD_FILE)) {
-    const certified = await client.request('whoami', {}).catch(() => undefined);
+    const current = await client.request('whoami', {}).catch(() => undefined);
     const { user: _, ...flags } = invocation.flags;
-    if (certified?.user === user) return command.run({ ...invocation, flags });
+    // Without access control, every user has the same permissions.
+    if (current?.user === user || current?.access === false) return command.run({ ...invocation, flags });
     throw new UsageError(
       `${command.name}: --user: this prompt has no password for that user; pass --user to raftline repl, or run the command from a shell`,
     );

@@ -44,6 +44,14 @@ describe(
       expect(err).to.include('set: --user: this prompt has no password for that user');
     });
 
+    it('--user needs no password while access control is off', async () => {
+      expect(await pipe(asRoot, 'access off')).to.include({ status: 0 });
+      expect(await pipe({}, 'set /app/x 1 --user app --quiet\nget /app/x')).to.include({
+        status: 0,
+        out: '1\n',
+      });
+    });
+
     for (const flag of ['--tls-ca', '--tls-cert', '--tls-key'])
       it(`${flag} is rejected if it names another file`, async () => {
         const { status, err } = await pipe(asRoot, `set /x 1 ${flag} other.pem`);
