@@ -4,6 +4,7 @@ import { ClientError } from '../../../client/errors.ts';
 import {
   ageFileOf,
   createToken,
+  decryptAgeFile,
   isUsableToken,
   tokenOfStoredFile,
 } from '../../../client/tooling/apply/tokens.ts';
@@ -21,6 +22,7 @@ import type { Layer } from '../../manifest/manifest.ts';
 import { Problems } from '../../manifest/problems.ts';
 import { describeViolation, hasDeclaredType, ruleBrokenBy } from '../../manifest/schema-checks.ts';
 import { describeFileError, formatOf, locate, readSourceFile } from '../../manifest/source-file.ts';
+import { identityOptionOf } from '../../options/identity.ts';
 import { type CommandContext, printConfirmation } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { promptSecret } from '../../program/login.ts';
@@ -44,10 +46,23 @@ export async function encryptSecret(invocation: SecretsInvocation, context: Comm
   const source = existsSync(layer.file) ? await readSourceOf(layer, problems) : undefined;
   problems.stopIfAny();
   const place = placeOf(key, layer, source?.root);
-  const token = await tokenFor(context, await readSecret(key), key, layer, place);
+  const input = await readSecret(key);
+  const decrypted = await decryptInput(invocation, key, input);
+  const token = await tokenFor(context, decrypted ?? input, key, layer, place);
   if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
   else await printToken(invocation, token);
   return 0;
+}
+
+/** Only the flag asks for this. RAFTLINE_IDENTITY may be set for other commands, and the secret may be an age file. */
+async function decryptInput(
+  invocation: SecretsInvocation,
+  key: string,
+  input: string,
+): Promise<string | undefined> {
+  const ageFile = ageFileOf(input);
+  if (ageFile === undefined || invocation.flags.identity === undefined) return undefined;
+  return decryptAgeFile(key, ageFile, identityOptionOf(invocation).identity ?? '');
 }
 
 async function tokenFor(
@@ -82,10 +97,13 @@ async function findStoredToken(
 ): Promise<string | undefined> {
   const warn = (text: string): void => printError(`${COMMAND}: warning: the input is an age file${text}`);
   const encrypted =
-    'so it is encrypted again, and readers get that age file; if you mean the secret in it, decrypt it first';
+    'so it is encrypted again, and readers get that age file; if you mean the secret in it, pass an --identity that can read it';
   try {
     const token = await tokenOfStoredFile(context.client, layer, ageFile, isInList);
-    if (token === undefined) warn(` that is no stored value of ${layer.prefix}, ${encrypted}`);
+    if (token === undefined)
+      warn(
+        ` that is no stored value of ${layer.prefix} or of a prefix with the same recipients, ${encrypted}`,
+      );
     else warn(', whose recipients are unknown; check its token with raftline secrets decrypt');
     return token;
   } catch (error) {

@@ -28,8 +28,9 @@ policy set --recipient. It never replaces a file, and contacts no node.
 "secrets encrypt" prints the token that stands for a secret in the files of raftline apply. It reads the secret from a hidden prompt or
 from standard input, and drops the final newline of a single line. It checks the secret against the schema of KEY's layer in
 raftline.yaml, and encrypts it for that layer's recipients. A token for them stands for its secret, and is kept as it is. In KEY, an
-item of a list is named by its index. It contacts a node only if the secret is an age file. If the layer stores that file as an
-encrypted value, it becomes the token. Any other age file is encrypted like a password.
+item of a list is named by its index. It contacts a node only if the secret is an age file. If the cluster stores that file as an
+encrypted value for the layer's recipients, it becomes the token. With an --identity that can read the file, its content is the
+secret. Any other age file is encrypted like a password.
 
 With --write, the token replaces the value of KEY in the layer's file, and no other byte changes. The file must have that member, with
 a blank or a value of one line. Otherwise the token is printed, an error says why, and the exit status is 2.

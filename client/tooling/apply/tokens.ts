@@ -5,6 +5,7 @@ import {
   encryptsKey,
   isCiphertext,
   plainParts,
+  recipientsOf,
   replaceParts,
   type ValuePart,
 } from '../../../src/document/encrypted.ts';
@@ -13,6 +14,7 @@ import { parseJson } from '../../../src/wire/json.ts';
 import { encryptText } from '../../age/age.ts';
 import { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
+import { ignoring } from '../../errors.ts';
 
 /** What remains of a token if either end is lost. Every age file starts with the same base64. */
 const TOKEN_FRAGMENT = /^encrypted:[\da-f]+$|encrypted:[\da-f]{8}:|YWdlLWVuY3J5cHRpb24/;
@@ -46,8 +48,9 @@ export function ageFileOf(text: string): string | undefined {
 }
 
 /**
- * The token for an age file that a layer holds as an encrypted value; undefined for any other. An age file does not name
- * its recipients, so only the store can tell such a value from a secret that happens to be an age file.
+ * The token for an age file that the store holds as an encrypted value for a layer's recipients, in that layer or in
+ * another; undefined for any other file. An age file does not name its recipients, so only the store can tell such a
+ * value from a secret that happens to be an age file.
  */
 export async function tokenOfStoredFile(
   client: Client,
@@ -55,10 +58,29 @@ export async function tokenOfStoredFile(
   ageFile: string,
   isInList: boolean,
 ): Promise<string | undefined> {
-  for await (const { key, value } of client.list(prefix, { values: true }))
-    if (ciphertextsOf(key, value).some(({ text }) => ageFileOf(text) === ageFile))
-      return formatToken(ageFile, recipients, isInList ? 'list' : 'key');
+  const token = formatToken(ageFile, recipients, isInList ? 'list' : 'key');
+  if ((await keysHolding(client, prefix, ageFile)).length > 0) return token;
+  const policies = await client.policies();
+  const isForLayer = (key: string) => digestOf(recipientsOf(policies, key)) === digestOf(recipients);
+  for (const policy of policies) {
+    if (policy.recipients === undefined || policy.prefix === prefix || !isForLayer(policy.prefix)) continue;
+    // The user may read only a part of what has a policy.
+    const keys = await keysHolding(client, policy.prefix, ageFile).catch(ignoring('DENIED'));
+    if (keys?.some(isForLayer)) return token;
+  }
   return undefined;
+}
+
+async function keysHolding(client: Client, prefix: string, ageFile: string): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const { key, value } of client.list(prefix, { values: true }))
+    if (ciphertextsOf(key, value).some(({ text }) => ageFileOf(text) === ageFile)) keys.push(key);
+  return keys;
+}
+
+/** The secret in an age file; undefined if the identity cannot read it. */
+export function decryptAgeFile(key: string, ageFile: string, identity: string): Promise<string | undefined> {
+  return new Identity(identity).decrypt(key, ageFile).catch(ignoring('BAD_REQUEST'));
 }
 
 /** Replaces the tokens in a value by their ciphertext, and finds the secrets that are not valid tokens. */

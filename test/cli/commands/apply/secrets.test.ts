@@ -198,9 +198,12 @@ describe(
     const repo = new Repository(cluster);
 
     /** Resolves with the warning, and with what the layer's readers get. */
-    async function encrypt(input: string): Promise<{ err: string; secret: string }> {
+    async function encrypt(input: string, ...flags: string[]): Promise<{ err: string; secret: string }> {
       repo.write({ 'prod.yaml': 'db:\n  host: pg\n  password: TOKEN\n' });
-      const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/db/password', '--write'], input);
+      const { status, err } = await repo.run(
+        ['secrets', 'encrypt', '/prod/db/password', '--write', ...flags],
+        input,
+      );
       expect(status, err).to.equal(0);
       const identity = `--identity=${repo.path('own.key')}`;
       return { err, secret: (await repo.run(['secrets', 'decrypt', '/prod/db/password', identity])).out };
@@ -211,6 +214,30 @@ describe(
       await cluster.run('set', '/prod/db/password', 'hunter2');
       const { out } = await cluster.run('get', '/prod/db/password', '--raw');
       expect(await encrypt(out)).to.include({ secret: 'hunter2\n' });
+    });
+
+    /** Resolves with the age file of a secret in another prefix. */
+    async function storeInStaging(recipient: string): Promise<string> {
+      await repo.apply();
+      await cluster.run('policy', 'set', '/staging/', '--encrypt', '*secret', '--recipient', recipient);
+      await cluster.run('set', '/staging/secret', 'hunter2');
+      return (await cluster.run('get', '/staging/secret', '--raw')).out;
+    }
+
+    slow.it('takes a value of another prefix with the same recipients for its secret', async () => {
+      expect(await encrypt(await storeInStaging(repo.recipient))).to.include({ secret: 'hunter2\n' });
+    });
+
+    slow.it('takes a value for other recipients for its secret only if --identity can read it', async () => {
+      const file = await storeInStaging(repo.otherRecipient);
+      expect(await encrypt(file), 'without an identity').to.include({ secret: file });
+      expect(await encrypt(file, '--identity', repo.path('own.key')), 'with another one').to.include({
+        secret: file,
+      });
+      expect(await encrypt(file, '--identity', repo.path('other.key'))).to.deep.equal({
+        err: '',
+        secret: 'hunter2\n',
+      });
     });
 
     slow.it('encrypts a file for other recipients, so that the readers get that file', async () => {
