@@ -32,8 +32,11 @@ export class ClusterHealth {
    */
   readonly #leaderId: string | undefined;
   readonly #voters: { readonly total: number; readonly reachable: number; readonly needed: number };
+  /** Whether a linearizable read has just succeeded, if one was tried. That outranks what the nodes have noticed. */
+  readonly #hasQuorum: boolean | undefined;
 
-  constructor(seed: StatusReply, probes: readonly MemberProbe[]) {
+  constructor(seed: StatusReply, probes: readonly MemberProbe[], hasQuorum?: boolean) {
+    this.#hasQuorum = hasQuorum;
     this.#seed = seed;
     this.#probes = probes;
     const expected = probes.filter(probe => mismatchOf(seed, probe) === undefined);
@@ -76,8 +79,12 @@ export class ClusterHealth {
     const isMajorityReachable = this.#voters.reachable >= this.#voters.needed;
     if (leader === undefined)
       return this.#seedHearsLeader || (this.#leaderId !== undefined && isMajorityReachable);
-    const hasQuorum = tolerableFailures(leader.members) >= this.#stuckVoters(leader).length;
-    return hasQuorum && (isMajorityReachable || reachesMajority(leader));
+    const canCommit = tolerableFailures(leader.members) >= this.#stuckVoters(leader).length;
+    return canCommit && (isMajorityReachable || this.#reachesMajority(leader));
+  }
+
+  #reachesMajority(leader: StatusReply): boolean {
+    return this.#hasQuorum ?? hasHeardMajority(leader);
   }
 
   /** Whether the leader gives this machine no status, but still sends heartbeats, and so has a majority. */
@@ -85,7 +92,8 @@ export class ClusterHealth {
     const { stage, leader, silence = Number.POSITIVE_INFINITY } = this.#seed;
     // The fixed leader of earlier stages never steps down.
     if (this.leader !== undefined || stage < OPS['transfer-leader'].stage) return false;
-    return this.#idsThatAre('unreachable').some(id => id === leader?.id) && silence < RECENT_HEARTBEAT_MS;
+    const isHeard = this.#hasQuorum ?? silence < RECENT_HEARTBEAT_MS;
+    return this.#idsThatAre('unreachable').some(id => id === leader?.id) && isHeard;
   }
 
   get #problems(): string[] {
@@ -245,7 +253,7 @@ export class ClusterHealth {
       return [
         `Only ${count} from this machine, but ${this.#seed.node} still hears from the leader ${this.#leaderId}, so a majority is running`,
       ];
-    if (leader === undefined || !reachesMajority(leader))
+    if (leader === undefined || !this.#reachesMajority(leader))
       return [
         this.#mayHaveUnseenMajority
           ? `Only ${count}, but this machine cannot resolve ${this.#unresolvedVoters.join(', ')}, so the cluster may still commit writes. Check DNS and whether those nodes run, or ask one of them with raftline status --address IP:PORT`
@@ -338,7 +346,7 @@ function hasData({ rev, log, commit }: StatusReply): boolean {
 }
 
 /** Whether the leader has recently heard from a majority. That outranks what this machine can reach. */
-function reachesMajority({ node, members }: StatusReply): boolean {
+function hasHeardMajority({ node, members }: StatusReply): boolean {
   const voters = members.filter(({ role }) => role === 'voter');
   return (
     voters.filter(({ id, active }) => id === node || active === true).length >= majorityOf(voters.length)

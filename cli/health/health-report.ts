@@ -1,4 +1,5 @@
 import type { Client } from '../../client/client.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { StatusReply } from '../../client/results.ts';
 import { timeoutOf } from '../../client/tooling/connections.ts';
 import { monotonicNow, sleep } from '../program/clock.ts';
@@ -33,8 +34,11 @@ export async function surveyCluster(
   // Either those members have just failed, or only this machine cannot reach them, as through a tunnel. The leader and
   // the seed know better than this machine, but need time to notice a failure.
   const isInDoubt = missesLeaderOrMajority(seedStatus, probes);
-  if (isInDoubt) await sleep(Math.max(0, startedAt + MEMBER_TIMEOUT_MS - monotonicNow()), signal);
-  else if (!probes.some(isSilent)) return healthReportOf(seedStatus, probes);
+  if (!isInDoubt && !probes.some(isSilent)) return healthReportOf(seedStatus, probes);
+  const untilNoticed = Math.max(0, startedAt + MEMBER_TIMEOUT_MS - monotonicNow());
+  const [hasQuorum] = isInDoubt
+    ? await Promise.all([confirmQuorum(client, signal), sleep(untilNoticed, signal)])
+    : [];
   // Only a new status shows whether they have heard from those members since.
   const latest = await client.status(signal && { signal }).catch(() => undefined);
   const seed = latest?.node === seedStatus.node ? latest : seedStatus;
@@ -42,7 +46,21 @@ export async function surveyCluster(
     if (statusOf(probe) === seedStatus) return { member: probe.member, is: 'responding', status: seed };
     return isInDoubt && statusOf(probe)?.role === 'leader' ? probeMember(probe.member, signal) : probe;
   };
-  return healthReportOf(seed, await Promise.all(probes.map(withLatest)));
+  return healthReportOf(seed, await Promise.all(probes.map(withLatest)), hasQuorum);
+}
+
+/**
+ * Whether a linearizable read succeeds. With a long election timeout, the nodes' own view of the majority is older than
+ * any wait that suits `status`. Undefined if the read is refused for another reason, as by an older node.
+ */
+async function confirmQuorum(client: Client, signal: AbortSignal | undefined): Promise<boolean | undefined> {
+  try {
+    // Every user may list policies.
+    await client.request('policies', { limit: 1 }, { timeout: MEMBER_TIMEOUT_MS, signal });
+    return true;
+  } catch (error) {
+    return hasCode(error, 'TIMEOUT', 'NO_LEADER', 'NO_QUORUM', 'LEADER_LOST') ? false : undefined;
+  }
 }
 
 /** Whether the seed knows a leader, although this machine cannot reach that leader, or no majority of the voters. */
@@ -53,8 +71,12 @@ function missesLeaderOrMajority({ leader }: StatusReply, probes: readonly Member
   return missing.some(({ member }) => member.id === leader.id) || missing.length > (voters.length - 1) / 2;
 }
 
-export function healthReportOf(seedStatus: StatusReply, probes: readonly MemberProbe[]): Health {
-  const { state, findings, leader } = new ClusterHealth(seedStatus, probes);
+export function healthReportOf(
+  seedStatus: StatusReply,
+  probes: readonly MemberProbe[],
+  hasQuorum?: boolean,
+): Health {
+  const { state, findings, leader } = new ClusterHealth(seedStatus, probes, hasQuorum);
   const hasPriorities = probes.some(({ member }) => member.priority !== undefined);
   const rows = probes.map(probe => {
     const { id, address, role, priority = 0 } = probe.member;

@@ -4,6 +4,7 @@ import { ClusterHealth } from '../../../../cli/health/cluster-health.ts';
 import { healthReportOf } from '../../../../cli/health/health-report.ts';
 import type { MemberProbe } from '../../../../cli/health/member-probes.ts';
 import type { MemberStatus, StatusReply } from '../../../../client/results.ts';
+import { DEFAULT_TIMING } from '../../../../src/raft/core.ts';
 import { notice as noticeOf } from '../../../../src/wire/notice.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
 import { long, slow } from '../../../shared/long.ts';
@@ -536,6 +537,15 @@ slow.describe(
         expect(out).to.include('raftline recover');
         expect(status).to.equal(1);
       });
+
+    it('the quorum is lost although a leader with a long election timeout has not noticed', async () => {
+      await cluster.bootstrap({ timing: { ...DEFAULT_TIMING, electionTicks: 3_000 / DEFAULT_TIMING.tick } });
+      const [leader = '', ...followers] = await cluster.idsFromLeader();
+      for (const id of followers) cluster.node(id).kill();
+      const { status, out } = await runStatus(leader).finish();
+      expect(out).to.include('writes and linearizable reads are blocked').and.not.include('still commit');
+      expect(status).to.equal(1);
+    });
 
     for (const [lookupMs, finding, elapsedMs] of [
       [20_000, 'n2 does not answer: ADDRESS could not be resolved in time', 3_000],
