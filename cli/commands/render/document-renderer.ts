@@ -15,8 +15,9 @@ import {
 } from '../../../src/config/read.ts';
 import type { Secret } from '../../../src/config/secrets.ts';
 import { ANY_SHAPE, type Shape } from '../../../src/document/shape.ts';
-import { DocumentError, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
+import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
+import { isDataUrl } from '../../../src/wire/binary-value.ts';
 import { escapeControls } from '../../../src/wire/text.ts';
 import { parseStoredJson } from '../../formats/json.ts';
 import { fileTreeOf, printTree } from '../../formats/printer.ts';
@@ -125,15 +126,28 @@ function readAs(format: Format, layers: readonly Layer[]): Reading {
 /** Throws a `DocumentError` if the format cannot represent the document. */
 function prepareFile(layers: readonly Layer[], { format, isQuiet }: DocumentOptions): PreparedFile {
   const reading = readAs(format, layers);
+  const binaryValues = isQuiet ? [] : findBinaryValues(reading);
   if (format === 'properties') {
     const { documents, secrets, findings } = readProperties(reading);
-    return { secrets, findings, print: () => printProperties(documents) };
+    return { secrets, findings: [...findings, ...binaryValues], print: () => printProperties(documents) };
   }
   const tree = fileTreeOf(reading.document(), format);
-  const findings = reading.findings();
+  const findings = [...reading.findings(), ...binaryValues];
   const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
   if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
   return { secrets: reading.secrets(), findings, print: () => printTree(tree, format, escapeControls) };
+}
+
+function findBinaryValues(reading: Reading): Finding[] {
+  const keys = allMembers(reading.document()).flatMap(({ value, source }) =>
+    source !== undefined && holdsBinaryValue(value) ? source.key : [],
+  );
+  return keys.length === 0 ? [] : [{ code: 'binary-value', keys: [...new Set(keys)] }];
+}
+
+function holdsBinaryValue(node: ConfigNode | undefined): boolean {
+  if (typeof node === 'string') return isDataUrl(node);
+  return (node instanceof Map || Array.isArray(node)) && [...node.values()].some(holdsBinaryValue);
 }
 
 /** The key of a value such as `3.10` or `4512e34` that has no type. */

@@ -51,6 +51,7 @@ export const render = clientCommand({
   details: `Prints a rendered template, or the merged document of some prefixes. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. That file is hidden, and has the directory and extension of FILE.
+Go's globs match hidden files, so Prometheus may load it before the check rejects it: give such a program the name of FILE, or [^.]*.yml.
 --then runs a shell command after FILE has changed. Either command gets a warning after 30 s, but is never killed. With --watch,
 raftline runs until Ctrl-C and renders again whenever keys that it reads have changed. With --settle, a move or import
 that takes several revisions counts as one change. All keys of one rendering are from the same revision.

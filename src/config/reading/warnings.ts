@@ -9,6 +9,8 @@ export type ReadFinding =
   | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
   /** These texts are written as numbers without being known to be numbers, and would lose digits. */
   | { readonly code: 'guessed-number'; readonly keys: readonly string[] }
+  /** These keys hold binary values, which the file has as data URLs. */
+  | { readonly code: 'binary-value'; readonly keys: readonly string[] }
   /** The output lacks the properties with these names, because a later layer has only other members of their items. */
   | { readonly code: 'replaced-item'; readonly keys: readonly string[] }
   /** A later layer spells these properties differently, and the file cannot tell Spring which spelling wins. */
@@ -35,6 +37,8 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
   },
   'guessed-number': ({ keys }) =>
     `the value of ${listKeys(keys)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
+  'binary-value': ({ keys }) =>
+    `a binary value in ${listKeys(keys)} is written as the text of its data URL; to get the bytes, render a template with --bytes`,
   'replaced-item': ({ keys }) =>
     `the output lacks ${listKeys(keys)}, because a later layer replaces the whole list, as in Spring; to change one member, repeat all items with all their members in that layer`,
   'respelled-property': ({ keys }) =>

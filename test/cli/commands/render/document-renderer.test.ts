@@ -36,6 +36,22 @@ describe(
       expect(parseYaml(yaml.out, { version: '1.1' })).to.deep.equal({ ...settings });
     });
 
+    for (const format of ['yaml', 'json', 'properties'])
+      slow.it(`a binary value is written to ${format} as its data URL, with a warning`, async () => {
+        const file = cluster.write(
+          'probe.yaml',
+          'key: !!binary AAH/gA==\nname: x\nsteps:\n  - send: !!binary AAH/gA==\n',
+        );
+        expect(await cluster.run('import', file, '--prefix', '/prod/', '--exact')).to.include({ status: 0 });
+        const { out, err } = await cluster.run(...RENDER, '--format', format);
+        expect(out).to.include('base64,AAH/gA');
+        expect(err)
+          .to.include('a binary value in "/prod/key"')
+          .and.include('/prod/steps')
+          .and.not.include('/prod/name');
+        expect(await cluster.run(...RENDER, '--format', format, '--quiet')).to.include({ out, err: '' });
+      });
+
     slow.it('properties have the names that Spring binds, and Java’s escapes', async () => {
       const app = { hosts: [{ name: 'a' }, 'b'], none: [], unset: null, map: {}, 'x.y': 1.5 };
       await write({ '/prod/app': JSON.stringify({ ...app, routes: { '/a b': true, '[/c]': 1 } }) });
