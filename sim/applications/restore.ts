@@ -40,10 +40,15 @@ export async function checkRestore(run: Run, original: Client, machine: Machine)
   });
 }
 
-/** Replaces a cluster with a new one on the same machines, restored from its backup. */
-export async function restoreInPlace(run: Run, members: readonly Machine[]): Promise<void> {
+/** Replaces a cluster with a new one on the same machines, restored from its backup. What happens `meanwhile` is lost. */
+export async function restoreInPlace(
+  run: Run,
+  members: readonly Machine[],
+  meanwhile?: () => Promise<void>,
+): Promise<void> {
   const nodes = members.map(({ options: { id }, address }) => ({ id, address }));
   await withBackup(run, run.rng.pick(members), async (backup, directory) => {
+    await meanwhile?.();
     for (const machine of members) await machine.stop();
     for (const machine of members) {
       const { id } = machine.options;

@@ -27,6 +27,7 @@ import { etcdWorkloads } from './etcd.ts';
 import { keyWorkloads, valuesAt } from './keys.ts';
 import { lockWorkloads } from './locks.ts';
 import { observePair } from './observers.ts';
+import { checkRecovery } from './recovery/recovery.ts';
 import { checkRestore, restoreInPlace } from './restore.ts';
 import { FAULT_DURATIONS_MS, Run, TTL_SECONDS } from './run.ts';
 import { syncWorkloads } from './sync.ts';
@@ -59,9 +60,25 @@ export interface ApplicationsResult {
 }
 
 /** Runs a seed. It takes over the platform of this thread, so runs cannot overlap. */
-export async function simulateApplications(
+export function simulateApplications(
   seed: number,
   { duration = DEFAULT_FAULT_DURATION_MS, trace }: ApplicationsOptions = {},
+): Promise<ApplicationsResult> {
+  return simulateRun(seed, trace, run => new Deployment(run).play(duration));
+}
+
+/** Runs the recovery check of a seed, on a cluster of its own. It cannot overlap another run either. */
+export function simulateRecovery(
+  seed: number,
+  { trace }: Pick<ApplicationsOptions, 'trace'> = {},
+): Promise<ApplicationsResult> {
+  return simulateRun(seed, trace, checkRecovery);
+}
+
+async function simulateRun(
+  seed: number,
+  trace: ApplicationsOptions['trace'],
+  play: (run: Run) => Promise<void>,
 ): Promise<ApplicationsResult> {
   const run = new Run(seed, trace);
   const { emitWarning } = process;
@@ -72,7 +89,7 @@ export async function simulateApplications(
   setThresholds(run.tuning.thresholds);
   run.simulation.start();
   try {
-    await new Deployment(run).play(duration);
+    await play(run);
   } catch (error) {
     run.fail('the simulator', error);
   } finally {

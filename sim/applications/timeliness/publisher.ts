@@ -21,6 +21,11 @@ export function changeIn(text: string | null | undefined): number {
   return Number([...(text ?? '').matchAll(/change-(\d+);/g)].at(-1)?.[1] ?? 0);
 }
 
+/** Writes so often that the leader stops sending to a node that stores nothing. */
+export async function createBacklog(write: () => Promise<unknown>): Promise<void> {
+  for (let count = 0; count < BACKLOG_WRITES; count += 1) await write();
+}
+
 /** Makes the changes that the followers wait for. Its client uses only healthy nodes. */
 export class Publisher {
   readonly changes: Changes;
@@ -54,8 +59,8 @@ export class Publisher {
   }
 
   /** Writes a key that nobody follows, one entry at a time. */
-  async createBacklog(): Promise<void> {
-    for (let count = 0; count < BACKLOG_WRITES; count += 1) await this.#client.set('/probe', '');
+  createBacklog(): Promise<void> {
+    return createBacklog(() => this.#client.set('/probe', ''));
   }
 
   /** Takes a lock or a leadership until `handOver`, which is the only change of the result. */

@@ -1,0 +1,87 @@
+/*
+ * Applications live through an outage, an operator's mistake, or both. After the repair, a twin of each one starts with
+ * the same options and credentials. The old application must then work like its twin, or have been told that it must
+ * act. So the check needs no list of symptoms.
+ */
+import { enableAccessControl } from '../access.ts';
+import { Cluster } from '../cluster.ts';
+import type { Run } from '../run.ts';
+import { type Fault, MISTAKES, OUTAGES, type Scene } from './faults.ts';
+import { Fleet } from './fleet.ts';
+import { Operator } from './operator.ts';
+import { KEY } from './readers.ts';
+
+export const RECOVERY = 'after a repair, an application works like one that has just started';
+const RECOVERY_TIMEOUT_MS = 15_000;
+const START_TIMEOUT_MS = 20_000;
+/** Covers the election of a restored cluster, the expiry of the leases in its backup, and a round of turns. */
+const RESTORED_LEASE_MARGIN_MS = 8_000;
+/** Renewals and the client's checks are periodic, so a fault must meet them in every phase. */
+const MAX_WARM_UP_MS = 4_000;
+const MAX_OFFSET_MS = 8_000;
+/** Long enough for an earlier registration to put its key back. */
+const WITHDRAWAL_MS = 1_500;
+
+export async function checkRecovery(run: Run): Promise<void> {
+  const cluster = new Cluster(run);
+  await cluster.start();
+  {
+    await using founder = run.connect(cluster.addresses, { timeout: START_TIMEOUT_MS });
+    await founder.set(KEY, 'the first value');
+    await enableAccessControl(founder);
+  }
+  run.hasAccessControl = true;
+  {
+    await using operator = new Operator(run, cluster);
+    const fleet = new Fleet(run, cluster, operator);
+    await play({ run, cluster, operator, fleet });
+    fleet.kill();
+  }
+  await cluster.stop();
+}
+
+async function play(scene: Scene): Promise<void> {
+  const { run, operator, fleet } = scene;
+  await run.expectWithin(START_TIMEOUT_MS, 'an application starts', () => fleet.starting);
+  await run.sleep(run.rng.below(MAX_WARM_UP_MS));
+
+  const faults = chooseFaults(run);
+  const harms = faults.flatMap(([, { harms, harmsInCompany = [] }]) =>
+    faults.length > 1 ? [...harms, ...harmsInCompany] : harms,
+  );
+  fleet.excuse(harms);
+  const inflict = async ([name, fault]: [string, Fault]): Promise<void> => {
+    await run.sleep(run.rng.below(MAX_OFFSET_MS));
+    run.count(`recovery: ${name}`, 'the fleet');
+    await fault.inflict(scene);
+    run.trace(`repaired: ${name}`);
+  };
+  const change = run.sleep(run.rng.below(MAX_OFFSET_MS)).then(() => fleet.changeEverything());
+  await Promise.all([change, ...faults.map(inflict)]);
+  const isRestored = harms.includes('rollback');
+  // As docs/guides/backup-and-restore.md says, since the backup may have a mistake, or lack its repair.
+  if (isRestored && faults.length > 1) await Promise.all([operator.setUser(), operator.repairRole()]);
+
+  const repairedAt = run.now;
+  await fleet.publish();
+  fleet.startTwins();
+  const expectBy = (boundMs: number, unmet: () => string[]): Promise<void> =>
+    run.expectWithin(Math.ceil(repairedAt + boundMs - run.now), RECOVERY, unmet);
+  await expectBy(RECOVERY_TIMEOUT_MS, () => [...fleet.compareWithTwins(), ...fleet.registry.differences]);
+  // Nobody can revoke the lease of a holder in a backup, and a lock is never taken early.
+  const turnTimeoutMs = isRestored ? fleet.ttlMs + RESTORED_LEASE_MARGIN_MS : RECOVERY_TIMEOUT_MS;
+  await expectBy(turnTimeoutMs, () => fleet.withoutTurn);
+  if (run.violation !== undefined) return;
+
+  await fleet.registry.withdrawAll();
+  await run.sleep(WITHDRAWAL_MS);
+  await run.expectWithin(0, 'a withdrawn instance stays withdrawn', () => fleet.registry.differences);
+}
+
+/** Consecutive seeds take the faults in turn, and half of the seeds add one of the other kind. */
+function chooseFaults({ seed, rng }: Run): [string, Fault][] {
+  const [mistakes, outages] = [Object.entries(MISTAKES), Object.entries(OUTAGES)];
+  const all = [...mistakes, ...outages];
+  const first = all[seed % all.length] as [string, Fault];
+  return rng.chance(0.5) ? [first] : [first, rng.pick(mistakes.includes(first) ? outages : mistakes)];
+}
