@@ -12,6 +12,10 @@ const TERM_WRITE_TIMEOUT_MS = 3_000;
 const STATUS_HINT =
   'Every node answers {"op":"status"} with a line such as {"ok":true,"role":"leader","term":1}.';
 
+const ROLE_HINT = 'The roles are spelt "leader", "follower" and "candidate", in lower case.';
+/** How languages print the constant of an enum: `Leader`, `LEADER`, `StateLeader`, `Role.LEADER`. */
+const LEADER_SPELLING = /^(\w*(state|role))?[\W_]*leader\W*$/i;
+
 export interface NodeStatus {
   readonly id: string;
   readonly role: string;
@@ -76,6 +80,11 @@ export class RoleMonitor {
       const missing = typeof role === 'string' ? 'an integer "term"' : 'a string "role"';
       const message = `${id} replied to status with ${excerpt(line)}, which lacks ${missing}`;
       throw new Violation('protocol', message, { hint: STATUS_HINT });
+    }
+    // A single node needs no leader, and the other roles only help the judge to choose its faults.
+    if (role !== 'leader' && LEADER_SPELLING.test(role) && this.#cluster.ids.length > 1) {
+      const message = `${id} reports the role ${excerpt(JSON.stringify(role))}, which must be spelt "leader"`;
+      throw new Violation('protocol', message, { hint: ROLE_HINT });
     }
     const status = { id, role: excerpt(role), term: typeof term === 'number' ? term : 0 };
     this.#cluster.recording.setState(id, status.role, this.#hasElections ? status.term : undefined);

@@ -91,6 +91,15 @@ describe('raftline judge', function () {
     expect(failure?.message).to.include('replied to status');
   });
 
+  long.it(
+    'a misspelt role of the leader is reported as that, and not as a lack of availability',
+    async () => {
+      const { failure } = await judge.verdict(6, faulty('misspelt-role'), '--elections-only');
+      expect(failure?.property).to.equal('Line protocol');
+      expect(failure?.message).to.include('reports the role "Leader", which must be spelt "leader"');
+    },
+  );
+
   long.it('garbage is quoted, and can control neither the terminal nor the timeline', async () => {
     const { out } = await judge.run('0', '--', ...faulty('garbage'));
     expect(out).to.match(/n1 replied to \{"op":"ping"\} with "HTTP.*which is not JSON/);

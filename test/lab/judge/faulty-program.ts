@@ -13,6 +13,7 @@ function replyTo(line: string): string {
   if (fault === 'twice') return '{"ok":true}\n{"ok":true}\n';
   // Throws for a bad line, which ends the process.
   const { op, key, value } = JSON.parse(line);
+  if (op === 'status' && fault === 'misspelt-role') return '{"ok":true,"role":"Leader","term":1}\n';
   if (op === 'set' && fault === 'stuck') return '';
   if (op === 'set') values.set(key, value);
   return `${JSON.stringify({ ok: true, ...(op === 'get' && { value: values.get(key) ?? null }) })}\n`;
