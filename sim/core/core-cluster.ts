@@ -331,8 +331,23 @@ export class CoreCluster {
       const count = this.deliverRound();
       if (count === 0) return rounds;
       delivered += count;
-      if (delivered > MAX_DELIVERIES) throw new Error('livelock: the nodes never stop exchanging messages');
+      if (delivered > MAX_DELIVERIES)
+        throw new Error(`livelock: the nodes never stop exchanging messages: ${this.#sampleTraffic()}`);
     }
+  }
+
+  /** Describes the messages in flight, and delivers them to describe their replies too: either side may be at fault. */
+  #sampleTraffic(): string {
+    const inFlight = () => this.ids.flatMap(id => this.queue(id).map(({ type }) => ({ id, type })));
+    const first = inFlight();
+    this.deliverRound();
+    const senders = new Map<string, Set<string>>();
+    for (const { id, type } of [...first, ...inFlight()])
+      senders.set(type, (senders.get(type) ?? new Set<string>()).add(id));
+    return [...senders]
+      .map(([type, ids]) => `'${type}' from ${[...ids].join(', ')}`)
+      .sort()
+      .join('; ');
   }
 
   /** Delivers round after round until a condition holds. */

@@ -281,7 +281,7 @@ const MEMBERSHIP: ChapterExercise = {
       rule: 'a leader that `#isRetiring` steps down through `#election`. It may first wait while `state.transfer` has not sent its TimeoutNow.',
     },
   ],
-  tests: testsIn('8-membership', 'reactions', 'paper', 'membership'),
+  tests: testsIn('8-membership', 'reactions', 'dead-member', 'paper', 'membership'),
   safetyTests: [...testsIn('8-membership', 'leader-crashes'), ...safetyTestsIn('8-membership')],
   serverTests: testsIn('8-membership', 'server'),
   hints: [

@@ -49,6 +49,12 @@ export const CHAPTER_MISTAKES: readonly ChapterMistake[] = [
     rule: 'a repeated response counts once',
   },
   {
+    chapter: '5/chapter',
+    title: 'sends heartbeats in every Ready cycle',
+    edits: [['else if (this.#ticksSinceRound < this.#timing.heartbeatTicks) return;', '']],
+    rule: "never stop exchanging messages: 'heartbeat' from n1; 'heartbeat-answer' from n2, n3",
+  },
+  {
     chapter: '6/chapter',
     title: 'restarts the election timer on a heartbeat of an earlier term',
     edits: [
@@ -122,6 +128,23 @@ export const CHAPTER_MISTAKES: readonly ChapterMistake[] = [
       ],
     ],
     rule: 'a new leader finishes the uncommitted joint configuration of an earlier term (§6)',
+  },
+  {
+    chapter: '8/chapter',
+    title: 'waits for every voter to catch up',
+    edits: [['!from.voters.includes(id)', 'id !== this.#state.id']],
+    rule: 'still waits for [n4] to catch up',
+  },
+  {
+    chapter: '8/chapter',
+    title: 'waits for only one of the new voters',
+    edits: [
+      [
+        'this.laggingVoters?.length ||',
+        'this.laggingVoters?.length === (this.#pendingChange.rounds.size || 1) ||',
+      ],
+    ],
+    rule: 'has given n5 a vote, although n5 lacks an entry',
   },
   {
     chapter: '8/chapter',

@@ -5,6 +5,7 @@ import type { Configuration } from '../../../src/raft/configuration.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { InitialState } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
+import { itReacts, listOf } from '../../shared/reactions.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
 type Node = ScriptedNode<Raft>;
@@ -88,8 +89,8 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     return node;
   }
 
-  /** Whether n4 counts as lagging after `ticks`. n4 keeps replying, while the silent n5 keeps the change pending. */
-  function waitsForN4After(ticks: number, { votersCommit = true } = {}): boolean | undefined {
+  /** Whom the leader waits for after `ticks`. n4 keeps replying, while the silent n5 keeps the change pending. */
+  function describeWaitAfter(ticks: number, { votersCommit = true } = {}): string {
     const fiveVoters = configurationWithVoters([...FOUR_VOTERS.voters, 'n5']);
     const node = start({ configuration: { ...fiveVoters, voters: THREE_VOTERS.voters } }).lead();
     node.propose();
@@ -99,7 +100,10 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     node.runReady();
     if (votersCommit) node.acknowledge('n2');
     node.tick(ticks, ['n2', 'n4']);
-    return node.raft.membership.laggingVoters?.includes('n4');
+    const lagging = node.raft.membership.laggingVoters;
+    if (lagging !== undefined) return `waits for ${listOf(lagging.toSorted())}`;
+    const outcome = node.state.quorum.has('n5') ? 'has given n5 a vote' : 'has no pending change';
+    return `${outcome}, although n5 lacks an entry`;
   }
 
   it('proposing a configuration without voters throws an invariant error', () => {
@@ -134,15 +138,27 @@ describe('stage 8: promoting a learner (thesis §4.2.1)', () => {
     expect(node.state.configuration.old, 'the old voters of n1').to.deep.equal(THREE_VOTERS.voters);
   });
 
-  it('a learner that was caught up counts as lagging after an election timeout without progress', () => {
-    expect(waitsForN4After(electionTicks - 1), 'whether n4 lags just before the timeout').to.equal(false);
-    expect(waitsForN4After(electionTicks), 'whether n4 lags at the timeout').to.equal(true);
-  });
+  for (const [title, ticks, expected] of [
+    [
+      'a change waits for each new voter that lags, and not for one that has caught up',
+      electionTicks - 1,
+      'waits for [n5]',
+    ],
+    [
+      'a learner that was caught up counts as lagging after an election timeout without progress',
+      electionTicks,
+      'waits for [n4, n5]',
+    ],
+  ] as const) {
+    const state = 'n1 was asked to promote n4, which had the whole log, and n5, which lacks an entry';
+    const message = `a write that neither acknowledges; then ${ticks} ticks pass, of an election timeout of ${electionTicks}`;
+    itReacts(title, { state, message, expected }, () => describeWaitAfter(ticks));
+  }
 
   it(
     ourChoice('a learner does not count as lagging for entries that the voters have not committed either'),
     () => {
-      expect(waitsForN4After(electionTicks, { votersCommit: false })).to.equal(false);
+      expect(describeWaitAfter(electionTicks, { votersCommit: false })).to.equal('waits for [n5]');
     },
   );
 
