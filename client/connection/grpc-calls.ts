@@ -23,8 +23,9 @@ import {
 } from '../../src/wire/grpc.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 import { checkRequest } from '../../src/wire/request.ts';
+import { type CallLogin, CallPasswords } from './connection-login.ts';
 import type { DialledAddress } from './link.ts';
-import { basicAuthHeader, type Login } from './login.ts';
+import type { Login } from './login.ts';
 import type { ClientTls } from './tls.ts';
 
 /** Extra time beyond a request's timeout, because the node's reply is more informative than a local deadline. */
@@ -80,7 +81,7 @@ function channelConfigFor(address: DialledAddress, tls: ClientTls | undefined) {
 export class GrpcCalls {
   readonly #client: Client;
   readonly #owner: CallsOwner;
-  readonly #login: Login | undefined;
+  readonly #passwords: CallPasswords | undefined;
 
   /** `login`: the user for whom all calls are made, if there is one. `ip`: the host, if it is already resolved. */
   constructor(
@@ -91,7 +92,7 @@ export class GrpcCalls {
     ip: string = address.host,
   ) {
     this.#owner = owner;
-    this.#login = login;
+    this.#passwords = login && new CallPasswords(login);
     const { channel, options } = channelConfigFor(address, tls);
     this.#client = new Client(`dns:${formatAddress({ host: ip, port: address.port })}`, channel, {
       ...options,
@@ -109,7 +110,7 @@ export class GrpcCalls {
       if (error === undefined) owner.opened();
     });
     // A gRPC channel does not report why it cannot connect, so make a call, whose error gives the reason.
-    this.#callUnary(methodOf({ op: 'ping' }), {}, error => {
+    this.#callUnary(methodOf({ op: 'ping' }), {}, this.#passwords?.forCall(), error => {
       if (error !== null && failureOf(error) === undefined) owner.lost(withSystemCode(error));
     });
   }
@@ -124,10 +125,13 @@ export class GrpcCalls {
       onReply(failed(call.failure));
       return;
     }
-    this.#callUnary(call.method, call.message, (error, message) => {
-      if (error === null)
+    const login = this.#passwords?.forCall();
+    this.#callUnary(call.method, call.message, login, (error, message) => {
+      if (error === null) {
+        login?.recordAccepted();
         onReply({ ok: true, ...decodeReply(call.method, message ?? {}, request) } as Outcome);
-      else this.#handleCallError(error, reason => onReply(failed(reason)));
+      } else
+        this.#handleCallError(error, reason => onReply(failed(login?.handleError(reason, false) ?? reason)));
     });
   }
 
@@ -139,7 +143,8 @@ export class GrpcCalls {
       return () => {};
     }
     const { method, message } = call;
-    const stream = this.#callStream(method, message, {});
+    const login = this.#passwords?.forCall();
+    const stream = this.#callStream(method, message, login, {});
     let isOpen = false;
     let isFinished = false;
     stream.on('data', (content: Message) => {
@@ -148,15 +153,18 @@ export class GrpcCalls {
       if (isOpen) events.onPush(fields);
       else {
         isOpen = true;
+        login?.recordAccepted();
         events.onReply({ ok: true, ...fields } as Outcome);
       }
     });
     stream.on('error', (error: ServiceError) => {
       if (isFinished) return;
       isFinished = true;
-      this.#handleCallError(error, reason =>
-        isOpen ? events.onClose(reason) : events.onReply(failed(reason)),
-      );
+      this.#handleCallError(error, refusal => {
+        const reason = login?.handleError(refusal, isOpen) ?? refusal;
+        if (isOpen) events.onClose(reason);
+        else events.onReply(failed(reason));
+      });
     });
     return () => {
       isFinished = true;
@@ -171,7 +179,9 @@ export class GrpcCalls {
       yield { failure: call.failure };
       return;
     }
-    const stream = this.#callStream(call.method, call.message, { deadline: deadlineOf(request) });
+    const stream = this.#callStream(call.method, call.message, this.#passwords?.forCall(), {
+      deadline: deadlineOf(request),
+    });
     try {
       for await (const message of stream) yield decodeReply(call.method, message as Message, request);
     } catch (error) {
@@ -187,27 +197,20 @@ export class GrpcCalls {
     this.#client.close();
   }
 
-  #buildMetadata(): Metadata {
-    const metadata = new Metadata();
-    if (this.#login !== undefined) metadata.set('authorization', basicAuthHeader(this.#login));
-    return metadata;
-  }
-
-  #callStream({ definition }: Method, message: Message, options: { readonly deadline?: number }) {
+  #callStream(
+    { definition }: Method,
+    message: Message,
+    login: CallLogin | undefined,
+    options: { readonly deadline?: number },
+  ) {
     const { path, requestSerialize: encode, responseDeserialize: decode } = definition;
-    return this.#client.makeServerStreamRequest(
-      path,
-      encode,
-      decode,
-      message,
-      this.#buildMetadata(),
-      options,
-    );
+    return this.#client.makeServerStreamRequest(path, encode, decode, message, metadataOf(login), options);
   }
 
   #callUnary(
     { definition }: Method,
     message: Message,
+    login: CallLogin | undefined,
     done: (error: ServiceError | null, message?: Message) => void,
   ): void {
     const { path, requestSerialize, responseDeserialize } = definition;
@@ -216,7 +219,7 @@ export class GrpcCalls {
       requestSerialize,
       responseDeserialize as (bytes: Buffer) => Message,
       message,
-      this.#buildMetadata(),
+      metadataOf(login),
       done,
     );
   }
@@ -228,6 +231,12 @@ export class GrpcCalls {
     // A proxy may have a deadline of its own. The request is then resent, or times out.
     else if (error.code !== status.DEADLINE_EXCEEDED) this.#owner.lost(withSystemCode(error));
   }
+}
+
+function metadataOf(login: CallLogin | undefined): Metadata {
+  const metadata = new Metadata();
+  if (login !== undefined) metadata.set('authorization', login.authorization);
+  return metadata;
 }
 
 function failureOf({ code, details, metadata }: ServiceError): Failure | undefined {

@@ -7,6 +7,7 @@ import type { Failure } from '../../src/wire/errors.ts';
 import type { Fields } from '../../src/wire/grpc.ts';
 import { encodeReply, type Outcome } from '../../src/wire/reply.ts';
 import { type CloseReason, grpcFailureReason, socketErrorReason } from '../errors.ts';
+import { isUnauthenticated } from './connection-login.ts';
 import type { CallsOwner, GrpcCalls, Request } from './grpc-calls.ts';
 import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
 import type { Login } from './login.ts';
@@ -192,7 +193,10 @@ export class GrpcLink implements Link {
     this.streams.get(watch)?.handlePush(push, JSON.stringify(push).length, this.name);
   }
 
-  #handleStreamClosed(watch: number, { definite, retry, ...closed }: Failure): void {
+  #handleStreamClosed(watch: number, reason: Failure): void {
+    // As in the line protocol, `definite` and `retry` follow from the code, unless a new login may help.
+    const { definite, retry, ...fields } = reason;
+    const closed = isUnauthenticated(reason) ? reason : fields;
     const stream = this.streams.get(watch);
     this.streams.delete(watch);
     this.#watchCancellers.delete(watch);

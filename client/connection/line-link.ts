@@ -1,11 +1,9 @@
 import { isIP, type Socket } from 'node:net';
-import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { formatAddress } from '../../src/wire/address.ts';
-import type { Failure } from '../../src/wire/errors.ts';
-import type { SentRequest } from '../../src/wire/request-fields.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { type CloseReason, protocolMismatchReason, socketErrorReason } from '../errors.ts';
+import { LineLogin, LOGIN_REQUEST_ID } from './connection-login.ts';
 import {
   type DialledAddress,
   InFlightCalls,
@@ -24,14 +22,6 @@ const MAX_REPLY_BYTES = 8_388_608;
 const MAX_PUSH_BYTES = 268_435_456;
 /** With this many bytes in the socket's write buffer, the link reports no write capacity until it drains. */
 const MAX_UNSENT_BYTES = 1_048_576;
-/** The id of the login request. The ids of calls are numbers. */
-const LOGIN_REQUEST_ID = 'login';
-/**
- * This timeout is long because password hashing is slow when many clients log in, and requests handled before the login
- * completes would count as anonymous.
- */
-const LOGIN_TIMEOUT_MS = 60_000;
-const LOGIN_RETRY_DELAY_MS = 200;
 
 /** A connection to one node with the line protocol over TCP. */
 export class LineLink implements Link {
@@ -40,20 +30,9 @@ export class LineLink implements Link {
   readonly streams = new Map<number, LinkStream>();
   readonly dialledAt: number;
   readonly connectTimeoutMs = 1_000;
-  readonly #clock: Clock;
   readonly #owner: LinkOwner;
   readonly #socket: Socket;
-  readonly #login: Login | undefined;
-  /** The password that was sent last. Its login may be pending, or may have been rejected. */
-  #sentPassword = '';
-  #isLoggingIn = false;
-  /**
-   * The calls that were in flight when the last login was sent. The node may have checked them against the previous
-   * login, so they are retried after UNAUTHENTICATED.
-   */
-  #idsBeforeLogin: ReadonlySet<number> = new Set();
-  #loginError: Failure | undefined;
-  #loginRetryTimer: Timer | undefined;
+  readonly #login: LineLogin | undefined;
   lastReceivedAt = 0;
   resolvedAt: number | undefined;
   isAccepted = false;
@@ -68,14 +47,18 @@ export class LineLink implements Link {
     const { clock } = platform;
     this.name = formatAddress(address);
     this.dialledAt = clock.now();
-    this.#clock = clock;
     this.#owner = owner;
-    this.#login = login;
+    this.#login =
+      login &&
+      new LineLogin(login, platform, {
+        send: request => socket.destroyed || socket.write(`${JSON.stringify(request)}\n`),
+        idsInFlight: () => Array.from(this.inFlight, ([id]) => id),
+      });
     const onOpen = (): void => {
       this.#isOpen = true;
       // Send the login and the first requests in a single socket write.
       socket.cork();
-      this.#logIn();
+      this.#login?.start();
       owner.onOpen(this);
       socket.uncork();
     };
@@ -148,7 +131,7 @@ export class LineLink implements Link {
     }
     const { id, ok } = reply;
     if (id === LOGIN_REQUEST_ID) {
-      this.#handleLoginReply(reply);
+      this.#login?.handleReply(reply);
       return;
     }
     if (id === undefined) {
@@ -179,45 +162,9 @@ export class LineLink implements Link {
     const call = this.inFlight.takeForReply(id as number, ok);
     // Ignore a late reply to an abandoned call.
     if (call === undefined) return;
-    if (!reply.ok) reply = { ok: false, error: this.#withLoginContext(reply.error, id as number) };
+    if (!reply.ok)
+      reply = { ok: false, error: this.#login?.handleError(reply.error, id as number) ?? reply.error };
     this.#owner.onReply(this, call, reply, line);
-  }
-
-  /** Sends the user and the password. The node handles later requests only after it has checked them. */
-  #logIn(): void {
-    if (this.#login === undefined || this.#socket.destroyed) return;
-    const { user } = this.#login;
-    this.#sentPassword = this.#login.password();
-    this.#isLoggingIn = true;
-    this.#idsBeforeLogin = new Set([...this.inFlight].map(([id]) => id));
-    const request: SentRequest<'auth'> = {
-      id: LOGIN_REQUEST_ID,
-      op: 'auth',
-      user,
-      password: this.#sentPassword,
-      timeout: LOGIN_TIMEOUT_MS,
-    };
-    this.#socket.write(`${JSON.stringify(request)}\n`);
-  }
-
-  #handleLoginReply(reply: Reply): void {
-    this.#isLoggingIn = false;
-    this.#loginError = reply.ok ? undefined : (reply.error as Failure);
-    if (this.#loginError?.retry === true)
-      this.#loginRetryTimer = this.#clock.after(LOGIN_RETRY_DELAY_MS, () => this.#logIn());
-  }
-
-  /**
-   * Adjusts an UNAUTHENTICATED error. If the login was rejected, returns the login's error instead. If the password has
-   * changed since the login, logs in again. The error becomes retryable if request `id` preceded the latest login.
-   */
-  #withLoginContext(error: unknown, id?: number): unknown {
-    if ((error as Partial<Failure> | null)?.code !== 'UNAUTHENTICATED' || this.#login === undefined)
-      return error;
-    if (this.#loginError !== undefined && !this.#isLoggingIn) return this.#loginError;
-    if (!this.#isLoggingIn && this.#login.password() !== this.#sentPassword) this.#logIn();
-    const canRetry = this.#isLoggingIn || (id !== undefined && this.#idsBeforeLogin.has(id));
-    return canRetry ? { ...(error as Failure), retry: true } : error;
   }
 
   /** Handles a message of a watch stream, which the client may have just closed. */
@@ -226,14 +173,18 @@ export class LineLink implements Link {
     if (push.closed === undefined) stream?.handlePush(push, size, this.name);
     else {
       this.streams.delete(push.watch);
-      stream?.handlePush({ ...push, closed: this.#withLoginContext(push.closed) }, size, this.name);
+      stream?.handlePush(
+        { ...push, closed: this.#login?.handleError(push.closed) ?? push.closed },
+        size,
+        this.name,
+      );
     }
   }
 
   #handleClose(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#loginRetryTimer?.stop();
+    this.#login?.stop();
     this.#owner.onClose(this, this.#closeReason ?? { summary: 'closed the connection' });
   }
 }

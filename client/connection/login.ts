@@ -78,6 +78,6 @@ export function setPromptedPassword(password: string): void {
 }
 
 /** The value of the metadata `authorization` for calls over gRPC. */
-export function basicAuthHeader({ user, password }: Login): string {
-  return `Basic ${Buffer.from(`${user}:${password()}`).toString('base64')}`;
+export function basicAuthHeader(user: string, password: string): string {
+  return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 }

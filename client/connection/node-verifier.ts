@@ -3,12 +3,15 @@ import type { AddressList } from './addresses.ts';
 import { Call } from './call.ts';
 import { ClusterCheck, type ClusterConflict } from './cluster-check.ts';
 import type { ClusterIdentity, ClusterVerdict } from './cluster-identity.ts';
+import { isUnauthenticated } from './connection-login.ts';
 import type { Dial, Link, Reply } from './link.ts';
 import { isDiscardable, type Outbox } from './outbox.ts';
 
 const PROBE_TIMEOUT_MS = 2_000;
 /** A connection that was idle this long may be dead, so it is probed before a write that cannot be retried. */
 const IDLE_PROBE_AFTER_MS = 5_000;
+/** A node that refuses the login tells nothing about its cluster. After this long, the next request asks it again. */
+const REFUSAL_VALID_MS = 250;
 
 /** The feature level is polled with exponential backoff. */
 const LEVEL_POLL_INTERVAL_MS = 1_000;
@@ -54,6 +57,7 @@ export class NodeVerifier {
   readonly #heldReplies: HeldReply[] = [];
   /** A wall-clock time, since a firewall also drops an idle connection while this process is paused. */
   #lastReplyDate = 0;
+  #refusedAt: number | undefined;
   #nextLevelPollAt = 0;
   #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
 
@@ -89,6 +93,7 @@ export class NodeVerifier {
    */
   admitQueuedCalls(link: Link): boolean {
     if (this.isSurveying) return false;
+    if (this.#state.is === 'verified' && this.#isRefusalOutdated) this.#state = { is: 'unverified' };
     const outbox = this.#outbox;
     const mayBeDead =
       link.lastReceivedAt === 0 || this.#clock.date() - this.#lastReplyDate > IDLE_PROBE_AFTER_MS;
@@ -99,6 +104,10 @@ export class NodeVerifier {
     if (this.#cluster.isKnown && !outbox.isClusterIndependent) return false;
     if (this.#clusterCheck.isPending && !outbox.isDiscardable) return false;
     return !mayBeDead || (outbox.isRepeatable && !outbox.hasValueToValidate);
+  }
+
+  get #isRefusalOutdated(): boolean {
+    return this.#refusedAt !== undefined && this.#clock.now() - this.#refusedAt > REFUSAL_VALID_MS;
   }
 
   /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
@@ -139,6 +148,13 @@ export class NodeVerifier {
   }
 
   #checkCluster(link: Link, status: Reply): void {
+    const refusal = !status.ok && isUnauthenticated(status.error) ? status.error : undefined;
+    if (refusal?.retry === true) {
+      // The connection is logging in again.
+      this.#sendProbe(link, this.isVerified ? 'polling' : 'probing');
+      return;
+    }
+    this.#refusedAt = refusal && this.#clock.now();
     this.#owner.onStatus(status);
     const knownCluster = () => this.#cluster.current;
     this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {

@@ -143,21 +143,46 @@ long.describe(
       expect([passwords(), passwordReads]).to.deep.equal([['old', 'old'], 2]);
     });
 
-    it('UNAUTHENTICATED causes one new login if the password has changed, and only earlier requests are retried', async () => {
+    it('UNAUTHENTICATED causes one new login at once if the password has changed, and only earlier requests are retried', async () => {
       await dial(true);
       expectReplies(1, 2, 3, 4);
-      await receive({ id: 'login', ok: true }, { id: 1, ...UNAUTHENTICATED });
+      await receive({ id: 'login', ...UNAUTHENTICATED }, { id: 1, ...UNAUTHENTICATED });
       password = 'new';
       await receive({ id: 2, ...UNAUTHENTICATED });
       password = 'newer';
       expectReplies(5, 6);
       await receive({ id: 5, ...UNAUTHENTICATED });
       password = 'new';
-      await receive({ id: 'login', ok: true }, { id: 3, ...UNAUTHENTICATED }, { id: 6, ...UNAUTHENTICATED });
-      expect([errors().map(({ retry }) => retry), passwords()]).to.deep.equal([
-        [false, true, true, true, false],
-        ['old', 'new'],
-      ]);
+      await receive({ id: 'login', ok: true }, { id: 3, ...UNAUTHENTICATED });
+      expect({ retries: errors().map(({ retry }) => retry), passwords: passwords() }).to.deep.equal({
+        retries: [false, true, true, true],
+        passwords: ['old', 'new'],
+      });
+    });
+
+    it('a node that accepts each login and refuses each request gets one more login, and then a pause', async () => {
+      await dial(true);
+      for (const id of [1, 2]) {
+        await receive({ id: 'login', ok: true });
+        expectReplies(id);
+        await receive({ id, ...UNAUTHENTICATED });
+      }
+      expect({ retries: errors().map(({ retry }) => retry), passwords: passwords() }).to.deep.equal({
+        retries: [true, false],
+        passwords: ['old', 'old'],
+      });
+    });
+
+    it('a refused password is repeated with a short timeout, and its refusal stands if the node cannot check it', async () => {
+      await dial(true);
+      await receive({ id: 'login', ...UNAUTHENTICATED });
+      await advance(1_000);
+      expectReplies(1, 2);
+      await receive({ id: 1, ...UNAUTHENTICATED });
+      await receive({ id: 'login', ...rejection('NO_LEADER', true, true) }, { id: 2, ...UNAUTHENTICATED });
+      await advance(500);
+      expect(errors().at(-1)).to.include({ code: 'UNAUTHENTICATED', retry: false });
+      expect(node.received.map(({ timeout }) => timeout)).to.deep.equal([60_000, 1_000]);
     });
 
     it('a stream that the node closes is forgotten, and an unknown reason counts as definite and retryable', async () => {
