@@ -370,7 +370,10 @@ export class Client implements StoreMethods {
     checkOptions('watch', options);
     const target = typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key };
     const failsOnTimeout = () => this.#root.hasExplicitTimeout;
-    const updates = watch(this.#context, target, options, { timesOut: failsOnTimeout });
+    const updates = watch(this.#context, target, options, {
+      timesOut: failsOnTimeout,
+      outlastsDenial: () => this.#root.retryDenied,
+    });
     return this.#iterateUntilClosed(this.#decryptEach(updates));
   }
 

@@ -65,6 +65,12 @@ export interface ClientOptions {
    */
   readonly failFast?: boolean | undefined;
   /**
+   * Whether a watch, cache, service list or settings object that has once loaded keeps trying after DENIED or
+   * UNAUTHENTICATED. It then keeps its values, warns, and catches up once it may. Recommended in production. Default:
+   * false, which ends it, unless `RAFTLINE_RETRY_DENIED` is 1.
+   */
+  readonly retryDenied?: boolean | undefined;
+  /**
    * Whether to use a client session for exactly-once writes: a write whose reply was lost is retried and deduplicated.
    * Opening the session adds one round trip to the first write; reads need none. Default: true.
    *
@@ -373,6 +379,7 @@ const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   prev: true,
   progress: true,
   read: true,
+  retryDenied: true,
   rev: true,
   session: true,
   shuffle: true,

@@ -42,6 +42,7 @@ export class RootContext implements UntypedContext {
   readonly timeout: number;
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
+  readonly retryDenied: boolean;
   readonly ageIdentity: Identity | undefined;
   readonly openViews: UntypedContext['openViews'] = new Set();
   readonly #encrypter: RequestEncrypter;
@@ -75,6 +76,7 @@ export class RootContext implements UntypedContext {
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
+    this.retryDenied = options.retryDenied ?? ['1', 'true'].includes(process.env.RAFTLINE_RETRY_DENIED ?? '');
     this.#hasLookup = lookup !== undefined;
     this.ageIdentity = options.identity === undefined ? undefined : new Identity(options.identity);
     const targets = parseTargets(addresses, options, platform);

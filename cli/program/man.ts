@@ -11,6 +11,10 @@ const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
     'RAFTLINE_TLS_CA, RAFTLINE_TLS_CERT, RAFTLINE_TLS_KEY',
     'CA certificate, client certificate and private key.',
   ],
+  [
+    'RAFTLINE_RETRY_DENIED',
+    'If 1, a command that follows keys keeps trying after it has lost its login or permission.',
+  ],
   ['RAFTLINE_IDENTITY', 'The age identity file, unless --identity is given.'],
   ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'Options of serve.'],
 ];

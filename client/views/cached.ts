@@ -101,9 +101,9 @@ export class Cached {
     return this.#view.isCurrent;
   }
 
-  /** The permanent error that ended the updates, such as DENIED, if any. */
+  /** The error that ended the updates, such as DENIED, if any. With `retryDenied`, also a denial while it lasts. */
   get failure(): Error | undefined {
-    return this.#view.failure;
+    return this.#view.failure ?? this.#view.denial;
   }
 
   /**

@@ -50,7 +50,7 @@ export type Settings<Values> = Readonly<Values> & {
   readonly $isCurrent: boolean;
   /** The revision and age of the settings while they are not current. Undefined before they are loaded. */
   readonly $stale?: Staleness | undefined;
-  /** The permanent error that ended the updates, such as DENIED, if any. */
+  /** The error that ended the updates, such as DENIED, if any. With `retryDenied`, also a denial while it lasts. */
   readonly $failure?: Error | undefined;
   /**
    * The prefix that each value came from, by its path, such as `pageSize` or `db/host`. A value that has its default is
@@ -192,7 +192,7 @@ export function settings<Values extends object>(
     $ready: { value: ignoreUnhandled(ready.then(rejectIfMissing)) },
     $isCurrent: { get: () => view.isCurrent },
     $stale: { get: () => view.stale },
-    $failure: { get: () => view.failure },
+    $failure: { get: () => view.failure ?? view.denial },
     $sources: { get: () => Object.fromEntries([...readers.values()].flatMap(({ sources }) => sources)) },
     $problems: { get: () => [...allProblems(), ...undecryptedProblems()] },
     $onChange: {

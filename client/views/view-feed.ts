@@ -24,7 +24,7 @@ export interface CacheChange {
 }
 
 export interface FeedOwner {
-  /** `rev`, `isCurrent` or `refusal` may have changed. After an update, the feed waits for `resume`. */
+  /** `rev`, `isCurrent`, `refusal` or `denial` may have changed. After an update, the feed waits for `resume`. */
   onUpdate(): void;
   /** The store is at an earlier revision than the feed had reached. */
   onRewind(): void;
@@ -56,6 +56,8 @@ export class Feed {
   isCurrent = false;
   /** Why the node has refused the watch, such as a quota. Until it accepts one, the view polls this feed. */
   refusal: ClientError | undefined;
+  /** Why the feed may not read its target at present. With `retryDenied`, it keeps trying. */
+  denial: ClientError | undefined;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
   readonly #secrets: ViewSecrets | undefined;
@@ -128,6 +130,13 @@ export class Feed {
         this.isCurrent = isCurrent;
         if (requestProgress !== undefined) this.refusal = undefined;
         this.#requestProgress = requestProgress;
+        this.#owner.onUpdate();
+      },
+      // A target that was never allowed would hold up the view for ever, even once its reader no longer wants it.
+      outlastsDenial: () => this.#context.retryDenied === true && this.isLoaded,
+      onDenial: denial => {
+        if (signal.aborted || denial === this.denial) return;
+        this.denial = denial;
         this.#owner.onUpdate();
       },
       onRetry: error => {

@@ -14,6 +14,7 @@ import {
 import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
+import { DenialWarning, isDenial, RETRY_DENIED_HINT } from './denials.ts';
 import { SyncWaiters } from './sync.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { type SecretUse, ViewSecrets } from './view-secrets.ts';
@@ -86,6 +87,7 @@ export class View implements SyncableView {
   readonly #inOwnerScope = captureScope();
   readonly #stopController = new AbortController();
   readonly #syncWaiters: SyncWaiters;
+  readonly #denialWarning: DenialWarning;
   /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
   #slowStartWarning: SlowStartWarning | undefined;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
@@ -115,6 +117,7 @@ export class View implements SyncableView {
     this.#file =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
+    this.#denialWarning = new DenialWarning(`the watch of ${subject}`, onWarning);
     this.#syncWaiters = new SyncWaiters(context, subject, () => this.#scheduleAdvance());
     if (options.isLive !== false) context.openViews.add(this);
     const unregister = context.endOnClose(async () => this.close());
@@ -132,6 +135,12 @@ export class View implements SyncableView {
       this.#restartWhenClusterIsReplaced();
       this.#restart();
     });
+  }
+
+  /** With `retryDenied`: why the view may not read at present. It keeps its entries, and keeps trying. */
+  get denial(): Error | undefined {
+    if (this.#stopController.signal.aborted) return undefined;
+    return [...this.#feeds.values()].find(({ denial }) => denial !== undefined)?.denial;
   }
 
   /** Undefined while the view is current, and before it has entries. */
@@ -287,8 +296,10 @@ export class View implements SyncableView {
     this.failure = error;
     this.close();
     // Warn, because nobody may be awaiting the view, and stale values look like current ones.
-    if (!this.#context.failFast)
-      warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}`);
+    if (this.#context.failFast) return;
+    const wouldRetry = isDenial(error) && this.#confirmation !== undefined && !this.#context.retryDenied;
+    const hint = wouldRetry ? `; ${RETRY_DENIED_HINT}` : '';
+    warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}${hint}`);
   }
 
   // ---- Merging ----
@@ -304,6 +315,7 @@ export class View implements SyncableView {
   }
 
   #advance(): void {
+    this.#denialWarning.update(this.denial);
     const feeds = [...this.#feeds.values()];
     const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
     for (const feed of feeds) feed.stageUpTo(reachedRev);

@@ -92,6 +92,11 @@ async function runOnChanges(
   const argv = invocation.childArgv;
   const cache = client.cached(prefix);
   await Promise.race([cache.ready, whenAborted(signal)]);
+  // With RAFTLINE_RETRY_DENIED, a cache that goes on may have a failure too.
+  let fatalError: Error | undefined;
+  void cache.ended.then(() => {
+    fatalError = cache.failure;
+  });
   const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
   changeTracker.track(cache);
   warnWhenStale(cache, `watch ${quoteIfNeeded(prefix)}`);
@@ -109,7 +114,7 @@ async function runOnChanges(
         `watch ${quoteIfNeeded(prefix)}: ${quoteIfNeeded(argv[0] ?? '')} exited with ${status} at revision ${rev}`,
       );
     await changeTracker.waitForChange(signal);
-    if (cache.failure !== undefined) throw cache.failure;
+    if (fatalError !== undefined) throw fatalError;
   }
   return 0;
 }
