@@ -56,14 +56,14 @@ export class Prompt {
     this.#currentLineController?.abort();
   }
 
-  /** Executes one line. Resolves with false if the line ends the prompt. */
-  async run(input: string, source: { readonly isTyped: boolean }): Promise<boolean> {
+  /** Executes one line. Resolves with false if it ends the prompt. Without `source`, its JSON is already protected. */
+  async run(input: string, source?: { readonly isTyped: boolean }): Promise<boolean> {
     if (/^\s*(#|$)/.test(input)) return true;
     if (!this.#unfinished.admit(input)) {
       this.status = reportError(new UsageError(PART_OF_REQUEST.message), 'the line');
       return true;
     }
-    const { line, warning } = protectJson(input, source);
+    const { line, warning } = source ? protectJson(input, source) : { line: input };
     if (warning !== undefined) printError(warning);
     const text = line.trim();
     const isRaw = text.startsWith('{');
