@@ -35,7 +35,17 @@ export class Workspace {
 
   /** The file to edit, relative to the project. */
   pathOf(exercise: Exercise): string {
-    return `${this.#directoryOf(exercise)}/${basename(fileOf(exercise))}`;
+    return `${this.#directoryOf(exercise)}/${basename(this.#originalOf(exercise))}`;
+  }
+
+  /** The project's file that the learner has a copy of. */
+  #originalOf(exercise: Exercise): string {
+    const { formerFile } = exercise;
+    const isSaved = (file: string) =>
+      existsSync(join(PROJECT_ROOT, this.#directoryOf(exercise), basename(file)));
+    return formerFile !== undefined && isSaved(formerFile) && !isSaved(fileOf(exercise))
+      ? formerFile
+      : fileOf(exercise);
   }
 
   #directoryOf(exercise: Exercise): string {
@@ -64,10 +74,10 @@ export class Workspace {
 
   /** Writes the file to edit. An existing one is kept with the suffix `.old`. */
   setUp(exercise: Exercise): void {
-    const file = this.fileOf(exercise);
     // An exercise that has moved to another file since it was solved stays solved.
-    const isDone = !existsSync(file) && this.isDone(exercise);
-    if (existsSync(file)) keepAsOld(file);
+    const isDone = !this.has(exercise) && this.isDone(exercise);
+    if (this.has(exercise)) keepAsOld(this.fileOf(exercise));
+    const file = join(PROJECT_ROOT, this.#directoryOf(exercise), basename(fileOf(exercise)));
     const directory = this.#directoryOf(exercise);
     mkdirSync(join(PROJECT_ROOT, directory), { recursive: true });
     writeFileSync(join(PROJECT_ROOT, directory, 'tsconfig.json'), tsconfigFor(basename(file)));
@@ -78,7 +88,14 @@ export class Workspace {
   readAttempt(exercise: Exercise): Attempt {
     const text = readFileSync(this.fileOf(exercise), 'utf8');
     const directory = this.#directoryOf(exercise);
-    return { text, directory, path: this.pathOf(exercise), tsconfigDir: join(PROJECT_ROOT, directory) };
+    const tsconfigDir = join(PROJECT_ROOT, directory);
+    return {
+      text,
+      directory,
+      path: this.pathOf(exercise),
+      original: this.#originalOf(exercise),
+      tsconfigDir,
+    };
   }
 
   isDone(exercise: Exercise): boolean {

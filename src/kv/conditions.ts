@@ -1,7 +1,7 @@
 import { bytesOfValue } from '../wire/data-url.ts';
-import { compareLeases } from '../wire/fields.ts';
 import type { Comparison, Condition } from '../wire/key-ops.ts';
 import { byCodePoint } from '../wire/key-order.ts';
+import { compareLeases } from '../wire/lease-order.ts';
 import { type Rejection, rejection } from '../wire/rejection.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 

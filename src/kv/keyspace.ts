@@ -61,6 +61,10 @@ export class Keyspace<S extends Slot = Slot> {
     return this.rev + 1;
   }
 
+  get size(): number {
+    return this.tree.size;
+  }
+
   get(key: string): Entry | undefined {
     return this.tree.get(key)?.entry;
   }

@@ -2,12 +2,14 @@ import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
 import { jsonBytesOf, LONG_STRING_LENGTH } from '../wire/json.ts';
 import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
-import { LIMITS, MAX_KEYS_LISTED_BY_AGE } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
+import { LIMITS, MAX_KEYS_LISTED_BY_AGE } from '../wire/request-limits.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 import { ABSENT_ENTRY } from './replies.ts';
+
+type ListQuery = Partial<RequestOf<'list'>>;
 
 /** The size limit of a page. It leaves room within the protocol's line limit for `id`, `rev`, `next` and brackets. */
 export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
@@ -17,18 +19,14 @@ const ENTRY_OVERHEAD_BYTES = 128;
 /** One page of the keys with a prefix: in key order, or by age if the query has `since` or `before`. */
 export function list(
   store: KeyReader,
-  query: RequestOf<'list'>,
+  query: ListQuery,
   maxBytes = MAX_PAGE_BYTES,
 ): Outcome<ReplyOf<'list'>> {
   const isByAge = query.since !== undefined || query.before !== undefined;
   return isByAge ? listByAge(store, query) : listByKey(store, query, maxBytes);
 }
 
-export function listByKey(
-  store: KeyReader,
-  query: RequestOf<'list'>,
-  maxBytes = MAX_PAGE_BYTES,
-): ReplyOf<'list'> {
+export function listByKey(store: KeyReader, query: ListQuery, maxBytes = MAX_PAGE_BYTES): ReplyOf<'list'> {
   return pageOf(store, query, listNames(store, query), maxBytes);
 }
 
@@ -36,7 +34,7 @@ export function listByKey(
  * Lists the keys created before a revision, newest first, or since a revision, oldest first. A lock or election client
  * thus finds its neighbour in the queue without reading the whole queue.
  */
-function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome<ReplyOf<'list'>> {
+function listByAge(store: KeyReader, query: ListQuery): Outcome<ReplyOf<'list'>> {
   const { since = 0, before = Number.POSITIVE_INFINITY } = query;
   const matches: [string, Entry][] = [];
   let count = 0;
@@ -55,7 +53,7 @@ function listByAge(store: KeyReader, query: RequestOf<'list'>): Outcome<ReplyOf<
 
 function pageOf(
   store: KeyReader,
-  { limit = LIMITS.listDefault, values = false }: RequestOf<'list'>,
+  { limit = LIMITS.listDefault, values = false }: ListQuery,
   candidates: Iterable<[string, Entry | undefined]>,
   maxBytes: number,
 ): ReplyOf<'list'> {
@@ -94,7 +92,7 @@ function valueBytesOf(entry: Entry | undefined): number {
  * Yields the keys up to `depth` levels below the prefix, in order. Deeper keys are collapsed into one directory name,
  * which has an entry only if a key has exactly that name.
  */
-function* listNames(store: KeyReader, query: RequestOf<'list'>): Generator<[string, Entry | undefined]> {
+function* listNames(store: KeyReader, query: ListQuery): Generator<[string, Entry | undefined]> {
   const { prefix = '', depth, after = '' } = query;
   let from: string | undefined = byCodePoint(prefix, after) < 0 ? after : prefix;
   while (from !== undefined) {

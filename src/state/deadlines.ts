@@ -1,5 +1,6 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
-import { compareLeases, type LeaseId } from '../wire/fields.ts';
+import type { LeaseId } from '../wire/fields.ts';
+import { compareLeases } from '../wire/lease-order.ts';
 
 type DeadlineEntry<Id extends LeaseId> = readonly [deadline: number, id: Id];
 

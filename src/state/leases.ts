@@ -1,7 +1,8 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import type { KeyOrder } from '../kv/key-order.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
-import { compareLeases, type LeaseId, levelOfLeaseId } from '../wire/fields.ts';
+import { type LeaseId, levelOfLeaseId } from '../wire/fields.ts';
+import { compareLeases } from '../wire/lease-order.ts';
 import { Deadlines } from './deadlines.ts';
 import { combineHashes, Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
 import type { QuotaUsage } from './quota-usage.ts';

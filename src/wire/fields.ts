@@ -18,7 +18,7 @@ import {
   MAX_LEASES_PER_RENEW,
   MAX_WRITE_MESSAGE_BYTES,
 } from './limits.ts';
-import { excerpt, isLongerThan, keyBytes, truncateText } from './text.ts';
+import { excerpt, isLongerThan, keyBytes, quotingAdvice, truncateText } from './text.ts';
 
 /** A field of a request. `check` returns the value to use, or throws an error that names the field. */
 export interface Field<T> {
@@ -63,14 +63,6 @@ function describeValue(input: unknown): string {
   if (typeof input === 'object') return Object.keys(input).length === 0 ? 'an empty object' : 'an object';
   if (input === '') return 'an empty string';
   return typeof input === 'string' ? excerpt(input) : String(input);
-}
-
-/** How to send another JSON value as a string. An object or a list may hold secrets, so an example stands for it. */
-export function quotingAdvice(input: unknown): string {
-  if (typeof input !== 'object' || input === null)
-    return `put it in quotes, as in "value":"${String(input)}"`;
-  const example = Array.isArray(input) ? '["a","b"]' : '{"host":"db"}';
-  return `send its JSON text, as in "value":${JSON.stringify(example)}`;
 }
 
 /** Checks a string. A lone surrogate is rejected, since UTF-8 cannot encode it. */
@@ -289,16 +281,6 @@ export const positive = integer('a positive integer', 1, LIMITS.integer);
  * strings, since JSON numbers would lose precision.
  */
 export type LeaseId = number | string;
-
-/** Numeric order. */
-export function compareLeases(a: LeaseId, b: LeaseId): number {
-  if (typeof a === 'number' && typeof b === 'number') return a - b;
-  if (typeof a === 'number' || typeof b === 'number') return Number(a) - Number(b);
-  const isNegative = a.startsWith('-');
-  if (isNegative !== b.startsWith('-')) return isNegative ? -1 : 1;
-  const byMagnitude = a.length - b.length || (a < b ? -1 : a === b ? 0 : 1);
-  return isNegative ? -byMagnitude : byMagnitude;
-}
 
 /** The feature level from which a lease can have this id. */
 export function levelOfLeaseId(id: LeaseId): number {

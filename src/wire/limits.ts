@@ -2,45 +2,12 @@
  * The main fixed limits and timings of a node. The constants of one mechanism, such as the shares of the heap or lease
  * renewals, stay with its code, as do those of the client and the CLI. The defaults of flags are in the help of `serve`.
  *
- * `npm run docs` generates docs/reference/limits.md from this file. A `// ##` comment starts a section, and the first
- * sentence of a doc comment describes the value. Further sentences are for maintainers.
+ * `npm run docs` generates docs/reference/limits.md from request-limits.ts and this file. A `// ##` comment starts a
+ * section, and the first sentence of a doc comment describes the value. Further sentences are for maintainers.
  */
 
-// ## Requests
-// All limits are inclusive.
-
-/** `hello` reports these. */
-export const LIMITS = {
-  /** Bytes of a line before its newline. */
-  line: 1_048_576,
-  /** Bytes of UTF-8 in a key or a prefix. */
-  key: 1_024,
-  /** Bytes of UTF-8 in a value, which must also fit on a line with its escapes. */
-  value: 1_000_000,
-  /** Levels of arrays and objects in a line. */
-  nesting: 16,
-  /** The absolute value of an integer. */
-  integer: Number.MAX_SAFE_INTEGER,
-  /** Bytes of UTF-8 in a request's `id` when it is a string. */
-  id: 128,
-  /** Conditions in one `if`. */
-  conditions: 128,
-  /**
-   * Operations in each of `then` and `else`. `import` and other commands fill their transactions up to this limit, so
-   * raising it would break them against older nodes unless they read the node's limit from `hello`.
-   */
-  operations: 128,
-  /** Seconds in the TTL of a key or a session, and of a lease at every feature level: a year. */
-  ttl: 31_536_000,
-  /** Characters in the name of a user or a role. */
-  name: 64,
-  /** Bytes of UTF-8 in a password. */
-  password: 1_024,
-  /** Items in one page of `list` or `changes`. */
-  list: 10_000,
-  /** Items in a page if the request has no `limit`. */
-  listDefault: 1_000,
-} as const;
+// biome-ignore lint/performance/noBarrelFile: production has one module for all limits
+export { LIMITS, MAX_KEYS_LISTED_BY_AGE } from './request-limits.ts';
 
 /**
  * The `message` of a write. It is repeated with each change of its revision, and must fit on a line beside the largest
@@ -51,8 +18,6 @@ export const MAX_WRITE_MESSAGE_BYTES = 1_024;
 export const MAX_LEASE_TTL_SECONDS = 9_000_000_000;
 /** Leases in one `renew`. Larger batches would delay other requests. */
 export const MAX_LEASES_PER_RENEW = 1_000;
-/** Keys under a prefix that `list` can order by age. It has to scan all of them. */
-export const MAX_KEYS_LISTED_BY_AGE = 65_536;
 /** Keys that a `range` can sort by anything but the key. */
 export const MAX_SORTED_KEYS = 65_536;
 /** Keys in all ranges of a transaction and its conditions. Later writes wait while each node scans them. */

@@ -63,3 +63,11 @@ const INVISIBLE_CHARACTERS = /[\u034f\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}\u115f\u1160\
 export function excerpt(text: string, maxLength = 60): string {
   return escapeInvisible(JSON.stringify(truncateText(text, maxLength)));
 }
+
+/** How to send another JSON value as a string. An object or a list may hold secrets, so an example stands for it. */
+export function quotingAdvice(input: unknown): string {
+  if (typeof input !== 'object' || input === null)
+    return `put it in quotes, as in "value":"${String(input)}"`;
+  const example = Array.isArray(input) ? '["a","b"]' : '{"host":"db"}';
+  return `send its JSON text, as in "value":${JSON.stringify(example)}`;
+}

@@ -1,39 +1,24 @@
 /** Validates requests for server.ts. A parsed line can be any JSON value, so nothing reaches the core unchecked. */
+import {
+  type FieldTypes,
+  flag,
+  integer,
+  key,
+  oneOf,
+  revision,
+  string,
+  value,
+} from '../../src/kv/field-types.ts';
+import { OPERATIONS, type Request } from '../../src/kv/operations.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import { quotingAdvice } from '../../src/wire/fields.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
-import type { Request as AnyRequest, RequestId } from '../../src/wire/ops.ts';
+import { isObject } from '../../src/wire/json.ts';
+import { LIMITS } from '../../src/wire/request-limits.ts';
+import { quotingAdvice } from '../../src/wire/text.ts';
 
-export type Request = Extract<AnyRequest, { op: keyof typeof OPERATIONS }>;
+// The copies of server.ts that students have saved as exercises with 0.12.0 import these from here.
+export { OPERATIONS, type Request };
 
 type Fields = Record<string, unknown>;
-type Type = readonly [description: string, test: (input: unknown) => boolean];
-
-/** A lone surrogate such as "\ud800" is valid JSON, but has no UTF-8 encoding. */
-const string = (min: number, max: number): Type => [
-  `a well-formed string of ${min} to ${max} bytes`,
-  input => typeof input === 'string' && input.isWellFormed() && isBetween(Buffer.byteLength(input), min, max),
-];
-/** `isInteger` also rules out 1e999, which parses to Infinity. */
-const integer = (min: number, max: number = LIMITS.integer): Type => [
-  `an integer from ${min} to ${max}`,
-  input => Number.isInteger(input) && isBetween(input as number, min, max),
-];
-const oneOf = (...options: unknown[]): Type => [options.join(' or '), input => options.includes(input)];
-const isBetween = (number: number, min: number, max: number) => min <= number && number <= max;
-const isObject = (input: unknown): input is Fields =>
-  typeof input === 'object' && input !== null && !Array.isArray(input);
-
-const key = string(1, LIMITS.key);
-const prefix = string(0, LIMITS.key);
-const value = string(0, LIMITS.value);
-const revision = integer(0);
-const flag = oneOf(true, false);
-const read = oneOf('linearizable', 'stale');
-const conditions: Type = [
-  `a condition, or a list of 1 to ${LIMITS.conditions}`,
-  input => isBetween([input].flat().length, 1, LIMITS.conditions) && [input].flat().every(isObject),
-];
 
 const CONDITION = {
   key,
@@ -44,48 +29,28 @@ const CONDITION = {
   absent: oneOf(true),
   exists: oneOf(true),
 };
-/** Fields that every request may have. They have no effect on a single server that replies at once. */
+/** Fields that every request may have, and every read. They have no effect on a single server that replies at once. */
 const COMMON = { timeout: integer(1), forward: flag };
-
-export const OPERATIONS = {
-  get: { key, read },
-  set: { key, value, if: conditions, prev: flag },
-  remove: { key, prefix, if: conditions },
-  list: {
-    prefix,
-    after: prefix,
-    depth: integer(1),
-    limit: integer(1, LIMITS.list),
-    values: flag,
-    since: revision,
-    before: revision,
-    read,
-  },
-  ping: {},
-  status: {},
-  hello: {},
-  help: {},
-};
+const READ = { read: oneOf('linearizable', 'stale') };
 
 /** The id is checked first, so that the reply to an otherwise invalid request can carry it. */
-export function idOf(message: unknown): RequestId | undefined {
+export function idOf(message: unknown): string | number | undefined {
   if (!isObject(message)) reject('a request must be a JSON object');
-  const { id } = message;
+  const { id } = message as { id?: string | number };
   if (id !== undefined)
     check({ id }, { id: typeof id === 'string' ? string(0, LIMITS.id) : integer(-LIMITS.integer) });
-  return id as RequestId | undefined;
+  return id;
 }
 
 export function validate(message: unknown): Request {
   const { id: _, op, ...fields } = message as Fields;
   if (typeof op !== 'string' || !Object.hasOwn(OPERATIONS, op))
     rejectRequest('UNKNOWN_OP', `"op" must be one of ${Object.keys(OPERATIONS).join(', ')}`);
-  check(fields, { ...COMMON, ...OPERATIONS[op as Request['op']] });
-  if ((op === 'get' || op === 'set') && !('key' in fields)) reject(`${op} requires "key"`);
-  if (op === 'set' && !('value' in fields)) reject('set requires "value"');
-  if (op === 'remove' && 'key' in fields === 'prefix' in fields)
-    reject('remove requires either "key" or "prefix"');
-  if ('since' in fields && 'before' in fields) reject('"since" and "before" are mutually exclusive');
+  const { kind, required, optional, faultOf } = OPERATIONS[op as Request['op']];
+  check(fields, { ...COMMON, ...(kind === 'read' && READ), ...required, ...optional });
+  for (const name of Object.keys(required ?? {})) if (!(name in fields)) reject(`${op} requires "${name}"`);
+  const fault = faultOf?.(fields as never);
+  if (fault !== undefined) reject(fault);
   if ('if' in fields)
     fields.if = [fields.if as Fields].flat().map(item => validateCondition(item, fields.key));
   return { op, ...fields } as Request;
@@ -99,14 +64,14 @@ function validateCondition(condition: Fields, defaultKey: unknown): Fields {
 }
 
 /** Unknown fields are errors: ignoring a misspelt "if" would make the write unconditional. */
-function check(fields: Fields, types: Readonly<Record<string, Type>>, path = ''): void {
+function check(fields: Fields, types: FieldTypes, path = ''): void {
   for (const [name, input] of Object.entries(fields)) {
     // `hasOwn`, because every object inherits names such as "constructor".
-    if (!Object.hasOwn(types, name)) reject(`unknown field "${path}${name.slice(0, 60).toWellFormed()}"`);
-    if (name === 'value' && typeof input !== 'string')
+    const type = Object.hasOwn(types, name) ? types[name] : undefined;
+    if (type === undefined) reject(`unknown field "${path}${name.slice(0, 60).toWellFormed()}"`);
+    if (name === 'value' && type === value && typeof input !== 'string')
       reject(`"${path}value" must be a string: ${quotingAdvice(input)}`);
-    const [description, test] = types[name] as Type;
-    if (!test(input)) reject(`"${path}${name}" must be ${description}`);
+    if (!type.test(input)) reject(`"${path}${name}" must be ${type.description}`);
   }
 }
 

@@ -4,7 +4,7 @@
  *     node dist/stages/0-kv/server.js 7001
  *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -w 1 127.0.0.1 7001
  *
- * The keys live in the same core (src/kv) that the Raft stages replicate. README.md explains what production adds.
+ * The keys and the operations are in the core (src/kv) that all stages share. README.md explains what production adds.
  */
 import { isUtf8 } from 'node:buffer';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
@@ -12,23 +12,19 @@ import { pipeline } from 'node:stream';
 import createDebug from 'debug';
 import ndjson from 'ndjson';
 import split2 from 'split2';
-import { checkConditions } from '../../src/kv/conditions.ts';
-import { rangeOf } from '../../src/kv/key-range.ts';
+import type { NodeFields } from '../../src/kv/declaration.ts';
 import { Keyspace } from '../../src/kv/keyspace.ts';
-import { list } from '../../src/kv/list.ts';
-import { ABSENT_ENTRY, removeReply, setReply } from '../../src/kv/replies.ts';
+import { OPERATIONS, type Request } from '../../src/kv/operations.ts';
 import { failure, rejectRequest } from '../../src/wire/errors.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
-import { OPS, type RequestId } from '../../src/wire/ops.ts';
-import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
+import { LIMITS } from '../../src/wire/request-limits.ts';
 import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
 import { isMain } from './is-main.ts';
-import { idOf, OPERATIONS, type Request, validate } from './request.ts';
+import { idOf, validate } from './request.ts';
 import { stop, stopWithoutPort } from './stop.ts';
 
 /** `id` repeats that of the request. It is null if the line was too malformed to tell. */
-type Reply = Outcome & { readonly id: RequestId | null | undefined };
+type Reply = Outcome & { readonly id: string | number | null | undefined };
 
 /** Answers a parsed line, or throws. The servers of later stages pass their own to `serve`, and answer asynchronously. */
 export type Handler = (message: unknown) => Outcome | Promise<Outcome>;
@@ -36,7 +32,6 @@ export type Handler = (message: unknown) => Outcome | Promise<Outcome>;
 const debug = createDebug('raftline:requests');
 
 const LINE_TOO_LONG = failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} bytes`);
-const EXAMPLES: unknown[] = [OPS.set, OPS.get, OPS.list, OPS.remove].map(op => JSON.parse(op.example));
 
 /** Creates a server with an empty keyspace, which all of its connections share. */
 export function createKvServer(): Server {
@@ -109,53 +104,9 @@ function parse(line: Buffer): unknown {
  * Runs one request. This function is synchronous, so no other request can come between the check of a condition and the
  * write that depends on it. That makes compare-and-set atomic without a lock.
  */
-export function execute(keys: Keyspace, request: Request): Outcome {
-  switch (request.op) {
-    case 'get': {
-      const { value, create, mod, version } = keys.get(request.key) ?? ABSENT_ENTRY;
-      return { ok: true, rev: keys.rev, key: request.key, value, create, mod, version };
-    }
-
-    case 'list':
-      return list(keys, request);
-
-    case 'set': {
-      const conflict = checkConditions(keys, request.if, request.key);
-      if (conflict) return renderOutcome(conflict);
-      const previous = request.prev ? (keys.get(request.key) ?? null) : undefined;
-      const entry = keys.put(request.key, request.value);
-      keys.commit();
-      return setReply(entry, previous);
-    }
-
-    case 'remove': {
-      const conflict = checkConditions(keys, request.if, request.key);
-      if (conflict) return renderOutcome(conflict);
-      const removed = keys.deleteRange(rangeOf(request));
-      const reply = removeReply(keys, removed);
-      if (removed > 0) keys.commit();
-      return reply;
-    }
-
-    case 'ping':
-      return { ok: true, rev: keys.rev, pong: true };
-
-    // The production client sends `status` on each new connection, to learn which cluster it has reached.
-    case 'status':
-      return {
-        ok: true,
-        rev: keys.rev,
-        stage: 0,
-        role: 'single',
-        cluster: null,
-        keys: keys.tree.size,
-        members: [],
-      };
-
-    case 'hello':
-    case 'help':
-      return { ok: true, rev: keys.rev, stage: 0, ops: Object.keys(OPERATIONS), examples: EXAMPLES };
-  }
+export function execute(keys: Keyspace, request: Request, node: NodeFields = {}): Outcome {
+  // The compiler cannot see that the operation and the request belong together.
+  return OPERATIONS[request.op].run(keys, request as never, node);
 }
 
 if (isMain(import.meta)) {

@@ -2,18 +2,16 @@
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import type { Keyspace } from '../../src/kv/keyspace.ts';
+import type { Read } from '../../src/kv/operations.ts';
 import { formatAddress, type NodeAddress } from '../../src/wire/address.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
-import type { Request } from '../0-kv/request.ts';
 import { execute, type Handler, serve } from '../0-kv/server.ts';
 import { stopWithoutPort } from '../0-kv/stop.ts';
 import type { Flags } from './flags.ts';
 
 /** How long a request waits for other nodes. */
 export const REQUEST_TIMEOUT_MS = 2_000;
-
-export type Read = Extract<Request, { op: 'get' | 'list' }>;
 
 interface PeerAcceptor {
   readonly preface: string;

@@ -1,28 +1,36 @@
 import { checkConditions } from '../../src/kv/conditions.ts';
 import type { KeyReader } from '../../src/kv/keyspace.ts';
+import type { Write } from '../../src/kv/operations.ts';
 import { failure } from '../../src/wire/errors.ts';
-import type { KeyWrite } from '../../src/wire/ops.ts';
+import type { Condition } from '../../src/wire/key-ops.ts';
 import { renderOutcome } from '../../src/wire/rejection-messages.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 
+/** What the leader must know of a write. The small servers and the production node each have their own operations. */
+interface AnyCommand {
+  readonly op: string;
+  readonly key?: string;
+  readonly if?: readonly Condition[];
+}
+
 /** A write from the leader, and a follower's acknowledgement. */
-export type NaiveMessage =
-  | { readonly type: 'replicate'; readonly number: number; readonly command: KeyWrite }
+export type NaiveMessage<Command = Write> =
+  | { readonly type: 'replicate'; readonly number: number; readonly command: Command }
   | { readonly type: 'replicated'; readonly number: number };
 
-export interface NaiveOptions {
+export interface NaiveOptions<Command> {
   readonly store: KeyReader;
   /** Performs a write on that store. */
-  readonly apply: (command: KeyWrite) => Outcome;
+  readonly apply: (command: Command) => Outcome;
   /** Empty at a follower. */
   readonly followers: readonly string[];
   /** Returns false if the node is not connected. */
-  readonly send: (to: string, message: NaiveMessage) => boolean;
+  readonly send: (to: string, message: NaiveMessage<Command>) => boolean;
 }
 
 /** A pending write, with the followers that have acknowledged it and those that are unreachable. */
-interface Proposal {
-  readonly command: KeyWrite;
+interface Proposal<Command> {
+  readonly command: Command;
   readonly reply: (outcome: Outcome) => void;
   readonly written: Set<string>;
   readonly unreachable: Set<string>;
@@ -38,15 +46,15 @@ interface Proposal {
  * - Writes are not ordered, so nodes that diverge never converge again. And a condition that the leader has checked
  *   may no longer hold when the acknowledgements arrive.
  */
-export class NaiveReplication {
+export class NaiveReplication<Command extends AnyCommand = Write> {
   readonly #store: KeyReader;
-  readonly #apply: NaiveOptions['apply'];
+  readonly #apply: NaiveOptions<Command>['apply'];
   readonly #followers: readonly string[];
-  readonly #send: NaiveOptions['send'];
-  readonly #proposals = new Map<number, Proposal>();
+  readonly #send: NaiveOptions<Command>['send'];
+  readonly #proposals = new Map<number, Proposal<Command>>();
   #lastProposalId = 0;
 
-  constructor({ store, apply, followers, send }: NaiveOptions) {
+  constructor({ store, apply, followers, send }: NaiveOptions<Command>) {
     this.#store = store;
     this.#apply = apply;
     this.#followers = followers;
@@ -56,7 +64,7 @@ export class NaiveReplication {
   /**
    * Leader only: replicates a write. Returns its number for `onTimeout`, or undefined if it has already been decided.
    */
-  propose(command: KeyWrite, reply: (outcome: Outcome) => void): number | undefined {
+  propose(command: Command, reply: (outcome: Outcome) => void): number | undefined {
     const conflictRejection = checkConditions(this.#store, command.if, command.key);
     if (conflictRejection) {
       reply(renderOutcome(conflictRejection));
@@ -66,14 +74,14 @@ export class NaiveReplication {
     this.#lastProposalId += 1;
     const number = this.#lastProposalId;
     const proposal = {
-      command: unconditional,
+      command: unconditional as Command,
       reply,
       written: new Set<string>(),
       unreachable: new Set<string>(),
     };
     this.#proposals.set(number, proposal);
     for (const follower of this.#followers) {
-      if (!this.#send(follower, { type: 'replicate', number, command: unconditional })) {
+      if (!this.#send(follower, { type: 'replicate', number, command: proposal.command })) {
         proposal.unreachable.add(follower);
       }
     }
@@ -81,7 +89,7 @@ export class NaiveReplication {
     return this.#proposals.has(number) ? number : undefined;
   }
 
-  step(from: string, message: NaiveMessage): void {
+  step(from: string, message: NaiveMessage<Command>): void {
     switch (message.type) {
       case 'replicate':
         this.#apply(message.command);
@@ -113,7 +121,7 @@ export class NaiveReplication {
     this.#failProposal(number, proposal, unresponsive);
   }
 
-  #resolveIfDecided(number: number, proposal: Proposal): void {
+  #resolveIfDecided(number: number, proposal: Proposal<Command>): void {
     const clusterSize = this.#followers.length + 1;
     const majority = Math.floor(clusterSize / 2) + 1;
     if (proposal.written.size + 1 >= majority) {
@@ -124,7 +132,7 @@ export class NaiveReplication {
     }
   }
 
-  #failProposal(number: number, { reply }: Proposal, unresponsive: readonly string[]): void {
+  #failProposal(number: number, { reply }: Proposal<Command>, unresponsive: readonly string[]): void {
     this.#proposals.delete(number);
     const hint = 'restart or reconnect them. Nodes that have applied the write keep it';
     const message = `the write did not reach a majority: ${unresponsive.join(', ')} did not respond; ${hint}`;

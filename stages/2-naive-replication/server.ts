@@ -7,7 +7,7 @@
  * Clients are served by the code of stage 0. This stage adds the peers. README.md shows how the copies diverge.
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';
-import type { KeyWrite } from '../../src/wire/ops.ts';
+import { isRead, isWrite, type Write } from '../../src/kv/operations.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
@@ -38,22 +38,13 @@ peers.on('down', peer => replication.onFollowerDown(peer));
 
 listen(port, peers, message => {
   const request = validate(message);
-  switch (request.op) {
-    case 'set':
-    case 'remove':
-      return role === 'leader' ? replicate(request) : redirectTo(leader);
-    case 'get':
-    case 'list':
-      return readLocally(keys, request);
-    case 'ping':
-      return execute(keys, request);
-    default:
-      return { ...execute(keys, request), ...identityOf(flags), ...status };
-  }
+  if (isWrite(request)) return role === 'leader' ? replicate(request) : redirectTo(leader);
+  if (isRead(request)) return readLocally(keys, request);
+  return execute(keys, request, { status: { ...identityOf(flags), ...status } });
 });
 
 /** Resolves when a majority has the write, or when it is clear that none will in time. */
-function replicate(write: KeyWrite): Promise<Outcome> {
+function replicate(write: Write): Promise<Outcome> {
   return new Promise(resolve => {
     const number = replication.propose(write, resolve);
     if (number !== undefined) setTimeout(() => replication.onTimeout(number), REQUEST_TIMEOUT_MS);

@@ -5,10 +5,13 @@
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
+import { isDeepStrictEqual } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import createDebug from 'debug';
 import protobuf from 'protobufjs';
+import type { Write } from '../../src/kv/operations.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
 import type { Flags } from '../2-naive-replication/flags.ts';
 import type { NaiveMessage } from '../2-naive-replication/naive-replication.ts';
 import { type PeerEvents, RECONNECT_DELAY_MS } from '../2-naive-replication/peers.ts';
@@ -21,6 +24,9 @@ const SCHEMA = fileURLToPath(new URL('../../../stages/3-protobuf/peers.proto', i
 const PeerClient = grpc.loadPackageDefinition(loadSync(SCHEMA)).Peer as grpc.ServiceClientConstructor;
 const DELIVER = PeerClient.service.Deliver as grpc.MethodDefinition<ProtobufMessage, object>;
 const MESSAGE_TYPE = protobuf.loadSync(SCHEMA).lookupType('Message');
+const WRITE_TYPE = MESSAGE_TYPE.lookupType('Write');
+/** The fields of a write that only the leader needs. */
+const LEADER_FIELDS = ['if', 'prev', 'timeout', 'forward'];
 
 const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': RECONNECT_DELAY_MS,
@@ -51,6 +57,18 @@ function requestDeserialize(bytes: Buffer): ProtobufMessage {
   } catch (error) {
     process.stderr.write(`cannot decode a message: ${(error as Error).message}\n`);
     throw error;
+  }
+}
+
+/** The encoder silently drops a field that the schema lacks, and the followers would then apply a different write. */
+export function requireSchemaFor(write: Write): void {
+  for (const [name, value] of Object.entries(write)) {
+    if (LEADER_FIELDS.includes(name)) continue;
+    const sent = { [name]: value };
+    const received = decode(WRITE_TYPE, Buffer.from(WRITE_TYPE.encode(WRITE_TYPE.fromObject(sent)).finish()));
+    if (isDeepStrictEqual(received, sent)) continue;
+    const advice = 'declare it, with a type that fits, in the message Write of stages/3-protobuf/peers.proto';
+    rejectRequest('WRONG_STAGE', `"${name}" of ${write.op} would not reach the followers: ${advice}`);
   }
 }
 

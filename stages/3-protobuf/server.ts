@@ -5,7 +5,7 @@
  *     diff stages/2-naive-replication/server.ts stages/3-protobuf/server.ts
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';
-import type { KeyWrite } from '../../src/wire/ops.ts';
+import { isRead, isWrite, type Write } from '../../src/kv/operations.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
@@ -19,7 +19,7 @@ import {
 } from '../2-naive-replication/clients.ts';
 import { readFlags } from '../2-naive-replication/flags.ts';
 import { NaiveReplication } from '../2-naive-replication/naive-replication.ts';
-import { GrpcPeers } from './grpc-peers.ts';
+import { GrpcPeers, requireSchemaFor } from './grpc-peers.ts';
 
 const flags = readFlags({ stage: 3 });
 const port = await openPort(flags);
@@ -43,22 +43,14 @@ peers.on('down', peer => replication.onFollowerDown(peer));
 
 listen(port, peers, message => {
   const request = validate(message);
-  switch (request.op) {
-    case 'set':
-    case 'remove':
-      return role === 'leader' ? replicate(request) : redirectTo(leader);
-    case 'get':
-    case 'list':
-      return readLocally(keys, request);
-    case 'ping':
-      return execute(keys, request);
-    default:
-      return { ...execute(keys, request), ...identityOf(flags), ...status };
-  }
+  if (isWrite(request)) return role === 'leader' ? replicate(request) : redirectTo(leader);
+  if (isRead(request)) return readLocally(keys, request);
+  return execute(keys, request, { status: { ...identityOf(flags), ...status } });
 });
 
 /** Resolves when a majority has the write, or when it is clear that none will in time. */
-function replicate(write: KeyWrite): Promise<Outcome> {
+function replicate(write: Write): Promise<Outcome> {
+  requireSchemaFor(write);
   return new Promise(resolve => {
     const number = replication.propose(write, resolve);
     if (number !== undefined) setTimeout(() => replication.onTimeout(number), REQUEST_TIMEOUT_MS);

@@ -6,6 +6,7 @@
  * This stage adds the log file and the Ready loop. The first node in --nodes is always the leader.
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';
+import { isRead, isWrite } from '../../src/kv/operations.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
@@ -50,16 +51,7 @@ peers.on('up', peer => {
 
 listen(port, peers, async message => {
   const request = validate(message);
-  switch (request.op) {
-    case 'set':
-    case 'remove':
-      return writes.submit(request);
-    case 'get':
-    case 'list':
-      return readLocally(keys, request);
-    case 'ping':
-      return execute(keys, request);
-    default:
-      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
-  }
+  if (isWrite(request)) return writes.submit(request);
+  if (isRead(request)) return readLocally(keys, request);
+  return execute(keys, request, { status: { ...identityOf(flags), ...statusOf(raft.state) } });
 });

@@ -1,9 +1,9 @@
 /** A write becomes a log entry at the leader. Every node applies that entry once it is committed, and the leader replies. */
 import type { Keyspace } from '../../src/kv/keyspace.ts';
+import type { Write } from '../../src/kv/operations.ts';
 import { isConfiguration } from '../../src/raft/configuration.ts';
 import type { LogCore } from '../../src/raft/core.ts';
 import type { Entry, Position } from '../../src/raft/log.ts';
-import type { KeyWrite } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { execute } from '../0-kv/server.ts';
 import { leadsIn, rejectAsUnknown, requireLeadership } from './leadership.ts';
@@ -23,7 +23,7 @@ export class Writes {
   }
 
   /** Appends a write to the log, without the fields that concern only its delivery. Resolves once it is applied. */
-  async submit({ timeout, forward, ...command }: KeyWrite): Promise<Outcome> {
+  async submit({ timeout, forward, ...command }: Write): Promise<Outcome> {
     const { state } = this.#raft;
     const term = requireLeadership(state);
     const index = this.#raft.propose([{ command, size: Buffer.byteLength(JSON.stringify(command)) }]);
@@ -39,7 +39,7 @@ export class Writes {
   apply(entry: Entry): void {
     // Raft has entries of its own: a new leader's no-op (stage 6), and configurations (stage 8).
     if (entry.command === null || isConfiguration(entry.command)) return;
-    const outcome = execute(this.#keys, entry.command as KeyWrite);
+    const outcome = execute(this.#keys, entry.command as Write);
     const pending = this.#pending.get(nameOf(entry));
     if (pending !== undefined) pending.outcome = outcome;
   }

@@ -6,6 +6,7 @@
  * This stage adds the clock and linearizable reads. The first node in --nodes is still the leader.
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';
+import { isRead, isWrite } from '../../src/kv/operations.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -64,20 +65,14 @@ const isLeaderSilent = () => (raft.heartbeats.ticksSinceLeader ?? 0) >= DEFAULT_
 
 listen(port, peers, async message => {
   const request = validate(message);
-  switch (request.op) {
-    case 'set':
-    case 'remove':
-      if (isLeaderSilent()) rejectRequest('NO_LEADER', 'the leader is silent; try again when it is back');
-      return writes.submit(request);
-    case 'get':
-    case 'list':
-      if (request.read !== 'stale') await reads.catchUp();
-      return execute(keys, request);
-    case 'ping':
-      return execute(keys, request);
-    default: {
-      const status = { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
-      return isLeaderSilent() ? { ...status, leader: null } : status;
-    }
+  if (isWrite(request)) {
+    if (isLeaderSilent()) rejectRequest('NO_LEADER', 'the leader is silent; try again when it is back');
+    return writes.submit(request);
   }
+  if (isRead(request)) {
+    if (request.read !== 'stale') await reads.catchUp();
+    return execute(keys, request);
+  }
+  const status = { ...identityOf(flags), ...statusOf(raft.state) };
+  return execute(keys, request, { status: isLeaderSilent() ? { ...status, leader: null } : status });
 });

@@ -6,6 +6,7 @@
  * This stage adds snapshots: a node starts from one, takes them as it goes, and sends one to a follower that is far behind.
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';
+import { isRead, isWrite } from '../../src/kv/operations.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
 import { validate } from '../0-kv/request.ts';
@@ -63,17 +64,10 @@ setInterval(() => {
 
 listen(port, peers, async message => {
   const request = validate(message);
-  switch (request.op) {
-    case 'set':
-    case 'remove':
-      return writes.submit(request);
-    case 'get':
-    case 'list':
-      if (request.read !== 'stale') await reads.catchUp();
-      return execute(keys, request);
-    case 'ping':
-      return execute(keys, request);
-    default:
-      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state) };
+  if (isWrite(request)) return writes.submit(request);
+  if (isRead(request)) {
+    if (request.read !== 'stale') await reads.catchUp();
+    return execute(keys, request);
   }
+  return execute(keys, request, { status: { ...identityOf(flags), ...statusOf(raft.state) } });
 });

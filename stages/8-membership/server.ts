@@ -7,9 +7,10 @@
  * the founders of the cluster as --voters. It is not among them, so it waits to hear from the leader.
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';
+import { isRead, isWrite, OPERATIONS } from '../../src/kv/operations.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import type { Message } from '../../src/raft/messages.ts';
-import { OPERATIONS, validate } from '../0-kv/request.ts';
+import { validate } from '../0-kv/request.ts';
 import { execute } from '../0-kv/server.ts';
 import { identityOf, listen, openPort } from '../2-naive-replication/clients.ts';
 import { readFlags } from '../2-naive-replication/flags.ts';
@@ -73,21 +74,13 @@ setInterval(() => {
 listen(port, peers, async message => {
   if (isMembershipRequest(message)) return members.change(message);
   const request = validate(message);
-  switch (request.op) {
-    case 'set':
-    case 'remove':
-      return writes.submit(request);
-    case 'get':
-    case 'list':
-      if (request.read !== 'stale') await reads.catchUp();
-      return execute(keys, request);
-    case 'ping':
-      return execute(keys, request);
-    case 'hello':
-    case 'help':
-      return { ...execute(keys, request), stage: 8, ops: [...Object.keys(OPERATIONS), ...MEMBERSHIP_OPS] };
-    default:
-      // At this stage the client library waits for the `origin` that identifies a production cluster. This one has none.
-      return { ...execute(keys, request), ...identityOf(flags), ...statusOf(raft.state), origin: null };
+  if (isWrite(request)) return writes.submit(request);
+  if (isRead(request)) {
+    if (request.read !== 'stale') await reads.catchUp();
+    return execute(keys, request);
   }
+  // At this stage the client library waits for the `origin` that identifies a production cluster. This one has none.
+  const status = { ...identityOf(flags), ...statusOf(raft.state), origin: null };
+  const hello = { stage: 8, ops: [...Object.keys(OPERATIONS), ...MEMBERSHIP_OPS] };
+  return execute(keys, request, { status, hello });
 });

@@ -27,7 +27,7 @@ import { failed } from '../../src/wire/reply.ts';
 import { checkRequest } from '../../src/wire/request.ts';
 import { type NaiveMessage, NaiveReplication } from '../2-naive-replication/naive-replication.ts';
 
-type Message = NaiveMessage | ForwardMessage;
+type Message = NaiveMessage<KeyWrite> | ForwardMessage;
 
 const MAJORITY_TIMEOUT_MS = 2_000;
 
@@ -60,7 +60,7 @@ class NaiveNode implements Service, TransportListener<Message> {
   readonly #server: LineServer;
   readonly #peers: Peers<Message>;
   readonly #forwarding: RequestForwarder;
-  readonly #replication: NaiveReplication;
+  readonly #replication: NaiveReplication<KeyWrite>;
   #sweepTimer: Timer | undefined;
 
   constructor(
@@ -86,7 +86,7 @@ class NaiveNode implements Service, TransportListener<Message> {
       Math.floor(random() * 2 ** 47),
     );
     const peerIds = nodes.filter(node => node.id !== self.id).map(node => node.id);
-    this.#replication = new NaiveReplication({
+    this.#replication = new NaiveReplication<KeyWrite>({
       store: this.#store,
       apply: write => apply(this.#store, write),
       followers: this.#isLeader ? peerIds : [],

@@ -24,6 +24,8 @@ interface Options {
   readonly running?: readonly string[];
   /** The nodes get no ticks, so they send no heartbeats and never time out. */
   readonly isClockStopped?: boolean;
+  /** The path of a compiled server to run in place of the stage's own. */
+  readonly server?: string;
 }
 
 /** A cluster of a stage's server.ts, as real processes on real time. No node is told of a node that joins later. */
@@ -85,7 +87,8 @@ export class SmallServers {
   start(id: string, stage = this.#stage): Promise<void> {
     const nodes = [...new Set([...this.founders, id])].map(node => `${node}=${this.addressOf(node)}`).join();
     const flags = ['--id', id, '--nodes', nodes, '--voters', this.founders.join(), '--data', this.dataOf(id)];
-    const child = spawn(process.execPath, ['--import', PRELOAD, serverOf(stage), ...flags], {
+    const { server = serverOf(stage) } = this.#options;
+    const child = spawn(process.execPath, ['--import', PRELOAD, server, ...flags], {
       stdio: ['ignore', 'pipe', 'pipe'],
       env: { ...process.env, SMALL_SERVER_CLOCK: this.#options.isClockStopped ? 'stopped' : 'running' },
     });
@@ -170,6 +173,15 @@ export class SmallServers {
 
   set(key: string, value: string, ids = this.founders): Promise<Reply> {
     return this.succeed({ op: 'set', key, value }, ids);
+  }
+
+  /** Repeats a write until every node has it. */
+  setEverywhere(key: string, value: string): Promise<void> {
+    return eventually(`every node has ${key}`, async () => {
+      await this.set(key, value);
+      const values = await Promise.all(this.founders.map(id => this.localValue(id, key)));
+      return values.every(other => other === value);
+    });
   }
 
   /** Sends writes over one connection, only to fill the log. Some may fail. */

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { Client } from '../../client/client.ts';
@@ -26,8 +25,7 @@ describe('the reference generator', () => {
   });
 
   slow.it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
-    const source = readFileSync(new URL('../../../src/wire/limits.ts', import.meta.url), 'utf8');
-    const text = limitsPage(source).join('\n');
+    const text = limitsPage().join('\n');
     const names = Object.entries(limits).flatMap(([name, value]) =>
       typeof value === 'number' ? [name] : Object.keys(value).map(member => `${name}.${member}`),
     );

@@ -29,7 +29,7 @@ const pages = {
   'docs/reference/server-flags.md': serverFlagsPage(serve),
   'docs/reference/client-api.md': clientApiPage(join(ROOT, 'dist', 'client')),
   'docs/reference/metrics.md': metricsPage(),
-  'docs/reference/limits.md': limitsPage(readFileSync(join(ROOT, 'src', 'wire', 'limits.ts'), 'utf8')),
+  'docs/reference/limits.md': limitsPage(),
 };
 
 for (const [name, blocks] of Object.entries(pages)) update(name, `${[NOTICE, ...blocks].join('\n\n')}\n`);

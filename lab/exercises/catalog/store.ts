@@ -14,7 +14,8 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: '§2, "state machine"; the reply is described in PROTOCOL.md, "Keys"',
     story:
       'A client sends {"op":"get","key":"/app/db"}. The reply has the value, and three numbers that describe when the key was written. The small servers of all later stages answer their reads with this same code.',
-    file: 'stages/0-kv/server.ts',
+    file: 'src/kv/operations.ts',
+    formerFile: 'stages/0-kv/server.ts',
     rule: 'the reply has the revision of the store, the key, its value, and its `create`, `mod` and `version`. For a key that does not exist, the value is null and the three numbers are 0.',
     code: `      const { value, create, mod, version } = keys.get(request.key) ?? ABSENT_ENTRY;
       return { ok: true, rev: keys.rev, key: request.key, value, create, mod, version };`,
@@ -35,7 +36,8 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     paper: '§8, "linearizable semantics"; conditions are described in PROTOCOL.md, "Keys"',
     story:
       'Two programs read a key at revision 41, and both want to update it. Both send "if":{"mod":41}. The first write succeeds, and moves the key to revision 42. The second must be rejected, or it silently overwrites the first.',
-    file: 'stages/0-kv/server.ts',
+    file: 'src/kv/operations.ts',
+    formerFile: 'stages/0-kv/server.ts',
     rule: 'write only if all conditions in `request.if` hold. A condition that names no key is about the key of the request. A rejected write gets the error CONFLICT, and changes nothing, not even the revision.',
     code: `      const conflict = checkConditions(keys, request.if, request.key);
       if (conflict) return renderOutcome(conflict);

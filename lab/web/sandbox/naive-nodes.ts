@@ -16,13 +16,13 @@ const REPLICATION_TIMEOUT_MS = 2_000;
 
 /** A write that is forwarded to the leader, and its outcome. */
 type Message =
-  | NaiveMessage
+  | NaiveMessage<KeyWrite>
   | { readonly type: 'forward'; readonly number: number; readonly request: KeyWrite }
   | { readonly type: 'forwarded'; readonly number: number; readonly outcome: Outcome };
 
 interface Node {
   readonly store: Store;
-  readonly replication: NaiveReplication;
+  readonly replication: NaiveReplication<KeyWrite>;
   /** Forwarded writes that await the leader's reply. */
   readonly forwarded: Map<number, ReplyCallback>;
 }
@@ -52,8 +52,13 @@ export class NaiveNodes implements Nodes {
   start(id: string): void {
     const store = new Store();
     const followers = id === this.#leader ? this.ids.filter(other => other !== id) : [];
-    const send = (to: string, message: NaiveMessage) => this.#world.send(id, to, message);
-    const replication = new NaiveReplication({ store, apply: write => apply(store, write), followers, send });
+    const send = (to: string, message: NaiveMessage<KeyWrite>) => this.#world.send(id, to, message);
+    const replication = new NaiveReplication<KeyWrite>({
+      store,
+      apply: write => apply(store, write),
+      followers,
+      send,
+    });
     this.#nodes.set(id, { store, replication, forwarded: new Map() });
     this.#world.onNodeChanged(id);
   }

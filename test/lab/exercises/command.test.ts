@@ -4,7 +4,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, w
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
-import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
+import { PROJECT_ROOT, type RuleExercise, rebaseImports } from '../../../lab/exercises/exercise.ts';
+import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 
@@ -174,8 +175,32 @@ long.describe('npm run learn', function () {
     const list = learn();
     await list.exit;
     expect(list.output).to.match(/done +0\/get/);
-    expect(readdirSync(join(root, '0-get'))).to.include.members(['replies.ts', 'server.ts']);
+    expect(readdirSync(join(root, '0-get'))).to.include.members(['replies.ts', 'operations.ts']);
   });
+
+  for (const name of ['0/get', '0/compare-and-set']) {
+    it(`a copy of server.ts that was saved for ${name} with 0.12.0 is still graded`, async () => {
+      const { code, stub } = EXERCISES.find(exercise => exercise.name === name) as RuleExercise;
+      const directory = `${DIRECTORY}/${name.replace('/', '-')}`;
+      const root = join(PROJECT_ROOT, directory);
+      const released = readFileSync(join(PROJECT_ROOT, 'test/lab/exercises/saved/server-0.12.0.txt'), 'utf8');
+      const solved = rebaseImports(released, 'stages/0-kv', directory);
+      mkdirSync(root, { recursive: true });
+      // Without a tsconfig.json, the types of the wrong solution are not checked, which saves time.
+      writeFileSync(join(root, 'server.ts'), solved.replace(code, stub));
+      const wrong = learn(name, '--once');
+      expect(await wrong.exit, wrong.output).to.equal(1);
+      expect(wrong.output).to.match(/\d+ of \d+ tests fail/);
+
+      writeFileSync(join(root, 'server.ts'), solved);
+      if (name === '0/get') writeFileSync(join(root, 'tsconfig.json'), tsconfigFor('server.ts'));
+      const right = learn(name, '--once');
+      expect(await right.exit, right.output).to.equal(0);
+
+      await learn(name, '--again', '--hint').exit;
+      expect(readdirSync(root)).to.have.members(['operations.ts', 'server.ts.old', 'tsconfig.json']);
+    });
+  }
 
   it('an unknown exercise or flag is rejected, and no file is created', async () => {
     for (const args of [['9/nothing'], ['2/majority', '--solve']]) {

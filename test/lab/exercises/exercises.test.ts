@@ -130,9 +130,11 @@ describe('the exercises', () => {
     expect(stages).to.deep.equal(stages.toSorted((a, b) => a - b));
   });
 
-  it('an exercise of stages 0 to 3 opens a file of its own stage', () => {
+  it('an exercise of stages 0 to 3 opens a file of its own stage, or at stage 0 of the core', () => {
     for (const exercise of EXERCISES.filter(({ name }) => /^[0-3]/.test(name)))
-      expect(fileOf(exercise), exercise.name).to.match(new RegExp(`^stages/${exercise.name[0]}-`));
+      expect(fileOf(exercise), exercise.name).to.match(
+        exercise.name[0] === '0' ? /^src\/kv\// : new RegExp(`^stages/${exercise.name[0]}-`),
+      );
   });
 
   it('the README of each stage links to its exercises', () => {
@@ -251,11 +253,11 @@ describe('the exercises', () => {
     };
 
     it('a failure reports the line number of an exception, even if paths contain backslashes', async () => {
-      const stack = 'Error: mine\n    at C:\\raftline\\stages\\0-kv\\server.ts:7:3';
+      const stack = 'Error: mine\n    at C:\\raftline\\src\\kv\\operations.ts:7:3';
       const code = `throw Object.assign(new Error('mine'), { stack: ${JSON.stringify(stack)} });`;
       const { exercise, text } = exerciseWithSolution('0/get', code);
       const [failure] = (await verdictFor(exercise, text)).failures;
-      expect(failure?.location).to.equal('stages/0-kv/server.ts:7');
+      expect(failure?.location).to.equal('src/kv/operations.ts:7');
     });
 
     for (const [name, code] of OTHER_SOLUTIONS) {

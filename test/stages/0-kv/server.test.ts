@@ -120,7 +120,7 @@ describe(
 
 describe('the small server on real sockets', () => {
   slow.it(
-    'serving a get executes code from at most six source files, which total at most 800 lines',
+    'serving a get executes code from at most nine source files, which total at most 800 lines',
     async () => {
       // A worker thread has its own coverage, which the code of other tests cannot enter.
       const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [
@@ -136,7 +136,7 @@ describe('the small server on real sockets', () => {
           .split('\n'),
       );
       expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
-      expect(files.length, files.join()).to.be.at.most(6);
+      expect(files.length, files.join()).to.be.at.most(9);
       expect(lines.length, files.join()).to.be.at.most(800);
     },
   );

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
+import type { KeyWrite } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import {
   type NaiveMessage,
@@ -11,13 +12,18 @@ import {
 class Leader {
   readonly store = new Store();
   readonly outcomes: Outcome[] = [];
-  readonly sent: NaiveMessage[] = [];
-  readonly replication: NaiveReplication;
+  readonly sent: NaiveMessage<KeyWrite>[] = [];
+  readonly replication: NaiveReplication<KeyWrite>;
 
   constructor(followers: readonly string[]) {
-    const send = (_to: string, message: NaiveMessage) => this.sent.push(message) > 0;
+    const send = (_to: string, message: NaiveMessage<KeyWrite>) => this.sent.push(message) > 0;
     const { store } = this;
-    this.replication = new NaiveReplication({ store, apply: write => apply(store, write), followers, send });
+    this.replication = new NaiveReplication<KeyWrite>({
+      store,
+      apply: write => apply(store, write),
+      followers,
+      send,
+    });
     this.replication.propose({ op: 'set', key: '/k', value: 'v' }, outcome => this.outcomes.push(outcome));
   }
 

@@ -1,5 +1,6 @@
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
+import type { KeyWrite } from '../../../src/wire/ops.ts';
 import { NaiveReplication } from '../../../stages/2-naive-replication/naive-replication.ts';
 import { itReacts, listOf, nodeIds } from '../../shared/reactions.ts';
 
@@ -24,7 +25,7 @@ describe('stage 2: acknowledging a write (exercise 2/majority)', () => {
       () => {
         const followers = nodeIds(size).slice(1);
         const store = new Store();
-        const replication = new NaiveReplication({
+        const replication = new NaiveReplication<KeyWrite>({
           store,
           apply: write => apply(store, write),
           followers,

@@ -1,0 +1,121 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { transformSync } from 'esbuild';
+import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
+import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
+import { CLUSTER_STAGES, serverDirectoryOf } from '../../../lab/servers/programs.ts';
+import { makeVariant } from '../../../sim/mutants/variants.ts';
+import { OPERATIONS } from '../../../src/kv/operations.ts';
+import { LineClient } from '../../../tools/shared/line-client.ts';
+import { long } from '../../shared/long.ts';
+import { skip } from '../../shared/skip.ts';
+import { SmallServers } from '../../shared/small-servers.ts';
+
+const COPY = join(PROJECT_ROOT, '.raftline', `recipe-${process.pid}`);
+const TABLE = 'src/kv/operations.ts';
+const SCHEMA = 'stages/3-protobuf/peers.proto';
+const FIRST_STAGE_WITH_LOG = 4;
+const FIRST_STAGE_WITH_READ_INDEX = 5;
+
+const [, recipe = ''] = readFileSync(join(PROJECT_ROOT, 'ROADMAP.md'), 'utf8').split(
+  '## Adding an operation',
+);
+const blockOf = (language: string) => recipe.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
+const [APPEND = {}, LENGTH = {}] =
+  blockOf('sh')
+    .match(/\{.*?\}/g)
+    ?.map(json => JSON.parse(json)) ?? [];
+
+/** Writes a file of the project to the copy, with code added after a line. Returns the new text. */
+function insert(file: string, line: string, code: string): string {
+  const source = readFileSync(join(PROJECT_ROOT, file), 'utf8');
+  expect(source).to.include(line);
+  const text = source.replace(line, () => `${line}\n${code}`);
+  writeFileSync(join(COPY, file), text);
+  return text;
+}
+
+const serverIn = (stage: number, directory: string, extension: string) =>
+  join(directory, 'stages', serverDirectoryOf(stage), `server.${extension}`);
+
+long.describe('the recipe for adding an operation, followed in a copy', function () {
+  this.timeout(120_000);
+  const dist = join(COPY, 'dist');
+
+  before(function () {
+    if ('append' in OPERATIONS) skip(this, 'this clone has already followed the recipe');
+    makeVariant(COPY, ['src', 'stages'], []);
+    for (const directory of ['src', 'stages'])
+      cpSync(join(PROJECT_ROOT, directory), join(COPY, directory), { recursive: true });
+    const table = insert(TABLE, 'export const OPERATIONS = {', blockOf('ts'));
+    const compiled = join(dist, TABLE.replace('.ts', '.js'));
+    rmSync(compiled); // a link to the project's own file
+    writeFileSync(compiled, transformSync(table, { loader: 'ts' }).code.replaceAll('.ts";', '.js";'));
+  });
+  beforeEach(() => insert(SCHEMA, 'message Write {', blockOf('proto')));
+  after(() => rmSync(COPY, { recursive: true, force: true }));
+
+  it('all small servers still compile', () => {
+    const servers = [0, ...CLUSTER_STAGES].map(stage => serverIn(stage, '.', 'ts'));
+    writeFileSync(join(COPY, 'tsconfig.json'), tsconfigFor(...servers));
+    const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+    const { status, stdout } = spawnSync(process.execPath, [compiler, '-p', COPY], { encoding: 'utf8' });
+    expect({ status, stdout }).to.deep.equal({ status: 0, stdout: '' });
+  });
+
+  it('stage 0 answers the new write and the new read', async () => {
+    const server = spawn(process.execPath, [serverIn(0, dist, 'js'), '0']);
+    const closed = once(server, 'close');
+    try {
+      const address = String(await once(server.stdout, 'data'))
+        .replace('listening on', '')
+        .trim();
+      expect(await LineClient.request(address, APPEND)).to.include({ ok: true });
+      expect(await LineClient.request(address, LENGTH)).to.include({ length: APPEND.suffix.length });
+    } finally {
+      server.kill();
+      await closed;
+    }
+  });
+
+  for (const stage of CLUSTER_STAGES) {
+    describe(`stage ${stage}`, () => {
+      const start = SmallServers.forEachTest(stage);
+      const server = serverIn(stage, dist, 'js');
+      const hasLog = stage >= FIRST_STAGE_WITH_LOG;
+
+      it(`the new write reaches every node${hasLog ? ', and outlasts a restart of all' : ''}`, async () => {
+        const cluster = await start(3, { server });
+        const nodes = cluster.founders;
+        // Without a log, a follower misses the writes from before it was connected.
+        await cluster.setEverywhere(APPEND.key, 'x');
+        expect(await cluster.succeed(APPEND)).to.include({ ok: true });
+        const value = `x${APPEND.suffix}`;
+        for (const id of nodes) await cluster.waitForValue(id, APPEND.key, value);
+        if (hasLog) {
+          await Promise.all(nodes.map(id => cluster.kill(id)));
+          await Promise.all(nodes.map(id => cluster.start(id)));
+        }
+        for (const id of nodes) {
+          if (stage < FIRST_STAGE_WITH_READ_INDEX) await cluster.waitForValue(id, APPEND.key, value);
+          expect(await cluster.succeed(LENGTH, [id]), id).to.include({ length: value.length });
+        }
+      });
+
+      if (stage === 3) {
+        it('a write whose field the schema lacks, or has with another type, is rejected and not applied', async () => {
+          for (const field of ['', 'optional uint64 suffix = 5;']) {
+            insert(SCHEMA, 'message Write {', field);
+            const cluster = await start(1, { server });
+            const { error } = await cluster.request('n1', APPEND);
+            expect(error?.message).to.include('"suffix"').and.include(SCHEMA);
+            expect(await cluster.localValue('n1', APPEND.key)).to.equal(null);
+          }
+        });
+      }
+    });
+  }
+});
