@@ -8,7 +8,6 @@ import { EtcdError, etcdErrorOf } from './errors.ts';
 export type EtcdCall = ServerCall<Endpoint> &
   StreamCall<object, object> &
   UnaryCall & {
-    /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
     readonly needsLeader: boolean;
   };
 

@@ -18,6 +18,8 @@ export interface Call {
   readonly deadline: number;
   /** The connection that carries this call, and tracks the client's statistics and memory use. */
   readonly connection: ClientConnection;
+  /** etcd's `hasleader` metadata: the call fails if this node has no leader. */
+  readonly needsLeader?: boolean;
   /** The size of a unary call's request as protobuf. It is computed on each access. */
   readonly requestBytes?: number;
   /** Exempts the requests of this call from the user's rate limit (see `asFollowUp`). */

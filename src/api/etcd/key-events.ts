@@ -43,7 +43,7 @@ export class KeyEvents extends Receiver {
       this.#wakeReader?.();
     });
     this.#removeCancelListener = call.onCancelled(() => {
-      this.#fail(cancelledError());
+      this.fail(cancelledError());
       this.close();
     });
   }
@@ -84,8 +84,8 @@ export class KeyEvents extends Receiver {
       const closed = closeReasonOf(notification);
       for (const event of events) this.#buffer(event);
       if (closed === undefined) this.#wakeReader?.();
-      else if (closed.code === 'UNAUTHENTICATED') this.#fail(loginError(closed, this.#call.identity));
-      else this.#fail(errorFromFailure(closed));
+      else if (closed.code === 'UNAUTHENTICATED') this.fail(loginError(closed, this.#call.identity));
+      else this.fail(errorFromFailure(closed));
     }
   }
 
@@ -95,7 +95,8 @@ export class KeyEvents extends Receiver {
     this.#events.push(event);
   }
 
-  #fail(error: EtcdError): void {
+  /** Makes `next` and `throwIfFailed` throw. The first error counts. */
+  fail(error: EtcdError): void {
     this.#error ??= error;
     this.#wakeReader?.();
   }

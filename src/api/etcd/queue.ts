@@ -4,23 +4,16 @@ import type { Request } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
 import { asFollowUp, type Call, type EtcdNode, withNodeIdentity, withoutCancellation } from './call.ts';
 import type { Entry } from './entries.ts';
-import { EtcdError, failureCodeOf } from './errors.ts';
+import { EtcdError, etcdErrorOf, failureCodeOf } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import type { Int64 } from './schema.ts';
+import { LEADERLESS_CODES, WaitLimit } from './wait-limit.ts';
 
 /** The TTL of the lease granted to a client that supplies none. As in etcd, this lease is never renewed. */
 const DEFAULT_TTL_SECONDS = 60;
 /** If every attempt to leave the queue fails, the entry is removed when its lease expires. */
 const MAX_LEAVE_ATTEMPTS = 50;
 const RETRY_DELAY_MS = 200;
-
-/** The errors with which a read fails while the cluster is electing a leader. */
-const LEADERLESS_CODES: ReadonlySet<string | undefined> = new Set([
-  'NO_LEADER',
-  'NO_QUORUM',
-  'LEADER_LOST',
-  'TIMEOUT',
-]);
 
 type Send = <Sent extends Request>(request: Sent) => Promise<ReplyOf<Sent['op']>>;
 
@@ -82,7 +75,7 @@ export class WaitQueue {
       // A client that was already at the front stays there, even if this call fails.
       if (!isFirst || earlierCreate === 0) leaveRequest ??= { op: 'remove', key, if: [{ mod: rev }] };
       const queueEntry = { key, lease: leaseId, create: earlierCreate || rev };
-      const acquiredRev = isFirst ? rev : await this.#waitUntilFirst(queueEntry, events, send);
+      const acquiredRev = isFirst ? rev : await this.#waitWithinLimit(queueEntry, events, send, call);
       events.throwIfFailed();
       return { ...queueEntry, rev: acquiredRev };
     } catch (error) {
@@ -130,6 +123,25 @@ export class WaitQueue {
         return this.#node.send(request, asNode);
       }),
     );
+  }
+
+  /** Like `#waitUntilFirst`. A call that requires a leader ends if this node cannot tell it of its turn. */
+  async #waitWithinLimit(
+    entry: Omit<QueueEntry, 'rev'>,
+    events: KeyEvents,
+    send: Send,
+    call: Call,
+  ): Promise<number> {
+    const waiting = this.#waitUntilFirst(entry, events, send);
+    if (call.needsLeader !== true) return waiting;
+    const limit = new WaitLimit(this.#node, call, entry);
+    const limited = limit.run().then(isExceeded => {
+      if (!isExceeded) return waiting;
+      const error = etcdErrorOf('NO_LEADER');
+      events.fail(error);
+      throw error;
+    });
+    return Promise.race([waiting, limited]).finally(() => limit.stop());
   }
 
   /** Resolves with the revision at which the entry reached the front. The wait survives Raft leader elections. */
