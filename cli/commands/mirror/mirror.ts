@@ -20,6 +20,7 @@ import { promptSecret } from '../../program/login.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
 import { policiesOf } from '../../review/policies.ts';
+import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { compareWithSource } from './mirror-compare.ts';
 import { canResume, MirrorConfigError, readPosition } from './mirror-position.ts';
 import { countChangesSince, Mirror } from './mirroring.ts';
@@ -77,8 +78,8 @@ A key that gets a lease is removed from the copy. A leased key never removes a k
 Policies are not copied either. A warning says which of their settings the target lacks.
 
 Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
-cluster. If several mirrors run for the same copy, one is active and the others stand by. Keys that already exist under the target
-prefix are replaced only with --overwrite.
+cluster. If several mirrors run for the same copy, one is active and the others stand by. The active one resigns when it has
+been unable to read a cluster for 5 s. Keys that already exist under the target prefix are replaced only with --overwrite.
 
 --status prints the replication lag. --compare lists the keys that differ, and exits with 1 if there are any.
 
@@ -153,6 +154,15 @@ async function runMirror(
         void printEvent('compared', { ...changes, rev: runner.progress.rev }, message);
       },
       onRetry: error => printError(`${name}: ${error.message}; retrying`),
+      onLost: ({ message }) =>
+        printError(
+          `${name}: not copying, because it has lost its leadership in the target (${message}); retrying`,
+        ),
+      onResigned: seconds =>
+        printError(
+          `${name}: could not read the source or the target for ${seconds} s, so a standby may take over; retrying`,
+        ),
+      onActiveAgain: () => printError(`${name}: active again`),
     },
   });
   let lastReported = '';
@@ -168,7 +178,19 @@ async function runMirror(
   };
   const timer = currentPlatform().clock.every(REPORT_INTERVAL_MS, () => void report());
   try {
-    await runUntilStopped(context, stopSignal => runner.run(stopSignal));
+    const running = runUntilStopped(context, stopSignal => runner.run(stopSignal));
+    const watch = {
+      get isCurrent() {
+        return runner.isCurrent;
+      },
+      stale: undefined,
+      ended: running.then(
+        () => undefined,
+        () => undefined,
+      ),
+    };
+    warnWhenStale(watch, name);
+    await running;
     return 0;
   } finally {
     timer.stop();

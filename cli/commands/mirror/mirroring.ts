@@ -15,7 +15,8 @@ import {
 import { backoffMs } from '../../../client/connection/backoff.ts';
 import { clusterIdOf } from '../../../client/connection/cluster-identity.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
-import { onAbort } from '../../../client/connection/signals.ts';
+import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
+import { isQuotaExceeded } from '../../../client/errors.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
@@ -32,14 +33,17 @@ import {
   hasSamePrefixes,
   MirrorConfigError,
   type MirrorPosition,
+  positionKeyOf,
   readPosition,
   sharesLineage,
 } from './mirror-position.ts';
+import { TurnCheck } from './mirror-turn.ts';
 import { type MirrorProgress, MirrorWriter, TransientMirrorError } from './mirror-writer.ts';
 import { MIRRORS_PREFIX, type MirrorWrite, type PrefixMapping } from './prefix-mapping.ts';
 
-/** Seconds after which a standby may take over from a mirror that was killed. */
+/** Seconds after which a standby may take over from a mirror that was killed, or cannot read a cluster. */
 const LEADER_TTL_SECONDS = 5;
+const PROBE_TIMEOUT_MS = 30_000;
 const MAX_BATCHED_UPDATES = 1_000;
 /** The errors with which the target rejects the content of a write, such as a key over the limit or a quota. */
 const REJECTED_CONTENT_CODES: readonly string[] = ['BAD_REQUEST', 'TOO_LARGE', 'LIMIT_REACHED'];
@@ -61,6 +65,12 @@ export interface MirrorEvents {
   onResynced(result: ResyncResult): void;
   /** A cluster is unavailable, and the mirror retries. */
   onRetry(error: Error): void;
+  /** The mirror could not renew its leadership in the target, and campaigns again. */
+  onLost(reason: Error): void;
+  /** The mirror has been unable to read a cluster for this long. It campaigns again when it can read both. */
+  onResigned(seconds: number): void;
+  /** The mirror leads again after it has lost or resigned. */
+  onActiveAgain(): void;
 }
 
 export interface MirrorOptions {
@@ -78,6 +88,7 @@ interface SourceSnapshot {
   readonly minRev: number;
 }
 
+type TurnEnding = 'lost' | 'resigned';
 type SourceReset = ResetUpdate & Pick<SourceSnapshot, 'minRev'>;
 type SourceUpdate = SourceReset | EventsUpdate;
 
@@ -86,6 +97,8 @@ export class Mirror {
   readonly progress: MirrorProgress = { rev: 0, written: 0, removed: 0 };
   readonly #options: MirrorOptions;
   #isActive = false;
+  #isCurrent = true;
+  #hasEndedTurn = false;
   #needsResync = false;
 
   constructor(options: MirrorOptions) {
@@ -97,45 +110,102 @@ export class Mirror {
     return this.#isActive;
   }
 
+  /** False from when the source's watch stops being current, until this mirror receives changes again. */
+  get isCurrent(): boolean {
+    return this.#isCurrent;
+  }
+
   /** Copies until the signal is aborted. Mirrors with the same target elect one leader, and the others stand by. */
   async run(stopSignal: AbortSignal): Promise<void> {
+    for (;;) {
+      const ending = await this.#retryUntilAborted(stopSignal, onProgress =>
+        this.#takeTurn(stopSignal, onProgress),
+      );
+      if (ending === undefined || stopSignal.aborted) return;
+      this.#hasEndedTurn = true;
+      // A mirror that cannot work would only hold up the others.
+      if (ending === 'resigned') await this.#retryUntilAborted(stopSignal, () => this.#readBoth(stopSignal));
+    }
+  }
+
+  /** Campaigns, and copies while it leads. Resolves with undefined if the mirror is stopped. */
+  async #takeTurn(stopSignal: AbortSignal, onQueued: () => void): Promise<TurnEnding | undefined> {
     const { target, mapping, events } = this.#options;
     const stateClient = target.namespace(mapping.statePrefix);
     const processName = `${hostname()} ${process.pid}`;
-    await this.#retryUntilAborted(stopSignal, async () => {
-      const leader = await stateClient.leader('mirror');
-      if (leader !== null) events.onWaiting(leader.value);
-      const work = async ({ signal }: { readonly signal: AbortSignal }) => {
-        this.#isActive = true;
-        await this.#retryUntilAborted(signal, () => this.#replicate(signal)).finally(() => {
-          this.#isActive = false;
-        });
-      };
-      await stateClient.lead('mirror', processName, work, { ttl: LEADER_TTL_SECONDS, signal: stopSignal });
+    const leader = await stateClient.leader('mirror');
+    // The lease of this mirror's last turn may still be there.
+    if (leader !== null && !(this.#hasEndedTurn && leader.value === processName))
+      events.onWaiting(leader.value);
+    const options = { ttl: LEADER_TTL_SECONDS, signal: stopSignal, onWait: onQueued };
+    await using leadership = await stateClient.elect('mirror', processName, options).catch(error => {
+      // That lease may also count towards a quota.
+      const isTransient = this.#hasEndedTurn && error instanceof ClientError && isQuotaExceeded(error);
+      throw isTransient ? new TransientMirrorError(error.message) : error;
     });
+    if (this.#hasEndedTurn) events.onActiveAgain();
+    const { lost } = leadership;
+    const check = new TurnCheck(LEADER_TTL_SECONDS * 1_000, signal => this.#readBoth(signal));
+    this.#isActive = true;
+    try {
+      await withAnySignal([stopSignal, lost, check.failed], signal =>
+        this.#retryUntilAborted(signal, () =>
+          this.#replicate(signal, check).catch(error => {
+            check.suspect();
+            throw error;
+          }),
+        ),
+      );
+    } finally {
+      this.#isActive = false;
+      check.stop();
+    }
+    if (stopSignal.aborted || !(lost.aborted || check.failed.aborted)) return undefined;
+    if (lost.aborted) events.onLost(lost.reason);
+    else events.onResigned(LEADER_TTL_SECONDS);
+    return check.failed.aborted ? 'resigned' : 'lost';
   }
 
-  /** Retries work while a cluster is unavailable, until the signal is aborted. */
-  async #retryUntilAborted(signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+  /** A linearizable read at each cluster. On slow disks, it may take longer than other requests. */
+  async #readBoth(signal: AbortSignal): Promise<void> {
+    const { source, target, mapping } = this.#options;
+    const options = { signal, timeout: PROBE_TIMEOUT_MS };
+    await Promise.all([
+      source.request('list', { prefix: mapping.from, limit: 1 }, options),
+      target.get(positionKeyOf(mapping), options),
+    ]);
+  }
+
+  /**
+   * Retries work while a cluster is unavailable, until the signal is aborted. It reports the first failure, and the
+   * first after each progress.
+   */
+  async #retryUntilAborted<Result>(
+    signal: AbortSignal,
+    work: (onProgress: () => void) => Promise<Result>,
+  ): Promise<Result | undefined> {
     for (let failures = 1; !signal.aborted; failures += 1) {
       const { rev } = this.progress;
       try {
-        return await work();
+        return await work(() => {
+          failures = 1;
+        });
       } catch (error) {
-        if (signal.aborted) return;
+        if (signal.aborted) break;
         if (!isRetryable(error)) throw error;
         if (this.progress.rev > rev) failures = 1;
         if (failures === 1) this.#options.events.onRetry(error as Error);
         await sleep(backoffMs(failures, currentPlatform().random), signal);
       }
     }
+    return undefined;
   }
 
-  async #replicate(signal: AbortSignal): Promise<void> {
+  async #replicate(signal: AbortSignal, check: TurnCheck): Promise<void> {
     const { source, target, mapping, events } = this.#options;
     const { position, mod: positionMod } = await readPosition(target, mapping);
-    const targetStatus = await target.status();
-    const sourceStatus = await source.status();
+    const targetStatus = await target.status({ signal });
+    const sourceStatus = await source.status({ signal });
     this.#checkSource(sourceStatus, targetStatus, position);
     const { cluster, origin, ancestors } = sourceStatus;
     const writer = new MirrorWriter({
@@ -155,6 +225,10 @@ export class Mirror {
       prev: true,
       progress: true,
       signal: stopController.signal,
+      onCurrent: isCurrent => {
+        this.#isCurrent = isCurrent;
+        check.observeWatch(isCurrent);
+      },
     });
     const stopListening = onAbort(signal, () => stopController.abort());
     if (signal.aborted) stopController.abort();

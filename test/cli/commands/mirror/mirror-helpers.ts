@@ -44,6 +44,9 @@ export class RunningMirror {
       onResumed: () => this.events.push('resumed'),
       onResynced: ({ written, removed }) => this.events.push(`${written} written, ${removed} removed`),
       onRetry: () => this.events.push('retrying'),
+      onLost: () => this.events.push('lost'),
+      onResigned: () => this.events.push('resigned'),
+      onActiveAgain: () => this.events.push('active again'),
     };
     this.mirror = new Mirror({ ...clients, mapping: new PrefixMapping(from, to), overwrites, events });
     this.finished = this.mirror.run(this.#stop.signal);

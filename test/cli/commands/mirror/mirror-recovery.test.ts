@@ -1,0 +1,87 @@
+import { expect } from 'chai';
+import { FaultyCluster } from '../../../shared/faulty-cluster.ts';
+import { slow } from '../../../shared/long.ts';
+import { InProcessProgram } from '../../../shared/program.ts';
+import { advance, simulated, simulation } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+
+describe(
+  'a mirror that loses a cluster',
+  simulated(() => {
+    const programs: InProcessProgram[] = [];
+    afterEach(() => Promise.all(programs.splice(0).map(program => program.end())));
+    const nodes = FaultyCluster.forEachTest();
+    const source = nodes.cluster;
+    const target = TestCluster.forEachTest();
+    let hostCount = 0;
+
+    beforeEach(async () => {
+      await nodes.bootstrap();
+      await target.start('t1');
+      await target.initialise('t1');
+    });
+
+    async function startMirror(sourceId: string) {
+      hostCount += 1;
+      const host = simulation().createHost(`mirror${hostCount}`);
+      const args = ['mirror', '/app/', '--to', target.address('t1')];
+      const program = new InProcessProgram(args, { RAFTLINE_ADDRESS: source.address(sourceId) }, host);
+      programs.push(program);
+      await advance(1_000);
+      const cutOffFrom = (id: string) => simulation().network.partition([[host.name], [id]]);
+      return { program, host, cutOffFrom };
+    }
+
+    type Started = Awaited<ReturnType<typeof startMirror>>;
+    const copy = async () => (await target.request('t1', { op: 'get', key: '/app/flag' })).value;
+    const FAULTS: Record<string, [(mirror: Started) => unknown, RegExp]> = {
+      'is cut off from its source': [
+        mirror => mirror.cutOffFrom('n3'),
+        /not receiving changes[\s\S]*a standby may/,
+      ],
+      'has a source node with a full disk': [
+        () => nodes.fillDisk('n3'),
+        /not receiving changes[\s\S]*a standby may/,
+      ],
+      'is cut off from its target': [mirror => mirror.cutOffFrom('t1'), /lost its leadership in the target/],
+    };
+
+    for (const [fault, [inject, warning]] of Object.entries(FAULTS))
+      slow.it(`warns, gives way to a standby, and returns after the repair, if it ${fault}`, async () => {
+        const active = await startMirror('n3');
+        const standby = await startMirror('n1');
+        await inject(active);
+        await source.set('n1', '/app/flag', 'during');
+        await advance(12_000);
+        expect(await copy()).to.equal('during');
+        expect(active.program.errors).to.match(warning);
+
+        await standby.program.terminate();
+        await source.set('n1', '/app/flag', 'after');
+        await advance(10_000);
+        expect(active.program.errors).to.not.include('active again');
+        nodes.repair();
+        await advance(10_000);
+        expect(await copy()).to.equal('after');
+        expect(active.program.errors).to.include('active again');
+      });
+
+    slow.it('stays active and silent through a change of the leader of its source', async () => {
+      const { program } = await startMirror('n3');
+      source.node('n1').kill();
+      await advance(12_000);
+      expect(program.errors).to.equal('');
+    });
+
+    slow.it('stays active while one change takes longer than its TTL to arrive', async () => {
+      const { program, host } = await startMirror('n3');
+      simulation().network.throttle('n3', host.name, 400_000);
+      await source.set('n1', '/app/flag', 'x'.repeat(500_000));
+      await advance(8_000);
+      expect(await copy()).to.equal(null);
+      await advance(10_000);
+      expect(await copy()).to.have.length(500_000);
+      expect(program.errors).to.equal('');
+    });
+  }),
+);
