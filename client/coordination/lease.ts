@@ -19,6 +19,12 @@ const STOP_TTL_FRACTION = 0.1;
 const EXPIRY_MARGIN_MS = 2_000;
 
 /**
+ * Makes a lease outlast outages and denials: it is renewed until a node says that it is gone, or the cluster is replaced.
+ * The function is called whenever `isHeld` may have changed, with the rejection since the last renewal, if any.
+ */
+type RenewalObserver = (rejection: ClientError | undefined) => void;
+
+/**
  * A lease that is kept alive automatically. Keys that were set with its `id` are removed when it expires or is revoked.
  *
  * `isHeld` and `lost` use this process's clock, counted from when the last successful renewal was sent. The cluster
@@ -37,6 +43,8 @@ export class Lease {
   /** Aborted when the cluster that granted the lease has been replaced. */
   readonly #clusterReplaced: AbortSignal;
   readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
+  readonly #observer: RenewalObserver | undefined;
+  #rejection: ClientError | undefined;
   #validUntil = 0;
   #renewAt = 0;
   #renewalFailures = 0;
@@ -53,10 +61,16 @@ export class Lease {
   #lostAt = 0;
   #timer: Timer | undefined;
 
-  private constructor(context: ClientContext, { lease, ttl }: LeaseReply, sentAt: number) {
+  private constructor(
+    context: ClientContext,
+    { lease, ttl }: LeaseReply,
+    sentAt: number,
+    observer?: RenewalObserver,
+  ) {
     this.id = lease;
     this.ttl = ttl;
     this.#context = context;
+    this.#observer = observer;
     this.#unregister = context.endOnClose(
       () => this.revoke(),
       () => this.#expiresBy,
@@ -66,10 +80,15 @@ export class Lease {
     this.#recordRenewal(sentAt);
   }
 
-  static async grant(context: ClientContext, ttl: number, options?: CallOptions): Promise<Lease> {
+  static async grant(
+    context: ClientContext,
+    ttl: number,
+    options?: CallOptions,
+    observer?: RenewalObserver,
+  ): Promise<Lease> {
     const sentAt = context.clock.now();
     const reply = await context.request('grant', { ttl }, options);
-    if (!context.closing.aborted) return new Lease(context, reply, sentAt);
+    if (!context.closing.aborted) return new Lease(context, reply, sentAt, observer);
     // `close` does not wait for this lease. It has no keys, so it does no harm if it is left to expire.
     context.request('revoke', { lease: reply.lease }).catch(() => {});
     throw closedError('grant');
@@ -165,6 +184,7 @@ export class Lease {
 
   #recordRenewal(sentAt: number): void {
     this.#renewalFailures = 0;
+    this.#rejection = undefined;
     this.#validUntil = sentAt + this.ttl * 1_000 * SAFE_TTL_FRACTION;
     this.#renewAt = sentAt + this.#renewIntervalMs;
     this.#scheduleTimer();
@@ -173,28 +193,34 @@ export class Lease {
   #scheduleTimer(): void {
     this.#timer?.stop();
     if (this.#isRenewalStopped) return;
-    const dueAt = this.#isRenewing ? this.#validUntil : Math.min(this.#renewAt, this.#validUntil);
-    const delayMs = Math.max(0, dueAt - this.#context.clock.now());
-    this.#timer = this.#context.clock.after(delayMs, () => this.#onTimer());
+    const now = this.#context.clock.now();
+    const lapseAt = this.#observer === undefined || now < this.#validUntil ? [this.#validUntil] : [];
+    const dueAt = Math.min(...lapseAt, ...(this.#isRenewing ? [] : [this.#renewAt]));
+    if (Number.isFinite(dueAt))
+      this.#timer = this.#context.clock.after(Math.max(0, dueAt - now), () => this.#onTimer());
   }
 
   #onTimer(): void {
     const now = this.#context.clock.now();
-    if (now >= this.#validUntil) {
+    if (now >= this.#validUntil && this.#observer === undefined) {
       const message = `lease ${this.id} could not be renewed for ${this.ttl} s`;
       this.#markLost(localError('LEASE_NOT_FOUND', message, { op: 'renew' }));
       return;
     }
     if (now >= this.#renewAt && !this.#isRenewing) void this.#renew(now);
     this.#scheduleTimer();
+    this.#notifyObserver();
+  }
+
+  #notifyObserver(): void {
+    if (!this.#isRenewalStopped) this.#observer?.(this.#rejection);
   }
 
   async #renew(sentAt: number): Promise<void> {
     this.#isRenewing = true;
     // Time out before the next renewal is due, so that the next renewal can go to another node if this node hangs.
-    const timeout = Math.ceil(
-      Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, this.#validUntil - sentAt)),
-    );
+    const remainingMs = this.#observer === undefined ? this.#validUntil - sentAt : Number.POSITIVE_INFINITY;
+    const timeout = Math.ceil(Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, remainingMs)));
     try {
       await this.#context.request('renew', { lease: this.id }, { timeout });
       this.#isRenewing = false;
@@ -202,8 +228,10 @@ export class Lease {
     } catch (error) {
       this.#isRenewing = false;
       const isPermanent = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
-      if (isPermanent) this.#markLost(error);
+      const isGone = hasCode(error, 'LEASE_NOT_FOUND') || hasCode(error, 'CLUSTER_MISMATCH');
+      if (isPermanent && (isGone || this.#observer === undefined)) this.#markLost(error);
       else {
+        if (isPermanent) this.#rejection = error;
         this.#renewalFailures += 1;
         // The node may be cut off from the others. But it is not to blame if most of the time was spent reaching it.
         if (hasCode(error, 'TIMEOUT')) {
@@ -213,6 +241,7 @@ export class Lease {
         this.#scheduleTimer();
       }
     }
+    this.#notifyObserver();
   }
 
   #markLost(error: ClientError): void {

@@ -1,15 +1,20 @@
 import { expect } from 'chai';
-import { countInstances, Registration, Services } from '../../../client/coordination/services.ts';
+import { Registration } from '../../../client/coordination/registration.ts';
+import { countInstances, Services } from '../../../client/coordination/services.ts';
+import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 import { outcomeOf } from '../outcome.ts';
-import { entry, ScriptedContext } from '../scripted-context.ts';
+import { entry, errorOf, ScriptedContext } from '../scripted-context.ts';
 
 long.describe(
   'the registration of an instance',
   simulated(() => {
     let context: ScriptedContext;
+    const warnings = collectProcessWarnings(/the registration of/);
     beforeEach(() => {
+      warnings.length = 0;
       context = new ScriptedContext();
     });
 
@@ -108,18 +113,25 @@ long.describe(
       expect([states, registration.failure]).to.deep.equal([[false, true], undefined]);
     });
 
-    it('a permanent error is reported in `failure`, until a later write succeeds', async () => {
+    it('a denied write is retried, and is reported in `failure` and one warning until it succeeds', async () => {
       const { states } = await register();
       await context.stream.push(6, REMOVED);
-      await context.refuse('set', 'DENIED');
-      await advance(1_000);
-      expect([states, context.ops]).to.deep.equal([['DENIED it is'], []]);
-      await context.stream.push(7, REMOVED);
+      for (const delayMs of [75, 150]) {
+        await context.refuse('set', 'DENIED');
+        await advance(delayMs - 5);
+        expect({ states, ops: context.ops }).to.deep.equal({ states: ['DENIED it is'], ops: [] });
+        await advance(10);
+      }
       await context.answer('set', { mod: 8 });
-      expect(states.at(-1)).to.equal(true);
+      await advance(1);
+      expect(states).to.deep.equal(['DENIED it is', true]);
+      expect(warnings).to.deep.equal([
+        'RaftlineWarning: the registration of "web/a" is rejected, and keeps retrying: DENIED it is',
+        'RaftlineWarning: the registration of "web/a" is accepted again',
+      ]);
     });
 
-    it('the watch of the key is started again after a temporary error, but not after a permanent one', async () => {
+    it('the watch of the key is started again after any error, and a denial is reported meanwhile', async () => {
       const { states } = await register();
       await context.stream.end('CLUSTER_MISMATCH');
       expect(context.ops).to.deep.equal([]);
@@ -129,8 +141,119 @@ long.describe(
       expect(context.ops).to.deep.equal([]);
       await advance(10);
       await context.refuse('get', 'DENIED');
-      await advance(1_000);
-      expect([states, context.ops]).to.deep.equal([['DENIED it is'], []]);
+      expect(states).to.deep.equal(['DENIED it is']);
+      await advance(160);
+      await context.answer('get', { rev: 6, ...entry(KEY, VALUE, 5, { lease: 7 }) });
+      expect(states).to.deep.equal(['DENIED it is', true]);
+    });
+
+    it('a denied renewal is repeated with the same lease', async () => {
+      const { states } = await register();
+      await advance(300_010);
+      await context.refuse('renew', 'DENIED');
+      await advance(30);
+      await context.answer('renew', {}, { lease: 7 });
+      expect({ states, ops: context.ops }).to.deep.equal({ states: ['DENIED it is', true], ops: [] });
+    });
+
+    it('a renewal after the TTL still gets a third of the TTL to answer, and makes the instance count again', async () => {
+      const { states } = await register();
+      await advance(900_000);
+      expect(states).to.deep.equal([false]);
+      await context.refuse('renew', 'NO_LEADER');
+      await advance(30);
+      const renewal = await context.take('renew', { lease: 7 });
+      expect(renewal.options.timeout).to.equal(300_000);
+      await renewal.succeed();
+      expect({ states, ops: context.ops }).to.deep.equal({ states: [false, true], ops: [] });
+    });
+
+    describe('after a restore', () => {
+      const REV = NEW_CLUSTER_OFFSET + 4;
+      const OTHER = '{"address":"there"}';
+
+      /** Replaces the cluster during an outage that has outlasted the lease, and lets the watch read the key. */
+      async function restoreWith(value: string | null, mod: number): Promise<void> {
+        await advance(900_000);
+        const renewal = await context.take('renew');
+        await context.replaceCluster();
+        await renewal.fail(errorOf('CLUSTER_MISMATCH'));
+        await context.stream.end('CLUSTER_MISMATCH');
+        const [read] = context.pending.splice(context.ops.indexOf('get'), 1);
+        await read?.succeed({ rev: REV, ...entry(KEY, value, mod, { lease: 3 }) });
+        await context.stream.accept(REV);
+      }
+
+      it('an older key is taken at once, and the old lease is neither renewed nor revoked', async () => {
+        const { registration } = await register();
+        await restoreWith(OTHER, 4);
+        expect(registration.successor).to.equal(undefined);
+        await context.answer('grant', { lease: 8, ttl: 900 });
+        await context.answer('set', { mod: REV + 1 }, { lease: 8, if: { mod: 4 } });
+        await advance(2_000);
+        expect({ isThere: registration.isThere, ops: context.ops }).to.deep.equal({ isThere: true, ops: [] });
+      });
+
+      for (const [title, mod] of [
+        ['a key that was written since is left alone', REV],
+        ['a successor that only the backup has seen is left alone', 6],
+      ] as const)
+        it(title, async () => {
+          const { registration } = await register();
+          await restoreWith(OTHER, mod);
+          await context.answer('grant', { lease: 8, ttl: 900 });
+          expect(registration.successor?.address).to.equal('there');
+          expect(context.ops).to.deep.equal([]);
+        });
+
+      it('a replaced instance leaves even an older key to its successor', async () => {
+        const { registration } = await register();
+        await context.stream.push(6, written(6, 8, OTHER));
+        await restoreWith(VALUE, 5);
+        await advance(1_000_000);
+        expect({ isThere: registration.isThere, ops: context.ops }).to.deep.equal({
+          isThere: false,
+          ops: [],
+        });
+      });
+
+      it('a replaced instance gives its successor one TTL to write a missing key', async () => {
+        await register();
+        await context.stream.push(6, written(6, 8, OTHER));
+        await restoreWith(null, 0);
+        await advance(899_000);
+        expect(context.ops).to.deep.equal([]);
+        await advance(2_000);
+        await context.answer('grant', { lease: 8, ttl: 900 });
+        await context.take('set', { if: { absent: true } });
+      });
+    });
+
+    it('a second call with an unknown outcome hands the key back before it revokes its lease', async () => {
+      const { registration } = await register();
+      const second = outcomeOf(Registration.register(context, 'web', { id: 'a', address: 'new' }, {}, true));
+      await context.answer('grant', { lease: 8, ttl: 10 });
+      await context.stream.push(6, written(6, 8, '{"address":"new"}'));
+      await context.refuse('set', 'TIMEOUT');
+      expect({ code: second.error?.code, ops: context.ops }).to.deep.equal({ code: 'TIMEOUT', ops: ['set'] });
+      await context.answer('set', { mod: 7 }, { value: VALUE, lease: 7, if: { lease: 8 } });
+      await context.answer('revoke', {}, { lease: 8 });
+      expect(registration.isThere).to.equal(true);
+    });
+
+    it('of two concurrent calls the later one wins, even if it is answered first', async () => {
+      const first = Registration.register(context, 'web', { id: 'a', address: 'old' });
+      const second = Registration.register(context, 'web', INSTANCE);
+      await context.answer('grant', { lease: 7, ttl: 10 });
+      await context.answer('grant', { lease: 8, ttl: 10 });
+      await context.take('set', { lease: 7 });
+      await context.answer('set', { mod: 5 }, { lease: 8 });
+      await context.answer('set', { mod: 7 }, { value: VALUE, lease: 8, if: { lease: 7 } });
+      expect(context.ops).to.deep.equal(['get', 'revoke']);
+      expect({ first: (await first).isThere, second: (await second).isThere }).to.deep.equal({
+        first: false,
+        second: true,
+      });
     });
 
     it('a lost lease is reported, and the key is taken over with a new one', async () => {

@@ -1,15 +1,23 @@
 import { expect } from 'chai';
 import type { ClientError, Instance } from '../../../client/client.ts';
+import { restore } from '../../../src/disk/restore.ts';
+import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 describe(
   'service discovery in the client',
   simulated(() => {
     const cluster = TestCluster.forSuite();
+    const warnings = collectProcessWarnings(/the registration of|the service/);
+    beforeEach(() => {
+      warnings.length = 0;
+    });
 
     slow.it('services() lists each instance while it is registered', async () => {
       const [firstClient, second, client] = [cluster.client(), cluster.client(), cluster.client()];
@@ -70,21 +78,83 @@ describe(
       expect(services.list()).to.deep.equal([]);
     });
 
-    slow.it('an instance is registered again after a long failure of the cluster', async () => {
-      const services = cluster.client().services('back');
+    slow.it('a registration keeps its lease through an outage, and writes nothing', async () => {
+      const client = cluster.client();
+      const registration = await client.register('back', { id: 'me', address: 'a' }, { ttl: 5 });
+      const states: boolean[] = [];
+      registration.onChange(() => states.push(registration.isThere));
+      const before = await client.get(registration.key);
+      for (const node of cluster.nodes) node.kill();
+      await advance(20_000);
+      expect(states).to.deep.equal([false]);
+      for (const node of cluster.nodes) await node.start();
+      await advance(12_000);
+      expect(states).to.deep.equal([false, true]);
+      expect(await client.get(registration.key)).to.include({ rev: before.rev, lease: before.lease });
+    });
+
+    slow.it('an instance that was cut off for longer than its TTL registers again', async () => {
+      const services = cluster.client().services('cut');
+      const client = cluster.client();
+      const registration = await client.register('cut', { id: 'me', address: 'a' }, { ttl: 2 });
+      cluster.partition([[cluster.hostOf(client).name]]);
+      await advance(5_000);
+      expect({ isThere: registration.isThere, list: services.list() }).to.deep.equal({
+        isThere: false,
+        list: [],
+      });
+      cluster.heal();
+      await advance(5_000);
+      expect(registration.isThere).to.equal(true);
+      expect(services.list()).to.deep.equal([{ id: 'me', address: 'a' }]);
+    });
+
+    slow.it('registering a key again replaces the earlier registration for good, without a gap', async () => {
+      const client = cluster.client();
+      const services = client.services('again');
       await services.ready;
-      const registration = await cluster.client().register('back', { id: 'me', address: 'a' }, { ttl: 2 });
-      await eventually('the instance is listed', () => services.list().length === 1);
-      for (const node of cluster.nodes) node.pause();
-      await eventually('the registration is lost', () => !registration.isThere);
-      for (const node of cluster.nodes) node.resume();
-      await eventually('the instance is registered again', () => registration.isThere);
-      const other = cluster.client();
-      await eventually(
-        'other clients find the instance',
-        async () => (await other.get('/services/back/me')).value !== null,
+      const seen: unknown[] = [];
+      services.onChange(list => seen.push(list[0]?.meta));
+      const register = (meta: string, scope = client) =>
+        scope.register('again', { id: 'a', address: 'a', meta });
+      const first = await register('starting');
+      const elsewhere = await register('elsewhere', client.namespace('/other/'));
+      const second = await register('ready', client.namespace('/'));
+      expect({ isThere: first.isThere, successor: first.successor }).to.deep.equal({
+        isThere: false,
+        successor: second.instance,
+      });
+      const [, last] = await Promise.all([register('busy'), register('draining')]);
+      await first.withdraw();
+      await advance(1_000);
+      expect(seen).to.deep.equal(['starting', 'ready', 'busy', 'draining']);
+      await last.withdraw();
+      await advance(2_000);
+      expect({ list: services.list(), elsewhere: elsewhere.isThere }).to.deep.equal({
+        list: [],
+        elsewhere: true,
+      });
+    });
+
+    slow.it('a failed call leaves the earlier registration of its key in force', async () => {
+      const client = cluster.client();
+      const first = await client.register('kept', { id: 'a', address: 'a' });
+      const before = await client.get(first.key);
+      await failureOf(client.register('kept', { id: 'a', address: 'b' }, { ttl: -1 }));
+      await failureOf(client.register('kept', { id: 'a', address: 'b', meta: 1n }));
+      await advance(15_000);
+      expect(first.isThere).to.equal(true);
+      expect(await client.get(first.key)).to.include({ mod: before.mod });
+    });
+
+    it('register() warns of an address that clients cannot read', async () => {
+      const client = cluster.client();
+      for (const [id, address] of Object.entries({ port: 80, url: new URL('http://a/'), text: 'a' }))
+        await client.register('typed', { id, address: address as string });
+      expect(warnings).to.have.length(1);
+      expect(warnings[0]).to.include(
+        '"typed/port" is invisible to clients, because its address is not a string',
       );
-      await eventually('the instance is listed again', () => services.list().length === 1);
     });
 
     slow.it(
@@ -125,5 +195,62 @@ describe(
         await eventually('the instance is removed', () => services.list().length === 0);
       },
     );
+  }),
+);
+
+describe(
+  'a registration',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const warnings = collectProcessWarnings(/the registration of/);
+
+    for (const seconds of [5, 30])
+      slow.it(
+        `returns after its role was wrong for ${seconds} s, although a first call fails at once`,
+        async () => {
+          const root = cluster.client(['n1'], { user: 'root', password: 'root' });
+          for (const request of [
+            { op: 'set-role', role: 'web', write: ['/services/'] },
+            { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
+            { op: 'set-user', user: 'web', hash: cheapHash('web'), roles: ['web'] },
+            { op: 'access', on: true },
+          ])
+            await cluster.request('n1', request);
+          const client = cluster.client(['n1'], { user: 'web', password: 'web' });
+          const registration = await client.register('web', { id: 'a', address: 'a' });
+          warnings.length = 0;
+          await root.request('set-role', { role: 'web', write: ['/other/'] });
+          expect(await failureOf(client.register('web', { id: 'b', address: 'b' }))).to.include({
+            code: 'DENIED',
+          });
+          await advance(seconds * 1_000);
+          expect(registration.failure).to.include({ code: 'DENIED' });
+          await root.request('set-role', { role: 'web', write: ['/services/'] });
+          await advance(4_000);
+          expect(registration).to.include({ isThere: true, failure: undefined });
+          expect(await root.get(registration.key)).to.include({ value: '{"address":"a"}' });
+          expect(warnings, 'one warning at the start, and one at the end').to.have.length(2);
+        },
+      );
+
+    slow.it('takes its key back from a restored backup at once, and other restored keys expire', async () => {
+      const [dead, client] = [cluster.client(), cluster.client()];
+      for (const id of ['a', 'b']) await dead.register('web', { id, address: 'old' });
+      const backup = cluster.path('backup.ndjson');
+      expect(await cluster.run('backup', backup)).to.include({ status: 0 });
+      cluster.hostOf(dead).kill();
+      await client.register('web', { id: 'a', address: 'new' });
+      const services = client.services('web');
+      await cluster.stop('n1');
+      const node = cluster.node('n1');
+      node.wipe();
+      await restore({ backup, data: node.directory, id: 'n1', nodes: [{ id: 'n1', address: node.address }] });
+      await node.start();
+      await advance(3_000);
+      expect(services.rev).to.be.above(NEW_CLUSTER_OFFSET);
+      expect(services.list().map(({ address }) => address)).to.deep.equal(['new', 'old']);
+      await advance(10_000);
+      expect(services.list()).to.deep.equal([{ id: 'a', address: 'new' }]);
+    });
   }),
 );
