@@ -40,6 +40,8 @@ export interface ReaderNotes {
   readonly invalidKeys?: readonly string[];
   /** The schemas that gave the values their types. They cannot be fetched during an outage either. */
   readonly schemas?: readonly { readonly prefix: string; readonly schema: string }[];
+  /** The last list of each service, for `render --keep-last`. */
+  readonly services?: readonly { readonly name: string; readonly instances: readonly object[] }[];
 }
 
 /** The entries of a view, as `cluster` had them at `rev`. `confirmedAt` is in milliseconds since the epoch. */
