@@ -55,8 +55,10 @@ export interface ChildCommandOptions {
   readonly isWrapped?: boolean;
   /** If true, the child gets no inherited descriptor that holds a lock. */
   readonly isHook?: boolean;
-  /** Runs before the first stop signal is forwarded. It must not reject. */
-  readonly beforeStop?: () => Promise<void>;
+  /** Runs before the first stop signal is forwarded. It must not reject. A later SIGINT aborts `interruption`. */
+  readonly beforeStop?: (interruption: AbortSignal) => Promise<void>;
+  /** If true, a stop signal goes to the child alone, and to its descendants once it has exited. */
+  readonly stopsChildFirst?: boolean;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
   /** Receives the child's stdout and stderr. The child then has no terminal or inherited descriptors, and its own process group. */
@@ -83,7 +85,11 @@ export class ChildCommand {
   readonly #watchdog: ChildProcess | undefined;
   readonly #onSignal = (signal: NodeJS.Signals) => void this.#forwardSignal(signal);
   #beforeStop: ChildCommandOptions['beforeStop'];
-  #isPreparingStop = false;
+  /** Set once `beforeStop` has been called. */
+  #stopInterruption: AbortController | undefined;
+  readonly #stopsChildFirst: boolean;
+  /** The stop signal that the descendants get when the child has exited. */
+  #deferredSignal: NodeJS.Signals | undefined;
   #sigtermSentAt = Number.NEGATIVE_INFINITY;
   #killAt = Number.POSITIVE_INFINITY;
   #terminating: Promise<void> | undefined;
@@ -110,6 +116,7 @@ export class ChildCommand {
     // no watchdog: the system kills the child, though not its descendants, along with this process (see uv_spawn).
     this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
     this.#beforeStop = options.beforeStop;
+    this.#stopsChildFirst = options.stopsChildFirst === true;
     if (forwardsSignals)
       for (const signal of signalsWhere(({ target }) => isWrapped || target === 'tree'))
         process.on(signal, this.#onSignal);
@@ -159,27 +166,35 @@ export class ChildCommand {
   /** Forwards a signal to the command, unless the terminal has sent it to the command, too. */
   async #forwardSignal(signal: NodeJS.Signals): Promise<void> {
     const { target, isStop, comesFromTerminal } = SIGNAL_RULES.get(signal) ?? {};
+    const isForwarded = !IS_WINDOWS && !(this.#isAtTerminal && comesFromTerminal);
+    const isDeferred = isStop === true && this.#stopsChildFirst;
+    if (isDeferred && isForwarded) this.#deferredSignal ??= signal;
     if (isStop && this.#beforeStop !== undefined) {
-      if (this.#isPreparingStop) return;
-      this.#isPreparingStop = true;
-      await this.#beforeStop();
+      if (this.#stopInterruption !== undefined) {
+        if (signal === 'SIGINT') this.#stopInterruption.abort();
+        return;
+      }
+      this.#stopInterruption = new AbortController();
+      await this.#beforeStop(this.#stopInterruption.signal);
       this.#beforeStop = undefined;
     }
-    if (IS_WINDOWS || (this.#isAtTerminal && comesFromTerminal)) return;
+    if (!isForwarded) return;
     if (signal === 'SIGTERM' && performance.now() - this.#sigtermSentAt < DUPLICATE_SIGNAL_WINDOW_MS) return;
-    if (target === 'child') this.#signalChild(signal);
+    if (target === 'child' || isDeferred) this.#signalChild(signal);
     else this.#sendSignal(signal);
   }
 
   /** `ChildProcess.kill` would report a child that has changed its user as an error, which ends the wait for its exit. */
   #signalChild(signal: NodeJS.Signals): void {
+    if (signal === 'SIGTERM') this.#sigtermSentAt = performance.now();
     const { pid, exitCode, signalCode } = this.#child ?? {};
     if (pid !== undefined && exitCode === null && signalCode === null) tryKill(pid, signal);
   }
 
-  /** Resolves with the child's exit status. Its background processes keep running. */
+  /** Resolves with the child's exit status. Its background processes keep running, unless a stop signal is due to them. */
   async waitForExit(): Promise<number> {
     const status = await this.status;
+    if (this.#deferredSignal !== undefined) this.#sendSignal(this.#deferredSignal);
     if (process.pid === 1 && this.#signalTargets().length > 0) warnOfOrphans(this.#commandName);
     this.#cleanUp();
     return status;

@@ -1,10 +1,8 @@
-import { type StdioOptions, spawn } from 'node:child_process';
-import type { Client } from '../../../client/client.ts';
-import type { Instance, Registration, Services } from '../../../client/coordination/services.ts';
+import type { Client, Instance, Registration, Services } from '../../../client/client.ts';
+import { withAnySignal } from '../../../client/connection/signals.ts';
 import { ClientError } from '../../../client/errors.ts';
 import { parseJson } from '../../../src/wire/json.ts';
-import { MAX_TIMER_MS } from '../../../src/wire/limits.ts';
-import { ChildCommand, tryKill, warnOfOrphans } from '../../program/child-command.ts';
+import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
 import {
   type CommandContext,
@@ -15,14 +13,16 @@ import {
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
-import { hookStdio } from '../../program/descriptors.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
 import { reserveChildSignals } from '../../program/signals.ts';
-import { killProcessTree, strippedQuotesHint } from '../../program/windows.ts';
+import { strippedQuotesHint } from '../../program/windows.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
+import { type CheckFailure, runHealthCheck } from './health-check.ts';
 import { TTL_FLAG } from './lock.ts';
 
 const DEFAULT_CHECK_INTERVAL_MS = 10_000;
+/** Until a check has passed, the interval starts with this and doubles, since the server may be about to start. */
+const FIRST_CHECK_INTERVAL_MS = 1_000;
 const MIN_CHECK_TIMEOUT_MS = 10_000;
 /** How long a shutdown waits for deregistration before it signals the child. */
 const DEREGISTER_TIMEOUT_MS = 1_000;
@@ -35,6 +35,17 @@ const REGISTER_FLAGS = {
     about: 'a health check; the instance is deregistered while this command fails',
   },
   every: { type: 'duration', about: 'the health check interval (default: 10s)' },
+  failures: {
+    type: 'integer',
+    value: 'N',
+    about: 'deregister only after this many failed checks in a row (default: 1)',
+    min: 1,
+  },
+  drain: {
+    type: 'duration',
+    about: 'on a stop, wait this long between deregistering and signalling COMMAND',
+    min: 0,
+  },
   ttl: TTL_FLAG,
   json: { type: 'boolean', about: 'print the instance as a JSON object' },
 } satisfies Flags;
@@ -46,29 +57,38 @@ export const register = clientCommand({
   staysConnected: true,
   hasSession: true,
   about: 'registers a service instance for discovery',
-  usage: 'register SERVICE ID ADDRESS [--check COMMAND] [-- COMMAND…]',
+  usage: 'register SERVICE ID ADDRESS [--check COMMAND [--failures N]] [[--drain TIME] -- COMMAND…]',
   details: `The instance stays registered until Ctrl-C, or while COMMAND runs; raftline then exits with the status of COMMAND. If this
 process is killed, the instance expires after --ttl seconds. On SIGTERM or SIGINT, the instance is deregistered before COMMAND is
 signalled, so that clients stop using it first. If no node confirms that within a second, COMMAND is signalled anyway. Other
 signals, such as a reload, leave it registered.
 
---check runs a shell command periodically as a health check, and the instance is registered only while it exits with 0. A check
-times out after 10 s, or after --every if that is longer.
+--drain gives proxies time to notice. After deregistering, raftline waits that long, and then signals COMMAND alone, so that it can
+drain its own workers. When COMMAND has exited, its descendants get the same signal. A second SIGINT ends the wait. At a terminal,
+Ctrl-C reaches COMMAND at once. A wrapper script must exec its server.
 
-After an outage, the instance is registered again automatically. If another process registers the same id, it replaces this
-instance; this process reports that, and registers again when the other one is gone.
+--check runs a shell command periodically as a health check. The instance is registered when it exits with 0, and deregistered when
+it has failed --failures times in a row. A failure is reported with the last line of its output. Until the first success, the
+interval starts at 1 s and doubles, up to --every. A check times out after 10 s, or after --every if that is longer.
+
+The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
+it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
+the other one is gone.
 
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
-  raftline register web web-1 10.0.0.5:8080 -- ./web-server`,
+  raftline register web web-1 10.0.0.5:8080 --drain 5s -- ./web-server`,
   flags: REGISTER_FLAGS,
   arity: [3, 3],
   takesCommand: true,
   async perform(invocation, context) {
-    const { check, every } = invocation.flags;
-    if (every !== undefined && check === undefined)
-      throw new UsageError('register: --every requires --check');
-    const { childArgv } = invocation;
+    const { childArgv, flags } = invocation;
+    const { check, drain } = flags;
+    for (const name of ['every', 'failures'] as const)
+      if (flags[name] !== undefined && check === undefined)
+        throw new UsageError(`register: --${name} requires --check`);
+    if (drain !== undefined && childArgv.length === 0)
+      throw new UsageError('register: --drain requires a COMMAND, after --');
     if (childArgv.length > 0) {
       rejectAtPrompt('register', context);
       reserveChildSignals();
@@ -82,7 +102,8 @@ instance; this process reports that, and registers again when the other one is g
         // Without a health check, register before starting the command, so that the command never starts if the
         // registration fails. With a health check, the command must start first, or the check could not pass.
         if (check === undefined) await registration.register(stopSignal).catch(ignoreIfStopped);
-        if (childArgv.length > 0 && !stopSignal.aborted) return await runRegistered(childArgv, registration);
+        if (childArgv.length > 0 && !stopSignal.aborted)
+          return await runRegistered(childArgv, registration, drain);
         await registration.maintain(stopSignal).catch(ignoreIfStopped);
         return 0;
       } finally {
@@ -93,16 +114,28 @@ instance; this process reports that, and registers again when the other one is g
 });
 
 /** Runs the command of a registered instance, and resolves with its exit status. */
-async function runRegistered(argv: readonly string[], registration: ManagedRegistration): Promise<number> {
+async function runRegistered(
+  argv: readonly string[],
+  registration: ManagedRegistration,
+  drainMs: number | undefined,
+): Promise<number> {
   const stopController = new AbortController();
   const exitController = new AbortController();
-  async function beforeStop(): Promise<void> {
+  async function beforeStop(interruption: AbortSignal): Promise<void> {
     stopController.abort();
     // A health check may be registering the instance just now.
     await maintenanceLoop.catch(() => {});
     await Promise.race([registration.deregister(), sleep(DEREGISTER_TIMEOUT_MS, exitController.signal)]);
+    if (drainMs !== undefined)
+      await withAnySignal([interruption, exitController.signal], signal => sleep(drainMs, signal));
   }
-  const child = new ChildCommand(argv, { commandName: 'register', isWrapped: true, beforeStop });
+  const stopsChildFirst = drainMs !== undefined;
+  const child = new ChildCommand(argv, {
+    commandName: 'register',
+    isWrapped: true,
+    beforeStop,
+    stopsChildFirst,
+  });
   const status = child.waitForExit().finally(() => exitController.abort());
   const maintenanceLoop = registration.maintain(
     AbortSignal.any([stopController.signal, exitController.signal]),
@@ -146,9 +179,14 @@ class ManagedRegistration {
       ? JSON.stringify({ service: this.#service, ...this.#instance, key: registration.key })
       : `${this.#name} is registered at ${quoteIfNeeded(this.#instance.address)}`;
     const printRegistered = () => (quiet ? Promise.resolve() : print(confirmation));
+    // The library warns of a `failure`, which may come and go while the instance is still there.
+    let lastAbsence = registration.isThere ? undefined : '';
     registration.onChange(() => {
-      if (registration.isThere) void printRegistered();
-      else printError(`register: ${this.#name} ${describeAbsence(registration)}`);
+      const absence = registration.isThere ? undefined : describeAbsence(registration);
+      if (absence === lastAbsence) return;
+      lastAbsence = absence;
+      if (absence === undefined) void printRegistered();
+      else printError(`register: ${this.#name} ${absence}`);
     });
     await printRegistered();
   }
@@ -157,16 +195,30 @@ class ManagedRegistration {
   async maintain(signal: AbortSignal): Promise<void> {
     const { check, every: intervalMs = DEFAULT_CHECK_INTERVAL_MS } = this.#flags;
     if (check === undefined) return whenAborted(signal);
-    while (!signal.aborted) {
-      const problem = await runHealthCheck(check, Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
+    let delayMs = Math.min(FIRST_CHECK_INTERVAL_MS, intervalMs);
+    for (let failures = 0; !signal.aborted; delayMs = Math.min(2 * delayMs, intervalMs)) {
+      const failure = await runHealthCheck(check, Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
       if (signal.aborted) return;
-      if (problem === undefined) await this.#tryRegister(signal);
-      else {
-        this.#reportProblem(`is not registered: its check ${problem}`);
-        await this.deregister();
-      }
-      await sleep(intervalMs, signal);
+      failures = failure === undefined ? 0 : failures + 1;
+      if (failure === undefined) {
+        delayMs = intervalMs;
+        await this.#tryRegister(signal);
+      } else await this.#handleFailedCheck(failure, failures);
+      await sleep(delayMs, signal);
     }
+  }
+
+  /** `failures` counts the checks that have failed in a row, including this one. */
+  async #handleFailedCheck({ problem, lastLine }: CheckFailure, failures: number): Promise<void> {
+    const { failures: limit = 1 } = this.#flags;
+    const output = lastLine && `: ${lastLine}`;
+    if (this.#registration !== undefined && failures < limit) {
+      const count = `${failures} of ${limit} failures`;
+      printError(`register: ${this.#name} stays registered after ${count}: its check ${problem}${output}`);
+      return;
+    }
+    this.#reportProblem(`is not registered: its check ${problem}`, output);
+    await this.deregister();
   }
 
   /** Registers the instance. If no node is reachable, the command keeps running and the next check retries. */
@@ -182,9 +234,9 @@ class ManagedRegistration {
     }
   }
 
-  /** Prints a problem, suppressing consecutive duplicates. */
-  #reportProblem(message: string): void {
-    if (this.#lastProblem !== message) printError(`register: ${this.#name} ${message}`);
+  /** Prints a problem, suppressing consecutive duplicates. Details are not compared, since they may contain a time. */
+  #reportProblem(message: string, details = ''): void {
+    if (this.#lastProblem !== message) printError(`register: ${this.#name} ${message}${details}`);
     this.#lastProblem = message;
   }
 
@@ -196,44 +248,13 @@ class ManagedRegistration {
   }
 }
 
-/** Runs a check in a shell. Resolves with the reason for a failure, or with undefined if the check passes. */
-function runHealthCheck(check: string, timeout: number, signal: AbortSignal): Promise<string | undefined> {
-  return new Promise(resolve => {
-    const isWindows = process.platform === 'win32';
-    const stdio: StdioOptions = ['ignore', 'ignore', 'ignore', ...hookStdio()];
-    const child = spawn(check, { shell: true, stdio, detached: !isWindows, windowsHide: true });
-    let problem: string | undefined;
-    const killCheck = () => {
-      if (isWindows) killProcessTree(child);
-      else if (child.pid !== undefined) tryKill(-child.pid, 'SIGKILL');
-    };
-    const onTimeout = () => {
-      problem = `timed out after ${timeout / 1_000} s`;
-      killCheck();
-      warnOfOrphans('register');
-    };
-    const timer = setTimeout(onTimeout, Math.min(timeout, MAX_TIMER_MS));
-    signal.addEventListener('abort', killCheck);
-    const done = (exitProblem: string | undefined) => {
-      clearTimeout(timer);
-      signal.removeEventListener('abort', killCheck);
-      resolve(problem ?? exitProblem);
-    };
-    child.on('error', error => done(`cannot be run: ${error.message}`));
-    child.on('exit', (status, name) => {
-      if (status === 0) done(undefined);
-      else done(status === null ? `was killed by ${name}` : `exits with ${status}`);
-    });
-  });
-}
-
 /** Why an instance is not registered, as a phrase to print after its name. */
 function describeAbsence({ successor, failure }: Registration): string {
   if (successor !== undefined) {
     const successorAddress = quoteIfNeeded(successor.address);
     return `was replaced by an instance at ${successorAddress}: it will be registered again once that one is gone`;
   }
-  if (failure !== undefined) return `is no longer registered: ${failure.message}`;
+  if (failure !== undefined) return `is not registered at the moment: ${failure.message}; retrying`;
   return 'is not registered at the moment: no node could be reached in time; retrying';
 }
 

@@ -1,0 +1,98 @@
+/* One run of the command that `register --check` names. */
+import { type StdioOptions, spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { closeSync, fstatSync, openSync, readSync, unlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { MAX_TIMER_MS } from '../../../src/wire/limits.ts';
+import { escapeControls, truncateText } from '../../../src/wire/text.ts';
+import { tryKill, warnOfOrphans } from '../../program/child-command.ts';
+import { hookStdio } from '../../program/descriptors.ts';
+import { killProcessTree } from '../../program/windows.ts';
+
+/** How much of the end of a check's output is searched for its last line, and how much of that line is shown. */
+const OUTPUT_TAIL_BYTES = 4_096;
+const MAX_LINE_CHARACTERS = 200;
+
+export interface CheckFailure {
+  /** Follows "its check" in a message. */
+  readonly problem: string;
+  /** The last line that the check has printed, safe to print. Empty if there is none. */
+  readonly lastLine: string;
+}
+
+/** Runs a check in a shell. Resolves with undefined if it passes. */
+export async function runHealthCheck(
+  check: string,
+  timeout: number,
+  signal: AbortSignal,
+): Promise<CheckFailure | undefined> {
+  const output = openOutputFile();
+  try {
+    const problem = await runInShell(check, output ?? 'ignore', timeout, signal);
+    if (problem === undefined) return undefined;
+    return { problem, lastLine: output === undefined ? '' : readLastLine(output) };
+  } finally {
+    if (output !== undefined) closeSync(output);
+  }
+}
+
+/**
+ * Opens a temporary file without a name. A pipe would not do: a helper that the check leaves running would keep it open,
+ * and die of SIGPIPE once it is closed. Undefined if there is no writable directory, as in a read-only container.
+ */
+function openOutputFile(): number | undefined {
+  const path = join(tmpdir(), `raftline-check-${randomUUID()}`);
+  let fd: number | undefined;
+  try {
+    fd = openSync(path, 'ax+', 0o600);
+    unlinkSync(path);
+  } catch {}
+  return fd;
+}
+
+function readLastLine(fd: number): string {
+  const tail = Buffer.alloc(OUTPUT_TAIL_BYTES);
+  const length = readSync(fd, tail, 0, tail.length, Math.max(0, fstatSync(fd).size - tail.length));
+  const lines = tail
+    .toString('utf8', 0, length)
+    .trim()
+    .split(/[\r\n]/);
+  return escapeControls(truncateText(lines.at(-1)?.trim() ?? '', MAX_LINE_CHARACTERS));
+}
+
+/** Resolves with the reason for a failure, or with undefined if the command exits with 0. */
+function runInShell(
+  line: string,
+  output: number | 'ignore',
+  timeout: number,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  return new Promise(resolve => {
+    const isWindows = process.platform === 'win32';
+    const stdio: StdioOptions = ['ignore', output, output, ...hookStdio()];
+    const child = spawn(line, { shell: true, stdio, detached: !isWindows, windowsHide: true });
+    let problem: string | undefined;
+    const killCheck = () => {
+      if (isWindows) killProcessTree(child);
+      else if (child.pid !== undefined) tryKill(-child.pid, 'SIGKILL');
+    };
+    const onTimeout = () => {
+      problem = `timed out after ${timeout / 1_000} s`;
+      killCheck();
+      warnOfOrphans('register');
+    };
+    const timer = setTimeout(onTimeout, Math.min(timeout, MAX_TIMER_MS));
+    signal.addEventListener('abort', killCheck);
+    const done = (exitProblem: string | undefined) => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', killCheck);
+      resolve(problem ?? exitProblem);
+    };
+    child.on('error', error => done(`cannot be run: ${error.message}`));
+    child.on('exit', (status, name) => {
+      if (status === 0) done(undefined);
+      else done(status === null ? `was killed by ${name}` : `exits with ${status}`);
+    });
+  });
+}
