@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { closeSync, fstatSync, openSync, readSync, unlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { MAX_TIMER_MS } from '../../../src/wire/limits.ts';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { escapeControls, truncateText } from '../../../src/wire/text.ts';
 import { tryKill, warnOfOrphans } from '../../program/child-command.ts';
 import { hookStdio } from '../../program/descriptors.ts';
@@ -82,10 +82,10 @@ function runInShell(
       killCheck();
       warnOfOrphans('register');
     };
-    const timer = setTimeout(onTimeout, Math.min(timeout, MAX_TIMER_MS));
+    const timer = currentPlatform().clock.after(timeout, onTimeout);
     signal.addEventListener('abort', killCheck);
     const done = (exitProblem: string | undefined) => {
-      clearTimeout(timer);
+      timer.stop();
       signal.removeEventListener('abort', killCheck);
       resolve(problem ?? exitProblem);
     };

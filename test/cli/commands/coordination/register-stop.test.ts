@@ -1,9 +1,9 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { tryKill } from '../../../../cli/program/child-command.ts';
 import { advanceDuringChild, waitForFile } from '../../../shared/child-time.ts';
 import { slow } from '../../../shared/long.ts';
-import { simulated } from '../../../shared/simulated.ts';
+import { simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 /** Creates the file `answered` after SIGUSR1. Once it has been sent SIGTERM, it can no longer do that. */
@@ -42,6 +42,94 @@ describe(
         const wrapper = await stopWithHeldReply(900, 2);
         await advanceDuringChild(200);
         expect(await wrapper.exit).to.deep.equal({ status: 143, signal: null });
+      },
+    );
+  }),
+);
+
+/** A server with a worker. Each notes its signals in a file. The server exits once the file `done` exists. */
+const SERVER_WITH_WORKER = `const { existsSync, writeFileSync } = require('node:fs');
+const [, script, directory, name = 'server'] = process.argv;
+process.chdir(directory);
+const note = event => writeFileSync(name + '-' + event, '');
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { note(signal); if (name === 'worker') process.exit(); });
+process.on('SIGUSR2', () => note('answered'));
+setInterval(() => (name === 'server' ? existsSync('done') : !existsSync(script)) && process.exit(5), 20);
+if (name === 'server') require('node:child_process').spawn(process.execPath, [script, directory, 'worker'], { stdio: 'ignore' });
+writeFileSync(name + '-pid', String(process.pid));
+note('started');`;
+
+describe(
+  'register --drain',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const notes = () => readdirSync(cluster.temporaryDirectory).filter(name => name.includes('-SIG'));
+
+    /** Once a process has answered, it has also noted every stop signal that was sent before. */
+    async function ask(name: string): Promise<void> {
+      tryKill(Number(readFileSync(cluster.path(`${name}-pid`), 'utf8')), 'SIGUSR2');
+      await waitForFile(cluster.path(`${name}-answered`));
+    }
+
+    async function start() {
+      const command = [
+        process.execPath,
+        cluster.write('server.cjs', SERVER_WITH_WORKER),
+        cluster.temporaryDirectory,
+      ];
+      const wrapper = cluster.launch('register', 'web', 'w1', 'web-1:80', '--drain=5s', '--', ...command);
+      for (const name of ['server', 'worker']) await waitForFile(cluster.path(`${name}-started`));
+      return wrapper;
+    }
+
+    slow.it(
+      'withdraws, waits, signals the command alone, and its descendants when it has exited',
+      async () => {
+        const wrapper = await start();
+        const services = cluster.client().services('web');
+        wrapper.kill('SIGTERM');
+        await advanceDuringChild(2_000);
+        wrapper.kill('SIGTERM');
+        await advanceDuringChild(2_900);
+        await ask('server');
+        expect({ isCurrent: services.isCurrent, list: services.list(), notes: notes() }).to.deep.equal({
+          isCurrent: true,
+          list: [],
+          notes: [],
+        });
+        await advanceDuringChild(300);
+        await waitForFile(cluster.path('server-SIGTERM'));
+        await ask('worker');
+        expect(notes()).to.deep.equal(['server-SIGTERM']);
+        cluster.write('done', '');
+        expect(await wrapper.exit).to.deep.equal({ status: 5, signal: null });
+        await waitForFile(cluster.path('worker-SIGTERM'));
+      },
+    );
+
+    slow.it('a second SIGINT ends the wait', async () => {
+      const wrapper = await start();
+      for (let count = 0; count < 2; count += 1) {
+        wrapper.kill('SIGINT');
+        await advanceDuringChild(200);
+      }
+      await waitForFile(cluster.path('server-SIGINT'));
+      cluster.write('done', '');
+      await wrapper.exit;
+      await waitForFile(cluster.path('worker-SIGINT'));
+    });
+
+    slow.it(
+      'a command that exits during the wait ends it, and its descendants still get the signal',
+      async () => {
+        const wrapper = await start();
+        wrapper.kill('SIGTERM');
+        await advanceDuringChild(200);
+        const stoppedAt = simulation().timeline.now;
+        cluster.write('done', '');
+        expect(await wrapper.exit).to.deep.equal({ status: 5, signal: null });
+        expect(simulation().timeline.now - stoppedAt).to.be.below(1_000);
+        await waitForFile(cluster.path('worker-SIGTERM'));
       },
     );
   }),

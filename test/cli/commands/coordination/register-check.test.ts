@@ -1,0 +1,96 @@
+import { readFileSync, rmSync } from 'node:fs';
+import { expect } from 'chai';
+import { long, slow } from '../../../shared/long.ts';
+import { isAlive, Program } from '../../../shared/program.ts';
+import { advance, simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+
+describe(
+  'register --check',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const runs = () => readFileSync(cluster.path('runs'), 'utf8').length;
+    const isListed = async () => (await cluster.run('services', 'web')).status === 0;
+
+    /** By default, the check counts its runs, and fails while the file `broken` exists. */
+    function register(flags: readonly string[], check = 'printf x >> runs; test ! -e broken') {
+      const line = `cd ${cluster.temporaryDirectory}; ${check}`;
+      return cluster.launch('register', 'web', 'a', 'a:80', '--check', line, ...flags);
+    }
+
+    slow.it('runs after 1, 2 and 4 s until it has passed, and from then on at its interval', async () => {
+      cluster.write('broken', '');
+      register([]);
+      await advance(3_500);
+      expect(runs()).to.equal(3);
+      rmSync(cluster.path('broken'));
+      await advance(4_000);
+      expect({ runs: runs(), isListed: await isListed() }).to.deep.equal({ runs: 4, isListed: true });
+      cluster.write('broken', '');
+      await advance(19_000);
+      expect({ runs: runs(), isListed: await isListed() }).to.deep.equal({ runs: 5, isListed: false });
+    });
+
+    slow.it('never runs less often than --every', async () => {
+      cluster.write('broken', '');
+      register(['--every', '1500ms']);
+      await advance(4_200);
+      expect(runs(), 'runs after 0, 1, 2.5 and 4 s').to.equal(4);
+    });
+
+    slow.it('with --failures 3, only the third failure in a row withdraws the instance', async () => {
+      const program = register(['--every', '1s', '--failures', '3']);
+      await advance(500);
+      const listed: boolean[] = [];
+      for (const passes of [false, false, true, false, false, false, true]) {
+        if (passes) rmSync(cluster.path('broken'));
+        else cluster.write('broken', '');
+        await advance(1_000);
+        listed.push(await isListed());
+      }
+      expect(listed).to.deep.equal([true, true, true, true, true, false, true]);
+      expect(program.errors).to.include(
+        'a of web stays registered after 2 of 3 failures: its check exits with 1\n',
+      );
+    });
+
+    slow.it('shows the last line of a failure once, with its control characters escaped', async () => {
+      const program = register([], String.raw`seq 5000; printf 'no \033database %s\n\n' $$ >&2; exit 7`);
+      await advance(4_000);
+      expect(program.errors).to.match(
+        /^[^\n]*is not registered: its check exits with 7: no \\u001bdatabase \d+\n$/,
+      );
+    });
+
+    slow.it('does not wait for a helper that the check leaves running', async () => {
+      register([], 'sleep 600 & echo $! > pid');
+      await advance(500);
+      const pid = Number(readFileSync(cluster.path('pid'), 'utf8'));
+      const outcome = { isListed: await isListed(), isAlive: isAlive(pid) };
+      process.kill(pid);
+      expect(outcome).to.deep.equal({ isListed: true, isAlive: true });
+    });
+
+    for (const [flags, message] of [
+      [['--failures=2'], '--failures requires --check'],
+      [['--check=true', '--failures=0'], '--failures'],
+      [['--drain=1s'], '--drain requires a COMMAND'],
+    ] as const)
+      it(`rejects ${flags.join(' ')}`, async () => {
+        const { status, err } = await cluster.run('register', 'web', 'a', 'a:80', ...flags);
+        expect(status).to.equal(2);
+        expect(err).to.include(message);
+      });
+  }),
+);
+
+long.describe('register --check in a container without a temporary directory', function () {
+  this.timeout(60_000);
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+  it('still runs its check', async () => {
+    const env = { RAFTLINE_ADDRESS: cluster.address('n1'), TMPDIR: cluster.path('missing') };
+    const program = new Program(['register', 'web', 'a', 'a:80', '--check', 'echo ok'], 'ignore', env);
+    await program.waitForOutput(/a of web is registered/).finally(() => program.terminate());
+  });
+});
