@@ -26,6 +26,7 @@ import type { Fields, ReplyTo } from './connection/call.ts';
 import type { ClientEvents } from './connection/monitor.ts';
 import { contextsByClient, type UntypedContext } from './context/context.ts';
 import { NAMESPACE, Namespace } from './context/namespace.ts';
+import type { Instance } from './coordination/instance.ts';
 import { lead, type Turn } from './coordination/lead.ts';
 import { Lease, setWithTtl } from './coordination/lease.ts';
 import {
@@ -38,7 +39,8 @@ import {
   withLock,
 } from './coordination/lock.ts';
 import { once } from './coordination/once.ts';
-import { countInstances, type Instance, Registration, Services } from './coordination/services.ts';
+import { Registration } from './coordination/registration.ts';
+import { countInstances, Services } from './coordination/services.ts';
 import { ClientError, errorAfterWrite, hasCode } from './errors.ts';
 import { type Diff, diff } from './keys/diff.ts';
 import { changes, getAt, history, listAt, warnIfIncomplete } from './keys/history.ts';
@@ -60,6 +62,7 @@ import {
   type RangeOptions,
   type ReadOptions,
   type RemoveOptions,
+  type ServicesOptions,
   type SetOptions,
   type Txn,
   type WatchOptions,
@@ -700,7 +703,8 @@ export class Client implements StoreMethods {
 
   /**
    * Registers a service instance, which other clients discover with `client.services`. It stays registered until
-   * `withdraw`, until the client is closed, or until this process has been silent for `ttl` seconds.
+   * `withdraw`, until the client is closed, or until this process has been silent for `ttl` seconds. Registering the
+   * same id again replaces the earlier registration, which is how to update `meta`.
    */
   async register(service: string, instance: Instance, options: KeepOptions = {}): Promise<Registration> {
     checkOptions('register', options);
@@ -708,8 +712,9 @@ export class Client implements StoreMethods {
   }
 
   /** The registered instances of a service, as a list that is kept up to date. Await `ready` before the first read. */
-  services(service: string): Services {
-    return new Services(this.#context, service, this.#root.hasExplicitTimeout);
+  services(service: string, options?: ServicesOptions): Services {
+    warnOfUnknownOptions('services', options);
+    return new Services(this.#context, service, this.#root.hasExplicitTimeout, options);
   }
 
   /** The names of all services that have a registered instance, in order, each with the number of its instances. */

@@ -315,6 +315,14 @@ export interface KeepOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface ServicesOptions {
+  /**
+   * If the service loses all its instances, keep listing those that left in the last 15 s, until one registers. They
+   * may only be cut off from the cluster. A service that was really stopped stays listed too.
+   */
+  readonly keepLast?: boolean | undefined;
+}
+
 export interface LockOptions extends KeepOptions {
   /**
    * Seconds to wait for a held lock before rejecting with CONFLICT, which names the holder. 0 means do not wait.
@@ -410,8 +418,8 @@ export function checkOptions(op: string, options: object, takesCondition = false
   }
 }
 
-/** The options of `cached` and `settings`. Like the others, they may be in an object that several calls share. */
-const VIEW_OPTION_NAMES = ['cacheFile', 'onInvalid', 'required', 'validate'];
+/** The options of `cached`, `services` and `settings`. Like the others, they may be in an object that several calls share. */
+const VIEW_OPTION_NAMES = ['cacheFile', 'keepLast', 'onInvalid', 'required', 'validate'];
 const warnedOptions = new Set<string>();
 
 /** For the methods that have always accepted unknown options. Warns once for each method and name. */

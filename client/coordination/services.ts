@@ -1,19 +1,29 @@
+import { excerpt } from '../../src/wire/text.ts';
+import { warn } from '../connection/notifications.ts';
 import type { ClientContext } from '../context/context.ts';
-import type { CallOptions } from '../options.ts';
+import type { CallOptions, ServicesOptions } from '../options.ts';
 import { Cached } from '../views/cached.ts';
 import { type Instance, instanceOf, SERVICES_PREFIX, servicePrefix } from './instance.ts';
-
-export { type Instance, instanceOf, servicePrefix } from './instance.ts';
-export { Registration } from './registration.ts';
+import { keptListMessage, LastInstances } from './last-instances.ts';
 
 /** The registered instances of a service, kept up to date by a watch. */
 export class Services {
   readonly service: string;
   readonly #cache: Cached;
+  /** Set with the option `keepLast`. */
+  readonly #last: LastInstances | undefined;
+  #isKeepingLast = false;
 
-  constructor(context: ClientContext, service: string, failsOnTimeout = false) {
+  constructor(context: ClientContext, service: string, failsOnTimeout = false, options?: ServicesOptions) {
     this.service = service;
     this.#cache = new Cached(context, servicePrefix(service), failsOnTimeout);
+    if (!options?.keepLast) return;
+    const last = new LastInstances(this.#cache.prefix);
+    this.#last = last;
+    this.#cache.onChange(changes => {
+      last.record(changes, context.clock.now());
+      this.#warnOfKeptList();
+    });
   }
 
   /** Resolves when the list is loaded. Rejects like `Cached.ready`. */
@@ -36,9 +46,10 @@ export class Services {
     return this.#cache.rev;
   }
 
-  /** All registered instances, in the order of their ids. */
+  /** All registered instances, in the order of their ids. If there are none, `keepLast` lists the last ones. */
   list(): readonly Instance[] {
-    return this.#cache.entries().flatMap(entry => instanceOf(this.#cache.prefix, entry));
+    const registered = this.#registered();
+    return registered.length > 0 ? registered : (this.#last?.list() ?? []);
   }
 
   /** Calls the listener with the whole list after each change. Returns a function that removes the listener. */
@@ -54,6 +65,19 @@ export class Services {
   /** Stops the updates. The list can still be read. */
   close(): void {
     this.#cache.close();
+  }
+
+  #registered(): readonly Instance[] {
+    return this.#cache.entries().flatMap(entry => instanceOf(this.#cache.prefix, entry));
+  }
+
+  #warnOfKeptList(): void {
+    const keptCount = this.#registered().length > 0 ? 0 : this.list().length;
+    const isKeepingLast = keptCount > 0;
+    if (isKeepingLast === this.#isKeepingLast) return;
+    this.#isKeepingLast = isKeepingLast;
+    const name = excerpt(this.service);
+    warn(isKeepingLast ? keptListMessage(name, keptCount) : `the service ${name} has instances again`);
   }
 }
 

@@ -147,6 +147,35 @@ describe(
       expect(await client.get(first.key)).to.include({ mod: before.mod });
     });
 
+    slow.it('keepLast lists the instances that left in the last 15 s, until one registers', async () => {
+      const client = cluster.client();
+      const [kept, plain] = [client.services('last', { keepLast: true }), client.services('last')];
+      const lists: string[] = [];
+      kept.onChange(list => lists.push(list.map(({ id }) => id).join('')));
+      const register = (id: string) => client.register('last', { id, address: id });
+      const [a, b, c] = [await register('a'), await register('b'), await register('c')];
+      await advance(100);
+      lists.length = 0;
+      await a.withdraw();
+      await advance(2_000);
+      await c.withdraw();
+      await advance(14_000);
+      await b.withdraw();
+      await advance(20_000);
+      expect({ kept: kept.list(), plain: plain.list() }).to.deep.equal({
+        kept: [b.instance, c.instance],
+        plain: [],
+      });
+      await register('d');
+      await advance(100);
+      kept.close();
+      expect(lists).to.deep.equal(['bc', 'b', 'bc', 'd']);
+      expect(warnings).to.deep.equal([
+        'RaftlineWarning: the service "last" has no instances; its last 2 instances stay listed until one registers',
+        'RaftlineWarning: the service "last" has instances again',
+      ]);
+    });
+
     it('register() warns of an address that clients cannot read', async () => {
       const client = cluster.client();
       for (const [id, address] of Object.entries({ port: 80, url: new URL('http://a/'), text: 'a' }))
