@@ -9,6 +9,7 @@ import type { Client } from '../client.ts';
 import { contextOfClient } from '../config/target.ts';
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { Entry } from '../results.ts';
+import { CacheFile, type ReaderNotes } from '../views/cache-file.ts';
 import { View, type ViewOptions } from '../views/view.ts';
 
 /** What the document around a key says about it. */
@@ -27,6 +28,11 @@ export function openView(
     ...options,
     identity: identity === undefined ? undefined : new Identity(identity),
   });
+}
+
+/** The notes that an earlier process has left in a cache file. The view that uses the file reports its problems. */
+export function readCacheNotes(client: Client, path: string): ReaderNotes | undefined {
+  return new CacheFile(contextOfClient(client), path, () => {}).load()?.notes;
 }
 
 export async function describeKey(client: Client, key: string): Promise<KeyDescription> {

@@ -1,5 +1,6 @@
 import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
+import { currentPlatform } from '../../../client/connection/platform.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import type { View } from '../../../client/views/view.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
@@ -19,10 +20,15 @@ import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/chang
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { FORMATS, type Format, type Renderer, type Rendering } from './renderer.ts';
+import { ServiceLists } from './service-lists.ts';
 import { TemplateRenderer } from './template-renderer.ts';
 
 /** Changes that follow each other within this time cause one rendering. */
 const DEBOUNCE_MS = 50;
+
+/** With `--retry`, the pause after a failed check or hook doubles from the first value up to the second. */
+const FIRST_RETRY_DELAY_MS = 1_000;
+const MAX_RETRY_DELAY_MS = 8_000;
 
 const RENDER_FLAGS = {
   format: {
@@ -33,6 +39,8 @@ const RENDER_FLAGS = {
   out: { type: 'string', value: 'FILE', about: 'the file to write' },
   watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
   ...SETTLE_FLAG,
+  retry: { type: 'boolean', about: 'repeat a failed --check or --then until it succeeds' },
+  'keep-last': { type: 'boolean', about: 'keep the last instances of a service that has lost all of them' },
   bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
   check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
   then: { type: 'string', value: 'COMMAND', about: 'run this command after the file has changed' },
@@ -47,7 +55,7 @@ export const render = clientCommand({
   staysConnected: true,
   about: 'writes a file from layers of keys, or from a template',
   usage:
-    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME]] [--check COMMAND] [--then COMMAND]]',
+    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME] [--retry] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints a rendered template, or the merged document of some prefixes. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. That file is hidden, and has the directory and extension of FILE.
@@ -55,6 +63,7 @@ Go's globs match hidden files, so Prometheus may load it before the check reject
 --then runs a shell command after FILE has changed. Either command gets a warning after 30 s, but is never killed. With --watch,
 raftline runs until Ctrl-C and renders again whenever keys that it reads have changed. With --settle, a move or import
 that takes several revisions counts as one change. All keys of one rendering are from the same revision.
+A --check or --then that has failed runs again at the next change. With --retry, it also runs again after 1, 2 and 4 s, and then every 8 s.
 
 With --format yaml, json or properties, the arguments are layers, and some may be empty. A key of a later layer overrides that of
 an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
@@ -73,6 +82,9 @@ Templates use the Liquid language (liquidjs.com) with the filters below. Include
   {% for one in web %} server {{ one.address }}; {% endfor %}
   {{ env.HOME }}                     an environment variable
   {{ env.PORT | default: "80" }}     an environment variable, or 80
+
+With --watch, a service that loses all its instances gets a warning. --keep-last then renders those that left in the last 15 s,
+until one registers, so a service that was really stopped stays listed. With --cache-file, that list also survives a restart.
 
 A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
 template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
@@ -94,9 +106,11 @@ permission is still an error.
     const { out, watch, check, then } = invocation.flags;
     if (out === undefined && (watch || check !== undefined || then !== undefined))
       throw new UsageError('render: --watch, --check and --then require --out');
-    if (!watch && invocation.flags.settle !== undefined)
-      throw new UsageError('render: --settle requires --watch');
     const { args, flags } = invocation;
+    for (const name of ['settle', 'retry', 'keep-last'] as const)
+      if (!watch && flags[name] !== undefined) throw new UsageError(`render: --${name} requires --watch`);
+    if (flags.retry && check === undefined && then === undefined)
+      throw new UsageError('render: --retry requires --check or --then');
     const format = renderedFormatOf(invocation);
     const template = format === undefined ? args[0] : undefined;
     const cacheFile = flags['cache-file'];
@@ -112,9 +126,17 @@ permission is still an error.
     const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
     changeTracker.track(view);
     const options = { isQuiet: flags.quiet === true, onRead: () => changeTracker.markSeen() };
+    const services = new ServiceLists(view, context.client, {
+      keepsLast: flags['keep-last'] === true,
+      cacheFile,
+    });
     const renderer =
       format === undefined || documents === undefined
-        ? new TemplateRenderer(args[0] ?? '', view, { ...options, decodesBinary: flags.bytes === true })
+        ? new TemplateRenderer(args[0] ?? '', view, {
+            ...options,
+            services,
+            decodesBinary: flags.bytes === true,
+          })
         : new documents.DocumentRenderer(prefixes, view, { ...options, format, client: context.client });
     return runUntilStopped(context, stopSignal =>
       watch
@@ -139,7 +161,8 @@ function renderedFormatOf({ args, flags }: RenderInvocation): Format | undefined
       .replace(/^yml$/, 'yaml');
   const format = FORMATS.find(known => known === name);
   if (format === undefined) throw new UsageError('render: prefixes need --format yaml, json or properties');
-  if (flags.bytes) throw new UsageError('render: --bytes requires a template');
+  for (const name of ['bytes', 'keep-last'] as const)
+    if (flags[name]) throw new UsageError(`render: --${name} requires a template`);
   return format;
 }
 
@@ -157,7 +180,8 @@ async function renderOnce(
   report: FindingPrinter,
 ): Promise<number> {
   try {
-    return await writeOutput(await renderer.render(), invocation, report);
+    const { status, isReplaced } = await writeOutput(await renderer.render(), invocation, report);
+    return isReplaced ? await runThen(invocation) : status;
   } catch (error) {
     return renderer.reportError(error);
   }
@@ -173,32 +197,62 @@ async function renderOnChanges(
   invocation: RenderInvocation,
   stopSignal: AbortSignal,
 ): Promise<number> {
+  const { retry, out = '' } = invocation.flags;
+  /** Whether the file has changed since `--then` has last run, or with `--retry`, since it has last succeeded. */
+  let isThenDue = false;
+  let failures = 0;
   for (let isFirst = true; !stopSignal.aborted; isFirst = false) {
+    let outcome: WriteOutcome | undefined;
     try {
       // Use a new signal for each rendering, so that `stopSignal` does not retain a listener and the rendered content.
       const rendering = await withAnySignal([stopSignal], signal =>
         Promise.race([renderer.render(), whenAborted(signal)]),
       );
-      if (rendering !== undefined) await writeOutput(rendering, invocation, report);
+      if (rendering === undefined) break;
+      outcome = await writeOutput(rendering, invocation, report);
     } catch (error) {
       renderer.reportError(error);
     }
-    if (view.failure === undefined && !renderer.hasTargets) break;
+    if (isThenDue || outcome?.isReplaced) isThenDue = (await runThen(invocation)) !== 0 && retry === true;
+    const mustRetry = retry === true && (isThenDue || (outcome?.status ?? 0) !== 0);
+    if (failures > 0 && !mustRetry && outcome !== undefined)
+      printError(`render: ${quoteIfNeeded(out)} is up to date again`);
+    failures = mustRetry ? failures + 1 : 0;
+    if (view.failure === undefined && !renderer.hasTargets && !mustRetry) break;
     if (isFirst) warnWhenStale(view, `render ${subject}`);
-    if (view.failure === undefined) await changeTracker.waitForChange(stopSignal, DEBOUNCE_MS);
+    if (view.failure === undefined) await waitForChangeOrRetry(changeTracker, failures, stopSignal);
     if (view.failure !== undefined) throw view.failure;
   }
   return 0;
 }
 
-/** Writes the result to the file or to standard output, and resolves with the exit status. */
+/** A retry counts as a change, so that it too waits for the keys to settle. */
+async function waitForChangeOrRetry(
+  changeTracker: ChangeTracker,
+  failures: number,
+  stopSignal: AbortSignal,
+): Promise<void> {
+  const delayMs = Math.min(FIRST_RETRY_DELAY_MS * 2 ** (failures - 1), MAX_RETRY_DELAY_MS);
+  const timer =
+    failures > 0 ? currentPlatform().clock.after(delayMs, () => changeTracker.record()) : undefined;
+  await changeTracker.waitForChange(stopSignal, DEBOUNCE_MS);
+  timer?.stop();
+}
+
+interface WriteOutcome {
+  /** The exit status of `--check`; 0 if it did not run. */
+  readonly status: number;
+  readonly isReplaced: boolean;
+}
+
+/** Writes the result to standard output, or to the file if `--check` accepts it. */
 async function writeOutput(
   { content, findings, decryptedKeys, saveCache }: Rendering,
   invocation: RenderInvocation,
   report: FindingPrinter,
-): Promise<number> {
+): Promise<WriteOutcome> {
   report(findings);
-  const { out, check, then, watch } = invocation.flags;
+  const { out, check, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(out, { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
@@ -206,7 +260,7 @@ async function writeOutput(
     if (out === undefined) report(standardOutputCheck()(decryptedKeys));
     if (out === undefined) await write(content);
     else writeFileSync(out, content);
-    return 0;
+    return { status: 0, isReplaced: false };
   }
   const name = quoteIfNeeded(out);
   const atomicFile = stageIfChanged(out, content, {
@@ -216,14 +270,14 @@ async function writeOutput(
   if (atomicFile === undefined) {
     saveCache();
     if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
-    return 0;
+    return { status: 0, isReplaced: false };
   }
   if (check !== undefined) {
     const checkStatus = await runShell(check, { RAFTLINE_FILE: atomicFile.tempPath });
     if (checkStatus !== 0) {
       atomicFile.discard();
       printError(`render: ${name} was not changed: ${quoteIfNeeded(check)} exited with ${checkStatus}`);
-      return checkStatus;
+      return { status: checkStatus, isReplaced: false };
     }
   }
   const isNew = !existsSync(out);
@@ -231,10 +285,15 @@ async function writeOutput(
   if (isNew) report(findReadableFile(out, decryptedKeys));
   saveCache();
   await printConfirmation(invocation, `${name} is written`);
+  return { status: 0, isReplaced: true };
+}
+
+/** Runs `--then`, if there is one, and resolves with its exit status. */
+async function runThen({ flags: { out = '', then } }: RenderInvocation): Promise<number> {
   if (then === undefined) return 0;
   const status = await runShell(then);
   if (status !== 0)
-    printError(`render: ${name} is written, but ${quoteIfNeeded(then)} exited with ${status}`);
+    printError(`render: ${quoteIfNeeded(out)} is written, but ${quoteIfNeeded(then)} exited with ${status}`);
   return status;
 }
 

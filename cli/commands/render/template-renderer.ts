@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 // run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
 import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
 import type { Entry } from '../../../client/client.ts';
-import { instanceOf, servicePrefix } from '../../../client/coordination/services.ts';
+import { type Instance, instanceOf, servicePrefix } from '../../../client/coordination/instance.ts';
 import { sortByKey } from '../../../client/views/cached.ts';
 import type { EntryLookup, View } from '../../../client/views/view.ts';
 import type { WatchTarget } from '../../../client/views/watch.ts';
@@ -17,6 +17,7 @@ import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts'
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
 import type { Renderer, RendererOptions, Rendering } from './renderer.ts';
+import type { ServiceLists } from './service-lists.ts';
 
 /** Prints the error of a template or of a missing key, and returns the exit status. Throws all other errors. */
 function reportTemplateError(error: unknown, path: string): number {
@@ -61,6 +62,7 @@ class MissingKeyError extends Error {}
 interface TemplateOptions extends RendererOptions {
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
+  readonly services: ServiceLists;
 }
 
 /** A template, and the view of the keys that it reads. */
@@ -76,6 +78,8 @@ export class TemplateRenderer implements Renderer {
   #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
   #findings: Finding[] = [];
+  /** The registered instances of each service that the current pass has read. */
+  #instances = new Map<string, readonly Instance[]>();
   #hasWarnedOfDataUrls = false;
 
   constructor(path: string, view: View, options: TemplateOptions) {
@@ -117,10 +121,17 @@ export class TemplateRenderer implements Renderer {
       return { ...pass, isComplete };
     });
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
+    const { services } = this.#options;
+    services.warnOfChanges(this.#instances);
     if ('error' in result) throw result.error;
     const { text } = result;
     const findings = mayHoldCiphertext(text) ? this.#findings : [];
-    const rendering = { findings, decryptedKeys: this.#view.decryptedKeys, saveCache };
+    const notes = services.notesFor(this.#instances);
+    const rendering = {
+      findings,
+      decryptedKeys: this.#view.decryptedKeys,
+      saveCache: () => saveCache(notes),
+    };
     if (this.#options.decodesBinary)
       return { ...rendering, content: replaceWithBytes(text, this.#binaryValues) };
     this.#warnOfDataUrls(text);
@@ -137,6 +148,7 @@ export class TemplateRenderer implements Renderer {
     this.#targets = [];
     this.#binaryValues = new Set();
     this.#findings = [];
+    this.#instances = new Map();
     try {
       return { text: this.#engine.renderSync(template) };
     } catch (error) {
@@ -192,7 +204,9 @@ export class TemplateRenderer implements Renderer {
 
   #serviceFilter(name: string): readonly object[] {
     const prefix = servicePrefix(name);
-    return (this.#read({ prefix }) ?? []).flatMap(entry => instanceOf(prefix, entry));
+    const instances = (this.#read({ prefix }) ?? []).flatMap(entry => instanceOf(prefix, entry));
+    this.#instances.set(name, instances);
+    return this.#options.services.listOf(name, instances);
   }
 }
 
