@@ -68,7 +68,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
-                   workloads, fleet
+                   discovery, workloads, fleet
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go

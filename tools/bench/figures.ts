@@ -1,6 +1,7 @@
 import { mkdtempSync } from 'node:fs';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { measureConnections, measureHandover, measureLeases, possibleConnections } from './crowds.ts';
+import { discovery } from './discovery.ts';
 import { type Spread, spread } from './measure.ts';
 import { type Disruption, measureLimitedRestart, measureRestart } from './restart.ts';
 import { secureRaftline, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
@@ -136,4 +137,4 @@ const restart: Figure = {
   },
 };
 
-export const FIGURES: readonly Figure[] = [snapshots, crowds, restart];
+export const FIGURES: readonly Figure[] = [snapshots, crowds, restart, discovery];
