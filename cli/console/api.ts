@@ -69,6 +69,7 @@ export interface ApiFailure {
 export interface Session {
   /** The name that `raftline ui` was given, or else the cluster's id. */
   readonly cluster: string | null;
+  readonly isClusterNamed: boolean;
   readonly user: string | null;
   /** The readable prefixes, in order. None contains another. */
   readonly readable: readonly string[];
@@ -197,7 +198,9 @@ export interface DocumentView {
   readonly rev: number;
   /** The text that stands for each masked value, if there is one. */
   readonly mask: string | undefined;
-  /** Which keys are left out, and why. */
+  /** In the document of all keys, how many are left out because they are in the document of `/`. */
+  readonly keysBelowSlash: number;
+  /** Which other keys are left out, and why. */
   readonly omissions: readonly string[];
 }
 

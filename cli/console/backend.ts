@@ -64,6 +64,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       return {
         ...permissions,
         cluster: clusterName ?? cluster,
+        isClusterNamed: clusterName !== undefined,
         canSetPolicies: hasAllPermissions && level >= FEATURE_LEVEL.policies,
         supportsMessages: level >= FEATURE_LEVEL.policies,
         supportsRollback: level >= FEATURE_LEVEL.policies,

@@ -19,7 +19,10 @@ export async function openDocument(client: Client, { prefix, format }: DocumentN
   const { text, version, masked } = document;
   checkDocumentSize(text);
   const mask = masked.length > 0 ? KEPT_VALUE : undefined;
-  return { text, version, rev, mask, omissions: describeOmissions(document) };
+  // One document cannot hold both `app` and `/app`, which would have the same name.
+  const unnamed = document.unnamed.filter(key => prefix !== '' || !key.startsWith('/'));
+  const keysBelowSlash = document.unnamed.length - unnamed.length;
+  return { text, version, rev, mask, keysBelowSlash, omissions: describeOmissions({ ...document, unnamed }) };
 }
 
 export async function planDocumentEdit(client: Client, edit: DocumentEdit): Promise<LocatedPlan> {

@@ -20,6 +20,7 @@ const CLUSTER_VIEW_POLL_INTERVAL_MS = 2_000;
 const ANNOUNCEMENT_MS = 5_000;
 const NO_SESSION: Session = {
   cluster: null,
+  isClusterNamed: false,
   user: null,
   readable: [],
   writable: [],
@@ -118,18 +119,28 @@ interface HeaderProps {
   readonly selected: Target | undefined;
 }
 
-function Header({ session: { cluster, user, writable }, health, route, selected }: HeaderProps) {
+function Header({ session, health, route, selected }: HeaderProps) {
+  const { cluster, isClusterNamed, user, writable } = session;
   const state = health.error === undefined ? (health.data?.state ?? 'unknown') : 'unreachable';
   const { path = '', isPrefix = true } = selected ?? {};
   const parent = isPrefix ? path : path.slice(0, path.lastIndexOf('/') + 1);
   const prefix = (isCovered(writable, parent) ? parent : writable[0]) || '/';
   return (
     <header>
-      <strong class="brand">raftline</strong>
+      <strong class="brand">
+        <svg viewBox="0 0 24 24" aria-hidden="true">
+          <circle cx="12" cy="5" r="3.2" />
+          <circle cx="5" cy="17.5" r="3.2" />
+          <circle cx="19" cy="17.5" r="3.2" />
+          <path d="M10.4 7.8 6.6 14.7M13.6 7.8l3.8 6.9M8.4 17.5h7.2" />
+        </svg>
+        <span>raftline</span>
+      </strong>
       {cluster !== null && (
-        <strong class="cluster-name" title={`Cluster ${escapeInvisible(cluster)}`}>
-          {escapeInvisible(cluster)}
-        </strong>
+        <span class="cluster-name" title={`Cluster ${escapeInvisible(cluster)}`}>
+          {isClusterNamed ? 'Cluster ' : 'Cluster ID '}
+          {isClusterNamed ? <strong>{escapeInvisible(cluster)}</strong> : escapeInvisible(cluster)}
+        </span>
       )}
       <nav aria-label="Sections">
         <a href="#keys" aria-current={route.view === 'cluster' ? undefined : 'true'}>

@@ -4,10 +4,11 @@ import { isCovered, useConsole } from './context.ts';
 import { KeyChangeView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
 import { useFullReload, useLiveReload } from './live-keys.ts';
-import { ErrorNotice, Notice, Pending, PrefixName } from './parts.tsx';
+import { ErrorNotice, formatCount, Notice, Pending, PrefixName } from './parts.tsx';
 import { PlanDialog } from './plan-dialog.tsx';
 import { usePrefixDraft } from './prefix-drafts.ts';
 import { call } from './requests.ts';
+import { linkTo } from './routes.ts';
 import { ValueField } from './value-field.tsx';
 
 const FORMATS = ['yaml', 'json'];
@@ -55,6 +56,15 @@ export function DocumentTab({ prefix }: { prefix: string }) {
   return (
     <>
       <ErrorNotice error={query.error} />
+      {stored.keysBelowSlash > 0 && (
+        <Notice tone="warning">
+          Keys that start with <code>/</code> have their own document, and saving this one does not change
+          them.{' '}
+          <a href={linkTo({ path: '/', isPrefix: true }, 'document')}>
+            Open the document of / ({formatCount(stored.keysBelowSlash, 'key')})
+          </a>
+        </Notice>
+      )}
       {hasConflict && reviewed === undefined && (
         <Notice tone="warning">
           <p>

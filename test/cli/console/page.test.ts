@@ -448,6 +448,22 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await page.content()).not.to.contain('hunter6');
   });
 
+  it('the document of all keys leads to the keys that start with a slash, and saving it keeps them', async () => {
+    await set('plain', 'old');
+    await set('/slashed', 'kept');
+    await page.goto(`${consoleUrl}#prefix=&document`);
+    await shows('plain: old');
+    await page.getByRole('textbox', { name: 'Document' }).fill('plain: new\n');
+    await save();
+    expect({ plain: await storedValue('plain'), slashed: await storedValue('/slashed') }).to.deep.equal({
+      plain: 'new',
+      slashed: 'kept',
+    });
+    await admin.remove('plain');
+    await page.getByRole('link', { name: /^Open the document of \// }).click();
+    expect(page.url()).to.match(/#prefix=\/&document$/);
+  });
+
   it('two prefixes are compared, and the promotion writes the diff in its dialog', async () => {
     for (const path of ['size', 'db/host']) await set(`/staging/${path}`, 'reviewed');
     await set('/production/old', '1');
