@@ -1,24 +1,36 @@
 import type { NodeReport } from '../../src/ports/parent-messages.ts';
+import type { NodeView } from '../../src/replica/view.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';
 import type { LiveFeed } from './page-server.ts';
 import { Session } from './session.ts';
+import { diffProcesses, diffViews } from './view-changes.ts';
 
 /** The polling interval for state that nodes do not report: processes, links and load. */
 const POLL_INTERVAL_MS = 100;
-/** How many recent commands a newly opened page receives. */
-const MAX_RECENT_COMMANDS = 30;
+/** How many recent events a newly opened page receives. */
+const MAX_HISTORY_EVENTS = 200;
 const MAX_COMMAND_CHARS = 200;
 
-/** Reports the events of a lab to open pages, and runs their commands. Does nothing while no page is open. */
+/** A line of the page's event list. */
+interface PastEvent {
+  readonly at: number;
+  readonly kind: string;
+  readonly text: string;
+}
+
+/**
+ * Reports the events of a lab to open pages, and runs their commands. It keeps the latest events for pages that open
+ * later. The nodes report only while a page or a terminal watches them.
+ */
 export class LiveCluster implements LiveFeed {
   readonly #cluster: Cluster;
   readonly #session: Session;
   readonly #watchers = new Set<(event: string) => void>();
-  readonly #views = new Map<string, unknown>();
-  /** The latest commands, numbered so that a page that reconnects can skip those it already has. */
-  readonly #recentCommands: { readonly number: number; readonly text: string; readonly at: number }[] = [];
+  readonly #views = new Map<string, NodeView>();
+  readonly #history: PastEvent[] = [];
+  #processes: Readonly<Record<string, string>> = {};
   readonly #startedAt = performance.now();
   #timer: NodeJS.Timeout | undefined;
   #lastStateJson = '';
@@ -41,14 +53,13 @@ export class LiveCluster implements LiveFeed {
     this.#lastStateJson = '';
     this.#pollState();
     for (const [node, view] of this.#views) listener(JSON.stringify({ type: 'view', node, view }));
-    for (const command of this.#recentCommands) listener(JSON.stringify({ type: 'told', ...command }));
+    listener(JSON.stringify({ type: 'history', events: this.#history, now: this.#now }));
     return () => {
       this.#watchers.delete(listener);
       stopWatching();
       if (this.#watchers.size > 0) return;
       clearInterval(this.#timer);
       this.#timer = undefined;
-      this.#views.clear(); // the nodes report their whole state again when the next page opens
     };
   }
 
@@ -62,27 +73,34 @@ export class LiveCluster implements LiveFeed {
     const outcome = outcomeOf(reply);
     const truncated = truncateText(line, MAX_COMMAND_CHARS);
     const text = outcome === '' ? truncated : `${truncated}: ${outcome}`;
-    const command = { number: (this.#recentCommands.at(-1)?.number ?? 0) + 1, text };
-    this.#recentCommands.push({ ...command, at: this.#now });
-    if (this.#recentCommands.length > MAX_RECENT_COMMANDS) this.#recentCommands.shift();
-    this.#broadcast({ type: 'told', ...command });
-    if (this.#timer !== undefined) this.#pollState();
+    this.#remember([{ kind: 'told', text }]);
+    this.#broadcast({ type: 'told', text });
+    this.#pollState();
   }
 
   report({ id }: NodeProcess, { view, messages, counts }: NodeReport): void {
-    if (this.#watchers.size === 0) return;
     if (view !== undefined) {
       this.#pollState(); // a page must learn of the process before it gets the node's first report
+      const before = this.#views.get(id);
+      if (before !== undefined) this.#remember(diffViews(id, before, view));
       this.#views.set(id, view);
       this.#broadcast({ type: 'view', node: id, view });
     }
+    if (this.#watchers.size === 0) return;
     const delays = Object.keys(counts).map(to => [to, this.#cluster.delayOf(id, to)] as const);
     this.#broadcast({ type: 'sent', node: id, messages, counts, delays: Object.fromEntries(delays) });
+  }
+
+  #remember(events: Iterable<Omit<PastEvent, 'at'>>): void {
+    for (const event of events) this.#history.push({ ...event, at: this.#now });
+    this.#history.splice(0, this.#history.length - MAX_HISTORY_EVENTS);
   }
 
   #pollState(): void {
     const { stage, nodes, cuts, delays, pace, load } = this.#cluster;
     const processes = Object.fromEntries(nodes.map(({ id, state }) => [id, state]));
+    this.#remember(diffProcesses(this.#processes, processes));
+    this.#processes = processes;
     for (const id of this.#views.keys())
       if (processes[id] !== 'running' && processes[id] !== 'paused') this.#views.delete(id);
     const state = { type: 'state', stage: stage.number, processes, cuts, delays, pace, load };

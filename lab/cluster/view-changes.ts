@@ -36,6 +36,19 @@ export function* diffViews(id: string, before: ObservedView, after: ObservedView
   if (after.role === 'leader') yield* diffVoters(id, before, after);
 }
 
+/** The events between two states of a lab's processes. A new process is no event. */
+export function* diffProcesses(
+  before: Readonly<Record<string, string>>,
+  after: Readonly<Record<string, string>>,
+): Generator<{ readonly kind: 'members' | 'repair' | 'fault'; readonly text: string }> {
+  for (const [id, was] of Object.entries(before)) {
+    const state = after[id];
+    if (state === undefined) yield { kind: 'members', text: `${id} has left the cluster` };
+    else if (state !== was)
+      yield { kind: state === 'running' ? 'repair' : 'fault', text: `${id} is ${state}` };
+  }
+}
+
 /** A joint configuration often comes and goes between two reports, but the log still has it. */
 function* diffVoters(id: string, before: NodeView, after: NodeView): Generator<ViewChange> {
   const appended = after.log?.configurations?.filter(({ index }) => index > (before.log?.last ?? 0)) ?? [];

@@ -1,5 +1,6 @@
 import type { MessageView, NodeView } from '../../src/replica/view.ts';
-import { type ProcessState, Scene, type SceneSource } from './sandbox/scene.ts';
+import { diffProcesses } from '../cluster/view-changes.ts';
+import { type ProcessState, Scene, type SceneEvent, type SceneSource } from './sandbox/scene.ts';
 
 const TICK_MS = 50;
 
@@ -25,13 +26,9 @@ type LabEvent =
       readonly counts: Readonly<Record<string, number>>;
       readonly delays: Readonly<Record<string, number>>;
     }
-  | {
-      readonly type: 'told';
-      readonly number: number;
-      readonly text: string;
-      /** When the command ran, if that was before this page connected. */
-      readonly at?: number;
-    };
+  | { readonly type: 'told'; readonly text: string }
+  /** What has happened before this page connected, or reconnected. */
+  | { readonly type: 'history'; readonly events: readonly SceneEvent[] };
 
 export interface Connection {
   /** Runs a command, and resolves with the text to print. */
@@ -43,7 +40,6 @@ export class LiveLab implements SceneSource {
   readonly scene: Scene;
   readonly #connection: Connection;
   #pace = 1;
-  #lastCommandNumber = 0;
   readonly #processes = new Map<string, ProcessState>();
 
   constructor(stage: number, connection: Connection) {
@@ -115,25 +111,24 @@ export class LiveLab implements SceneSource {
         }
         return;
       case 'told':
-        if (event.number <= this.#lastCommandNumber) return; // after a lost connection, the lab sends all events again
-        this.#lastCommandNumber = event.number;
-        scene.addEvent('told', event.text, { at: event.at ?? scene.now });
+        scene.addEvent('told', event.text);
+        return;
+      case 'history':
+        scene.replaceEvents(event.events);
     }
   }
 
   #updateProcesses(processes: Readonly<Record<string, ProcessState>>): void {
+    for (const { kind, text } of diffProcesses(Object.fromEntries(this.#processes), processes))
+      this.scene.addEvent(kind, text);
     for (const id of this.#processes.keys()) {
       if (Object.hasOwn(processes, id)) continue;
       this.#processes.delete(id);
       this.scene.removeNode(id);
-      this.scene.addEvent('members', `${id} has left the cluster`);
     }
     for (const [id, process] of Object.entries(processes)) {
-      const before = this.#processes.get(id);
       this.#processes.set(id, process);
       this.scene.updateNode(id, process, isUp(process) ? this.scene.nodes.get(id)?.view : undefined);
-      if (before !== undefined && before !== process)
-        this.scene.addEvent(process === 'running' ? 'repair' : 'fault', `${id} is ${process}`);
     }
   }
 }

@@ -202,25 +202,32 @@ export class Scene {
   }
 
   addEvent(kind: EventKind, text: string, details: Partial<Omit<SceneEvent, 'kind' | 'text'>> = {}): void {
-    const { election } = details;
-    const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(kind, election);
+    const { election, at: reportedAt = this.now } = details;
+    const laterIndex = election === undefined ? -1 : this.#findLaterElectionEvent(kind, election, reportedAt);
     const insertAt = laterIndex === -1 ? this.events.length : laterIndex;
-    const at = this.events[laterIndex]?.at ?? this.now;
-    this.events.splice(insertAt, 0, { at, kind, text, ...details });
+    const at = this.events[laterIndex]?.at ?? reportedAt;
+    this.events.splice(insertAt, 0, { kind, text, ...details, at });
     if (this.events.length > MAX_EVENTS) this.events.shift();
     this.version += 1;
+  }
+
+  /** Replaces all events with these, which are in the order of their reports. */
+  replaceEvents(events: readonly SceneEvent[]): void {
+    this.events.length = 0;
+    this.version += 1;
+    for (const { kind, text, ...details } of events) this.addEvent(kind, text, details);
   }
 
   /**
    * Nodes report independently, so a vote may be reported before its RequestVote. Returns the index of the first recent event
    * that must follow an event of this kind, or -1.
    */
-  #findLaterElectionEvent(kind: EventKind, election: number): number {
+  #findLaterElectionEvent(kind: EventKind, election: number, reportedAt: number): number {
     const order = ELECTION_EVENT_ORDER.indexOf(kind);
     return this.events.findIndex(
       event =>
         event.election === election &&
-        this.now - event.at <= this.maxReportLagMs &&
+        reportedAt - event.at <= this.maxReportLagMs &&
         ELECTION_EVENT_ORDER.indexOf(event.kind) > order,
     );
   }

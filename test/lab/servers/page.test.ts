@@ -59,6 +59,23 @@ long.describe('the page of a lab with small servers', () => {
     expect(events[0]).to.include({ text: 'restart n1' }).and.not.include({ at: 0 });
   });
 
+  it('it shows an election that was over before it was opened', async () => {
+    const lab = await startLab(['6', '--nodes', '3']);
+    const earlier = openScene(lab, 6);
+    await eventually(
+      'all nodes know their leader',
+      () => viewsOf(earlier).filter(view => view?.leader).length === 3,
+    );
+    const term = Math.max(...viewsOf(earlier).map(view => view?.term ?? 0));
+    await lab.type('kill leader');
+    const findElection = ({ events }: Scene) =>
+      events.find(({ kind, election = 0 }) => kind === 'leader' && election > term)?.text;
+    await eventually('a node is elected', () => findElection(earlier) !== undefined);
+    const later = openScene(lab, 6);
+    await eventually('the page has events', () => later.events.length > 0);
+    expect(findElection(later)).to.equal(findElection(earlier));
+  });
+
   it('it shows the gRPC messages of stage 3', async () => {
     const lab = await startLab(['3', '--nodes', '2']);
     const scene = openScene(lab, 3);

@@ -66,10 +66,27 @@ describe('the web page of a running lab', () => {
   it("a page that is opened late shows earlier and later commands at the lab's time", () => {
     const lab = labWith({});
     lab.handleEvent({ ...stateOf({}), now: 60_000 });
-    lab.handleEvent({ type: 'told', number: 1, text: 'kill n1', at: 7_000 });
+    lab.handleEvent({ type: 'history', events: [{ kind: 'told', text: 'kill n1', at: 7_000 }] });
     lab.advance(100);
-    lab.handleEvent({ type: 'told', number: 2, text: 'start', now: 60_110 });
+    lab.handleEvent({ type: 'told', text: 'start', now: 60_110 });
     expect(lab.scene.events.map(({ at }) => at)).to.deep.equal([7_000, 60_100]);
+  });
+
+  it('a page that reconnects shows each event once, and an earlier election in causal order', () => {
+    const lab = labWith({});
+    lab.handleEvent({ type: 'told', text: 'kill n1' });
+    lab.onDisconnect();
+    const events = [
+      { at: 0, kind: 'told', text: 'kill n1' },
+      { at: 900, kind: 'leader', text: 'n2 leads', election: 2 },
+      { at: 950, kind: 'vote', text: 'n3 votes', election: 2 },
+    ] as const;
+    lab.handleEvent({ type: 'history', events, now: 60_000 });
+    expect(lab.scene.events.map(({ at, text }) => `${at} ${text}`)).to.deep.equal([
+      '0 kill n1',
+      '900 n3 votes',
+      '900 n2 leads',
+    ]);
   });
 
   it('the event list shows an election in causal order, even if node reports arrive out of order', () => {
