@@ -21,7 +21,7 @@ export function showHelp(): void {
     html(
       'p',
       {},
-      'Each circle is a node. Its colour and its number show the term. The leader has a crown. The arc is the time until a node asks for votes. Each moving shape is a message: point at it to see what it means, and click it to see the line of code that sent it.',
+      'Each circle is a node. Its colour and its number show the term. The leader has a crown. The arc is the time until a node asks for votes. Each moving shape is a message: point at it to see what it means, and click it to see the line of code that sent it. At high speeds, a link shows only its messages per second, such as 10/s.',
     ),
     html(
       'p',

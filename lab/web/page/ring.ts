@@ -466,5 +466,6 @@ export function drawLegend(stage: number): void {
       const shape = drawMessage({ ...placeholderMessage, ...flight });
       return html('span', {}, svg('svg', { viewBox: '-14 -11 28 22' }, shape), text);
     }),
+    html('span', { class: 'rates' }, html('b', {}, '10/s'), 'messages per second, from the nearer node'),
   );
 }

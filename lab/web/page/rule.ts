@@ -20,8 +20,21 @@ const sources = new Map<string, Promise<string | undefined>>();
 
 /** Shows the line of code that made the last decision. */
 export class RulePane {
+  readonly #card = elementById('rule-card');
   readonly #pane = elementById('rule');
   #shownEvent: SceneEvent | undefined;
+  /** The lines around the decision, the farthest first. */
+  #contextLines: readonly HTMLElement[] = [];
+
+  constructor() {
+    // These decide how much height is left for the rule.
+    const observer = new ResizeObserver(() => requestAnimationFrame(() => this.#fit()));
+    for (const element of [
+      document.body,
+      ...['guide', 'logs-card', 'answer-card'].map(id => elementById(id)),
+    ])
+      observer.observe(element);
+  }
 
   /** Shows the source line behind an event. For simulated nodes, the line comes from the event's stack trace. */
   async show(event: SceneEvent): Promise<void> {
@@ -38,13 +51,33 @@ export class RulePane {
     const indent = Math.min(...excerpt.map(source => source.search(/\S/)).filter(column => column >= 0));
     const code = excerpt.map((sourceLine, index) => {
       const isDecisionLine = first + index === line;
-      return html('span', { class: isDecisionLine ? 'it' : undefined }, `${sourceLine.slice(indent)}\n`);
+      const element = html(
+        'span',
+        { class: isDecisionLine ? 'it' : undefined },
+        `${sourceLine.slice(indent)}\n`,
+      );
+      element.style.setProperty('--indent', `${Math.max(0, sourceLine.search(/\S/) - indent)}ch`);
+      return element;
     });
+    const distanceOf = (element: HTMLElement) => Math.abs(first + code.indexOf(element) - line);
+    this.#contextLines = code
+      .filter(element => distanceOf(element) > 0)
+      .sort((a, b) => distanceOf(b) - distanceOf(a));
     const href = `lab/web/chapters/${directory}.html`;
     const chapter = html('a', { href, target: '_blank' }, `chapter ${directory?.[0]}`);
     const name = html('span', { title: file }, `${file.split('/').at(-1)}:${line}`);
     elementById('rule-place').replaceChildren(name, ' · ', chapter);
     this.#pane.replaceChildren(html('p', {}, text), html('pre', { tabindex: 0 }, html('code', {}, ...code)));
+    this.#fit();
+  }
+
+  /** Shows as many whole lines as the card has room for. */
+  #fit(): void {
+    for (const line of this.#contextLines) line.hidden = false;
+    for (const line of this.#contextLines) {
+      if (this.#card.scrollHeight <= this.#card.clientHeight) return;
+      line.hidden = true;
+    }
   }
 }
 

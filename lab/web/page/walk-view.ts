@@ -234,7 +234,12 @@ function renderQuestion(question: Question, walk: TourProgress, makeButton: Butt
     element.setAttribute('aria-pressed', String(walk.guess === index));
     return element;
   });
-  return html('div', { class: 'ask', role: 'group', 'aria-label': text }, html('p', {}, text), ...choices);
+  return html(
+    'div',
+    { class: 'ask', role: 'group', 'aria-label': text },
+    html('p', {}, text),
+    html('div', { class: 'answers' }, ...choices),
+  );
 }
 
 /** The result of a step, and whether the reader predicted it. */

@@ -32,7 +32,9 @@ const leaders = (page: Page) =>
   page.$$eval('.node.leader', nodes => nodes.map(node => node.getAttribute('data-node') ?? ''));
 
 const legendOf = (page: Page) =>
-  page.$$eval('#legend span', items => items.map(item => item.lastChild?.textContent ?? '').join(', '));
+  page.$$eval('#legend span:visible', items =>
+    items.map(item => item.lastChild?.textContent ?? '').join(', '),
+  );
 
 /** Types a command at the page. */
 async function type(page: Page, line: string): Promise<void> {
@@ -286,6 +288,23 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
         await show(fragment);
         await until(`the legend of ${fragment}`, async () => (await legendOf(page)) === legend);
       }
+    });
+
+    it('the legend explains the rates when they replace the messages', async () => {
+      await showCluster();
+      await type(page, 'speed 1');
+      await until('the legend of the rates', async () =>
+        (await legendOf(page)).startsWith('messages per second'),
+      );
+    });
+
+    it('the code of the rule fits its card, below the text of a tour', async () => {
+      await show('tour-6');
+      await page.locator('.rule .it').waitFor();
+      const isClipped = `[...document.querySelectorAll('#rule-card, .rule pre')].some(
+        box => box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight)`;
+      await until('nothing is clipped', async () => !(await page.evaluate(isClipped)));
+      expect(await page.locator('.rule .it').isVisible(), 'the line of the decision').to.equal(true);
     });
 
     it('the page can be used with the keyboard alone', async () => {

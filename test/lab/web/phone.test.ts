@@ -79,6 +79,12 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
     await page.locator('#guide .main').dispatchEvent('click');
   }
 
+  it('the last tab and Help are in view', async () => {
+    await page.locator('#tabs button').first().waitFor();
+    const offScreen = await page.evaluate(`(${FIND_OFF_SCREEN})(['#tabs button:last-child', '#help'])`);
+    expect(offScreen).to.deep.equal([]);
+  });
+
   it('each text of the first tour fits the screen together with what it refers to', async () => {
     await page.evaluate(`location.hash = 'first-tour'`);
     for (const step of FIRST_TOUR.flatMap(({ steps }) => steps)) await playStep(step, step.tables ?? []);
