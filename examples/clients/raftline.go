@@ -10,19 +10,21 @@ package raftline
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"math/rand"
 	"net"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,6 +33,7 @@ const (
 	silence  = 2 * time.Second  // after this a watch pings a silent node, and after as much again it leaves that node
 	glance   = time.Second      // what another node may take, when a watch looks for one that is not behind
 	longLine = 25 * time.Second // what the rest of a revision may take, once it has begun to arrive
+	balanced = 3                // the connections that it takes to judge a single address, which may be a load balancer
 )
 
 // Fields are further fields of a request, such as "if", "prev", "lease" or "ttl".
@@ -42,7 +45,9 @@ type Options struct {
 	Addresses      []string
 	User, Password string
 	CA, Cert, Key  string
-	Timeout        time.Duration // of a request, with all its tries; 10 seconds by default
+	// Timeout is for a request with all its tries, and is 10 seconds by default. The wait for a turn counts only while no
+	// other request is answered.
+	Timeout time.Duration
 	// OnCurrent is called with false when a watch may be missing changes, and with true when it has caught up.
 	OnCurrent func(isCurrent bool)
 }
@@ -90,16 +95,29 @@ var errReplaced = errors.New("another cluster answers now: read again before you
 
 // Client asks one node at a time. Goroutines can share it: their requests take turns.
 type Client struct {
-	options     Options
-	tls         *tls.Config
-	mutex       sync.Mutex
-	conn        net.Conn
+	options    Options // never changes after New
+	tls        *tls.Config
+	moves      atomic.Int64 // how often the client has gone on to the next address
+	answeredAt atomic.Pointer[time.Time]
+	failure    atomic.Pointer[Error] // why the last attempt failed, until a request is answered
+	// onDial is set for a watch. It is told the outcome of each dial, and returns the error to go on with.
+	onDial func(address string, err error) error
+
+	turn    chan struct{} // a mutex with a timeout, for the fields below
+	conn    *connection
+	cluster string // revisions, leases and sessions belong to one cluster
+	level   int    // what the nodes of the cluster know
+	session int64
+	seq     int64
+}
+
+// connection carries lines of JSON.
+type connection struct {
+	net.Conn
 	reader      *bufio.Reader
-	cluster     string // revisions, leases and sessions belong to one cluster
-	level       int    // what the nodes of the cluster know
-	isPromising bool   // whether the connected node knew a leader, and was not behind
-	session     int64
-	seq         int64
+	lastID      int64
+	isPromising bool        // whether the node knew a leader, and was not behind
+	release     func() bool // detaches the connection from its context
 }
 
 // New makes a client. It connects with the first request.
@@ -111,7 +129,7 @@ func New(options Options) (*Client, error) {
 	rand.Shuffle(len(options.Addresses), func(i, j int) { // so that many programs spread over the nodes
 		options.Addresses[i], options.Addresses[j] = options.Addresses[j], options.Addresses[i]
 	})
-	client := &Client{options: options}
+	client := &Client{options: options, turn: make(chan struct{}, 1)}
 	if options.CA == "" {
 		return client, nil
 	}
@@ -138,6 +156,7 @@ func New(options Options) (*Client, error) {
 // crypto/tls leaves the check of the host to VerifyConnection, which also makes the other checks then.
 func nodeAt(address string, settings *tls.Config) *tls.Config {
 	config := settings.Clone()
+	config.ServerName, _, _ = net.SplitHostPort(address)
 	config.InsecureSkipVerify = true
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		others := x509.NewCertPool()
@@ -146,14 +165,16 @@ func nodeAt(address string, settings *tls.Config) *tls.Config {
 		}
 		node := state.PeerCertificates[0]
 		if _, err := node.Verify(x509.VerifyOptions{Roots: config.RootCAs, Intermediates: others}); err != nil {
-			return err
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 		}
 		isNode := func(name string) bool { return strings.HasSuffix(name, ".node.raftline") }
 		if slices.ContainsFunc(node.DNSNames, isNode) {
 			return nil
 		}
-		host, _, _ := net.SplitHostPort(address)
-		return node.VerifyHostname(host)
+		if err := node.VerifyHostname(config.ServerName); err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		return nil
 	}
 	return config
 }
@@ -199,19 +220,19 @@ func (c *Client) Txn(txn Fields) (succeeded bool, results []json.RawMessage, err
 
 // List returns the entries whose keys begin with a prefix, in order.
 func (c *Client) List(prefix string) ([]Entry, error) {
-	entries, _, _, err := c.list(prefix)
+	entries, _, _, err := c.list(context.Background(), prefix)
 	return entries, err
 }
 
 // list also returns the revisions of the first page and of the last: changes between them may be missing.
-func (c *Client) list(prefix string) (entries []Entry, first, last int64, err error) {
+func (c *Client) list(ctx context.Context, prefix string) (entries []Entry, first, last int64, err error) {
 	for fields := (Fields{"prefix": prefix, "values": true}); ; {
 		var page struct {
 			Rev     int64
 			Entries []Entry
 			Next    *string
 		}
-		if err := c.Request("list", fields, &page); err != nil {
+		if err := c.request(ctx, "list", fields, &page); err != nil {
 			return nil, 0, 0, err
 		}
 		entries, last = append(entries, page.Entries...), page.Rev
@@ -227,13 +248,15 @@ func (c *Client) list(prefix string) (entries []Entry, first, last int64, err er
 
 // Change makes a change in the session of this client: it is applied once, however often it has to be sent.
 func (c *Client) Change(op string, fields Fields, reply any) error {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	end := time.Now().Add(c.options.Timeout)
+	end, err := c.awaitTurn()
+	if err != nil {
+		return err
+	}
+	defer c.endTurn()
 	for {
 		if c.session == 0 {
 			var opened struct{ Session int64 }
-			if err := c.ask("session", Fields{}, &opened, end); err != nil {
+			if err := c.ask(context.Background(), "session", Fields{}, &opened, end); err != nil {
 				return err
 			}
 			c.session = opened.Session
@@ -243,7 +266,7 @@ func (c *Client) Change(op string, fields Fields, reply any) error {
 		if c.level >= 4 && c.seq > 1 {
 			once["answered"] = c.seq - 1 // so that the cluster forgets these answers
 		}
-		err := c.ask(op, with(fields, once), reply, end)
+		err := c.ask(context.Background(), op, with(fields, once), reply, end)
 		if !IsCode(err, "SESSION_EXPIRED") {
 			return err
 		}
@@ -256,99 +279,170 @@ func (c *Client) Change(op string, fields Fields, reply any) error {
 
 // Request makes any request that changes nothing.
 func (c *Client) Request(op string, fields Fields, reply any) error {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	return c.ask(op, fields, reply, time.Now().Add(c.options.Timeout))
+	return c.request(context.Background(), op, fields, reply)
+}
+
+func (c *Client) request(ctx context.Context, op string, fields Fields, reply any) error {
+	end, err := c.awaitTurn()
+	if err != nil {
+		return err
+	}
+	defer c.endTurn()
+	return c.ask(ctx, op, fields, reply, end)
 }
 
 // Close closes the connection.
 func (c *Client) Close() {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
+	c.turn <- struct{}{}
+	defer c.endTurn()
 	c.hangUp()
 }
 
+// awaitTurn waits until no other goroutine is using the client, and returns the deadline of the request.
+func (c *Client) awaitTurn() (time.Time, error) {
+	start := time.Now()
+	left := func() time.Duration {
+		if answeredAt := c.answeredAt.Load(); answeredAt != nil && answeredAt.After(start) {
+			start = *answeredAt
+		}
+		return c.options.Timeout - time.Since(start)
+	}
+	timer := time.NewTimer(c.options.Timeout)
+	defer timer.Stop()
+	for {
+		select {
+		case c.turn <- struct{}{}:
+			// If each call in a queue had only the rest of its time, none might get as far as a login after an outage.
+			return time.Now().Add(max(left(), min(c.options.Timeout/2, try))), nil
+		case <-timer.C:
+			if rest := left(); rest > 0 {
+				timer.Reset(rest)
+				continue
+			}
+			refusal := Error{Code: "TIMEOUT", Message: "no request is being answered", Definite: true, Retry: true}
+			if failure := c.failure.Load(); failure != nil {
+				refusal.Code, refusal.Message = failure.Code, failure.Message
+			}
+			return time.Time{}, &refusal
+		}
+	}
+}
+
+func (c *Client) endTurn() { <-c.turn }
+
 func (c *Client) hangUp() {
 	if c.conn != nil {
+		c.conn.release()
 		c.conn.Close()
 		c.conn = nil
 	}
 }
 
-func (c *Client) nextAddress() {
-	c.options.Addresses = append(c.options.Addresses[1:], c.options.Addresses[0])
+func (c *Client) address() string {
+	return c.options.Addresses[c.moves.Load()%int64(len(c.options.Addresses))]
+}
+
+func (c *Client) nextAddress() { c.moves.Add(1) }
+
+// sibling makes a client with a connection of its own, which starts at the same address.
+func (c *Client) sibling() *Client {
+	other := &Client{options: c.options, tls: c.tls, onDial: c.onDial, turn: make(chan struct{}, 1)}
+	other.moves.Store(c.moves.Load())
+	return other
 }
 
 // ask sends a request until it is answered: to the next node if one fails. Only reads, and changes with a seq, come here, so
 // that it does no harm to send them again. (A session that is opened twice ends by itself.)
-func (c *Client) ask(op string, fields Fields, reply any, end time.Time) error {
-	last := &Error{Code: "TIMEOUT", Message: "there was no time to ask", Retry: true}
+func (c *Client) ask(ctx context.Context, op string, fields Fields, reply any, end time.Time) error {
+	last := Error{Code: "TIMEOUT", Message: "there was no time to ask", Retry: true}
 	isOpen := false // whether an earlier try may have been applied
 	for tries := 1; ; tries++ {
 		left := time.Until(end)
 		if left <= 0 {
 			last.Definite = !isOpen
-			return last
+			return &last
 		}
 		limit := min(left, try)
 		sent := false
-		err := c.open(limit)
+		err := c.open(ctx, limit)
 		if err == nil {
 			sent = true
 			request := with(fields, Fields{"op": op, "timeout": max(1, limit.Milliseconds())})
-			err = c.exchange(request, reply, limit+500*time.Millisecond)
+			err = c.conn.exchange(request, reply, limit+500*time.Millisecond)
 		}
 		var refusal *Error
+		if now := time.Now(); err == nil || errors.As(err, &refusal) && !refusal.Retry {
+			c.answeredAt.Store(&now)
+			c.failure.Store(nil)
+		}
 		switch {
 		case err == nil:
 			return nil
+		case ctx.Err() != nil:
+			return ctx.Err()
 		case errors.Is(err, errReplaced):
 			c.session = 0
 			return &Error{Code: "CLUSTER_MISMATCH", Message: err.Error(), Definite: !isOpen}
 		case errors.As(err, &refusal):
 			if !refusal.Retry {
-				if isOpen && refusal.Code == "SESSION_EXPIRED" {
+				// A conflict is the session's answer to all tries. Another refusal, such as of a login, may be about the last alone.
+				if isOpen && refusal.Code != "CONFLICT" {
 					refusal.Definite = false
 				}
 				return refusal
 			}
-			last, isOpen = refusal, isOpen || !refusal.Definite
+			last, isOpen = *refusal, isOpen || !refusal.Definite
 		default:
 			// An attempt that the deadline cut short must not hide why the earlier ones failed.
 			if tries == 1 || time.Now().Before(end) {
-				last = &Error{Code: "TIMEOUT", Message: c.options.Addresses[0] + ": " + err.Error(), Retry: true}
+				last = Error{Code: "TIMEOUT", Message: c.address() + ": " + err.Error(), Retry: true}
 			}
 			isOpen = isOpen || sent && fields["seq"] != nil
 		}
 		// No answer, or a temporary error: try the next node.
+		c.failure.Store(&Error{Code: last.Code, Message: last.Message})
 		c.hangUp()
 		c.nextAddress()
 		if tries >= len(c.options.Addresses) {
 			pause := time.Duration(rand.Int63n(int64(50*time.Millisecond) << min(tries, 5)))
-			time.Sleep(min(pause, time.Until(end)))
+			sleep(ctx, min(pause, time.Until(end)))
 		}
 	}
 }
 
-// open connects to the first address, logs in, and makes sure that it is the same cluster as before.
-func (c *Client) open(limit time.Duration) (err error) {
+// dial opens a connection, which ends with the context.
+func (c *Client) dial(ctx context.Context, limit time.Duration) (*connection, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	socket, err := new(net.Dialer).DialContext(dialCtx, "tcp", c.address())
+	if err != nil {
+		return nil, err
+	}
+	stream := socket
+	if c.tls != nil {
+		secure := tls.Client(socket, nodeAt(c.address(), c.tls))
+		if err := secure.HandshakeContext(dialCtx); err != nil {
+			socket.Close()
+			return nil, err
+		}
+		stream = secure
+	}
+	release := context.AfterFunc(ctx, func() { socket.Close() })
+	return &connection{Conn: stream, reader: bufio.NewReader(stream), release: release}, nil
+}
+
+// open connects to the present address, logs in, and makes sure that it is the same cluster as before.
+func (c *Client) open(ctx context.Context, limit time.Duration) (err error) {
 	if c.conn != nil {
 		return nil
 	}
-	dialer := &net.Dialer{Timeout: limit}
-	if c.tls == nil {
-		c.conn, err = dialer.Dial("tcp", c.options.Addresses[0])
-	} else {
-		var conn *tls.Conn
-		if conn, err = tls.DialWithDialer(dialer, "tcp", c.options.Addresses[0], nodeAt(c.options.Addresses[0], c.tls)); err == nil {
-			c.conn = conn
-		}
+	c.conn, err = c.dial(ctx, limit)
+	if c.onDial != nil {
+		err = c.onDial(c.address(), err)
 	}
 	if err != nil {
-		c.conn = nil
 		return err
 	}
-	c.reader = bufio.NewReader(c.conn)
 	defer func() {
 		if err != nil {
 			c.hangUp()
@@ -356,7 +450,7 @@ func (c *Client) open(limit time.Duration) (err error) {
 	}()
 	if c.options.User != "" {
 		login := Fields{"op": "auth", "user": c.options.User, "password": c.options.Password}
-		if err = c.exchange(login, nil, limit); err != nil {
+		if err = c.conn.exchange(login, nil, limit); err != nil {
 			return err
 		}
 	}
@@ -366,13 +460,13 @@ func (c *Client) open(limit time.Duration) (err error) {
 		Leader          *struct{}
 		Behind          bool
 	}
-	if err = c.exchange(Fields{"op": "status"}, &status, limit); err != nil {
+	if err = c.conn.exchange(Fields{"op": "status"}, &status, limit); err != nil {
 		return err
 	}
 	if status.Cluster == "" || status.Origin == "" {
 		return errors.New("the node belongs to no cluster yet")
 	}
-	c.level, c.isPromising = status.Level, status.Leader != nil && !status.Behind
+	c.level, c.conn.isPromising = status.Level, status.Leader != nil && !status.Behind
 	before := c.cluster
 	c.cluster = status.Cluster + " " + status.Origin
 	if before != "" && before != c.cluster {
@@ -381,45 +475,62 @@ func (c *Client) open(limit time.Duration) (err error) {
 	return nil
 }
 
-// exchange sends a line, and reads the reply to it.
-func (c *Client) exchange(request Fields, reply any, limit time.Duration) error {
-	line, err := json.Marshal(request)
+// exchange sends a request, and reads the reply with its id. An error without an id is about the line or the connection.
+func (c *connection) exchange(request Fields, reply any, limit time.Duration) error {
+	c.lastID++
+	id := request["id"]
+	if id == nil {
+		id = c.lastID
+	}
+	line, err := json.Marshal(with(request, Fields{"id": id}))
 	if err != nil {
 		return &Error{Code: "BAD_REQUEST", Message: err.Error(), Definite: true}
 	}
-	c.conn.SetWriteDeadline(time.Now().Add(limit))
-	if _, err = c.conn.Write(append(line, '\n')); err != nil {
+	var sent, received struct {
+		ID    any
+		Error *Error
+	}
+	idJSON, _ := json.Marshal(id)
+	json.Unmarshal(idJSON, &sent.ID) // so that both ids have the same type
+	c.SetWriteDeadline(time.Now().Add(limit))
+	if _, err = c.Write(append(line, '\n')); err != nil {
 		return err
 	}
-	return c.read(reply, limit)
-}
-
-// read reads a line. The same name may have another type in another reply, so each is decoded into a type of its own.
-func (c *Client) read(reply any, limit time.Duration) error {
-	c.conn.SetReadDeadline(time.Now().Add(limit))
-	line, err := c.reader.ReadBytes('\n')
-	if err != nil {
-		return err
+	c.SetReadDeadline(time.Now().Add(limit))
+	for {
+		if line, err = c.reader.ReadBytes('\n'); err != nil {
+			return err
+		}
+		received.ID, received.Error = nil, nil
+		if err = json.Unmarshal(line, &received); err != nil {
+			return err
+		}
+		if received.ID == sent.ID || received.ID == nil && received.Error != nil {
+			break
+		}
 	}
-	var common struct{ Error *Error }
-	if err = json.Unmarshal(line, &common); err != nil {
-		return err
-	}
-	if common.Error != nil {
-		return common.Error
+	if received.Error != nil {
+		return received.Error
 	}
 	if reply == nil {
 		return nil
 	}
+	if rest, ok := bytes.CutPrefix(line, fmt.Appendf(nil, `{"id":%s,`, idJSON)); ok && request["id"] == nil {
+		line = append([]byte("{"), rest...) // the caller has not asked for an id
+	}
+	// The same name may have another type in another reply, so each is decoded into a type of its own.
 	return json.Unmarshal(line, reply)
 }
 
 // Watch calls tell with all entries below a prefix, and then with each revision, once and in order, until the context ends. If
 // the nodes no longer know what has happened meanwhile, it tells all entries again.
+//
+// A watch outlasts any outage. It fails if it has never reached a node, and the certificate at every address is wrong.
 func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) error {
-	watcher := &Client{options: c.options, tls: c.tls}
-	watcher.options.Addresses = slices.Clone(c.options.Addresses)
+	watcher := c.sibling()
+	watcher.onDial = watcher.certificateCheck()
 	defer watcher.Close()
+	hasWarned := false
 	var next int64 // the next revision, once the entries are known
 	wasCurrent := false
 	report := func(isCurrent bool) {
@@ -434,26 +545,57 @@ func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) er
 		if err == nil {
 			continue // it has moved to a better node
 		}
-		watcher.Close()
-		watcher.nextAddress()
+		if watcher.conn != nil { // otherwise it has already left the node that failed
+			watcher.Close()
+			watcher.nextAddress()
+		}
 		var refusal *Error
 		switch {
 		case IsCode(err, "COMPACTED") || IsCode(err, "CLUSTER_MISMATCH") || errors.Is(err, errReplaced):
 			next = 0
 		case IsCode(err, "FUTURE_REV"): // this node is behind the one before
-			time.Sleep(100 * time.Millisecond)
+			sleep(ctx, 100*time.Millisecond)
 		case errors.As(err, &refusal) && !refusal.Retry:
 			return err
+		case watcher.cluster == "" && !hasWarned && ctx.Err() == nil:
+			hasWarned = true
+			log.Printf("raftline: a watch has not reached any node yet, and tries again: %v", err)
 		}
 	}
 	return ctx.Err()
+}
+
+// certificateCheck makes the onDial of a watch.
+func (c *Client) certificateCheck() func(address string, err error) error {
+	rejections := 0              // in a row, and so at one address after another
+	isWrong := map[string]bool{} // by address
+	return func(address string, err error) error {
+		var wrong *tls.CertificateVerificationError
+		if !errors.As(err, &wrong) {
+			rejections = 0
+			if err == nil && isWrong[address] {
+				delete(isWrong, address)
+				log.Printf("raftline: a watch accepts the certificate of %s now", address)
+			}
+			return err
+		}
+		if rejections++; c.cluster == "" && rejections >= max(len(c.options.Addresses), balanced) {
+			message := fmt.Sprintf("no address has a certificate that this CA accepts; %s: %v", address, err)
+			return &Error{Code: "UNAUTHENTICATED", Message: message, Definite: true}
+		}
+		if !isWrong[address] {
+			isWrong[address] = true
+			log.Printf("raftline: a watch rejects the certificate of %s, and tries again: %v", address, err)
+		}
+		return err
+	}
 }
 
 func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell func(Update), report func(bool)) error {
 	var entries map[string]Entry
 	var complete int64
 	if *next == 0 {
-		list, first, last, err := c.list(prefix)
+		list, first, last, err := c.list(ctx, prefix)
 		if err != nil {
 			return err
 		}
@@ -477,16 +619,14 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 		Rev    int64
 		Behind bool
 	}
-	if err := c.Request("watch", Fields{"prefix": prefix, "from": *next}, &opened); err != nil {
+	if err := c.request(ctx, "watch", Fields{"prefix": prefix, "from": *next}, &opened); err != nil {
 		return err
 	}
-	conn := c.conn
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	isBehind, searchAt, pause := opened.Behind, time.Time{}, 4*time.Second
-	for {
+	for ctx.Err() == nil {
 		report(!isBehind && *next > opened.Rev)
 		if isBehind && time.Now().After(searchAt) {
-			if hasMoved, err := c.moveToBetterNode(); hasMoved || err != nil {
+			if hasMoved, err := c.moveToBetterNode(ctx); hasMoved || err != nil {
 				return err
 			}
 			// The whole cluster may be down or overloaded, and hopping between its nodes would not help.
@@ -498,7 +638,7 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 			Progress, Behind bool
 			Closed           *Error
 		}
-		if err := c.readOrPing(&push); err != nil {
+		if err := c.conn.readOrPing(&push); err != nil {
 			return err
 		}
 		if push.Closed != nil {
@@ -529,43 +669,64 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 			entries = nil
 		}
 	}
+	return ctx.Err()
 }
 
 // readOrPing reads the next line, which may answer a ping. It fails if the node is frozen.
-func (c *Client) readOrPing(reply any) error {
-	c.conn.SetDeadline(time.Now().Add(silence))
+func (c *connection) readOrPing(push any) error {
+	c.SetDeadline(time.Now().Add(silence))
 	_, err := c.reader.Peek(1)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		c.conn.SetDeadline(time.Now().Add(silence))
-		if _, err = c.conn.Write([]byte("{\"op\":\"ping\"}\n")); err == nil {
+		c.SetDeadline(time.Now().Add(silence))
+		if _, err = c.Write([]byte("{\"op\":\"ping\"}\n")); err == nil {
 			_, err = c.reader.Peek(1)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return c.read(reply, longLine)
+	c.SetReadDeadline(time.Now().Add(longLine))
+	line, err := c.reader.ReadBytes('\n')
+	if err != nil {
+		return err
+	}
+	var common struct{ Error *Error }
+	if json.Unmarshal(line, &common) == nil && common.Error != nil {
+		return common.Error
+	}
+	return json.Unmarshal(line, push)
 }
 
-// moveToBetterNode connects to a node that is not behind, if there is one. A single address may be a load balancer.
-func (c *Client) moveToBetterNode() (bool, error) {
-	other := &Client{options: c.options, tls: c.tls, cluster: c.cluster}
-	other.options.Addresses = slices.Clone(c.options.Addresses)
+// moveToBetterNode connects to a node that is not behind, if there is one.
+func (c *Client) moveToBetterNode(ctx context.Context) (bool, error) {
+	other := c.sibling()
+	other.cluster = c.cluster
 	tries := len(c.options.Addresses) - 1
 	if tries == 0 {
-		tries = 3
+		tries = balanced
 	}
 	for ; tries > 0; tries-- {
 		other.nextAddress()
-		err := other.open(glance)
-		if errors.Is(err, errReplaced) || err == nil && other.isPromising {
+		err := other.open(ctx, glance)
+		if errors.Is(err, errReplaced) || err == nil && other.conn.isPromising {
 			c.hangUp()
-			c.options, c.conn, c.reader, c.cluster = other.options, other.conn, other.reader, other.cluster
+			c.conn, c.cluster = other.conn, other.cluster
+			c.moves.Store(other.moves.Load())
 			return true, err
 		}
 		other.hangUp()
 	}
 	return false, nil
+}
+
+// sleep returns early if the context ends.
+func sleep(ctx context.Context, duration time.Duration) {
+	timer := time.NewTimer(duration)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
 }
 
 // with returns the fields of both.

@@ -11,16 +11,34 @@
 Each request has the fields that PROTOCOL.md lists, and each reply is the dict that the node has sent. Change what you like.
 """
 
+import itertools
 import json
+import logging
+import os
 import random
+import signal
 import socket
 import ssl
 import threading
 import time
+import traceback
 
 TRY = 3.0  # seconds that one node may take, before the next one is asked
 SILENCE = 2.0  # seconds after which a watch pings a silent node, and then again until it leaves that node
 GLANCE = 1.0  # seconds that another node may take, when a watch looks for one that is not behind
+BALANCED = 3  # connections that it takes to judge a single address, which may be a load balancer
+
+_log = logging.getLogger("raftline")
+_forks = 0  # tells this process from an ancestor that had the same process id
+
+
+def _count_fork():
+    global _forks
+    _forks += 1
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_count_fork)
 
 
 class RaftlineError(Exception):
@@ -37,13 +55,42 @@ class _Replaced(Exception):
     """Another cluster answers at the same addresses."""
 
 
+class _State:
+    """What a client has in one process. A forked child that used its parent's would read the parent's replies, and its writes
+    would count as repetitions of the parent's."""
+
+    def __init__(self, addresses):
+        self.addresses = random.sample(addresses, len(addresses))  # so that many processes spread over the nodes
+        self.connection = None  # to the first address; None while a request is using it
+        self.session = None
+        self.seqs = itertools.count(1)
+        self.turn = threading.RLock()  # reentrant, since a signal handler may make a request during another one
+        self.calls = 0  # more than 1 during such a request
+        self.answered_at = float("-inf")
+        self.failure = None  # why the last attempt failed, until a request is answered
+
+    def note_answer(self):
+        self.answered_at, self.failure = time.monotonic(), None
+
+    def next_address(self):
+        self.addresses = self.addresses[1:] + self.addresses[:1]
+
+    def hang_up(self):
+        connection, self.connection = self.connection, None
+        if connection:
+            connection.close()
+
+
 class Raftline:
-    """Threads can share a client: their requests take turns. A watch has a connection of its own."""
+    """Threads can share a client: their requests take turns. Each watch, and each forked process, has a connection of its own.
+
+    An exception, such as one from a signal handler, may interrupt any call. An interrupted write may have been applied."""
 
     def __init__(self, addresses, *, user=None, password=None, ca=None, cert=None, key=None, timeout=10.0):
-        """`ca`, `cert` and `key` are PEM files. With `ca` the client speaks TLS, and accepts the nodes of this authority."""
+        """`ca`, `cert` and `key` are PEM files. With `ca` the client speaks TLS, and accepts the nodes of this authority.
+
+        `timeout` is for a request with all its tries. Its wait for a turn counts only while no other request is answered."""
         self._addresses = addresses.split(",")
-        random.shuffle(self._addresses)  # so that many programs spread over the nodes
         self._login = user and {"op": "auth", "user": user, "password": password}
         self._timeout = timeout
         self._tls = None
@@ -52,12 +99,15 @@ class Raftline:
             self._tls.check_hostname = False  # a certificate names the node, wherever it runs: see _open
             if cert:
                 self._tls.load_cert_chain(cert, key)
-        self._lock = threading.RLock()
-        self._connection = None
+        self._states = {}
         self._cluster = None  # revisions, leases and sessions belong to one cluster
-        self._session = None
-        self._seq = 0
         self._level = 0  # what the nodes of the cluster know
+
+    @property
+    def _state(self):
+        # An inherited socket is left alone: a daemon may have closed its descriptor, and reused the number.
+        process = (os.getpid(), _forks)
+        return self._states.get(process) or self._states.setdefault(process, _State(self._addresses))
 
     # Operations. `only_if` is one condition or a list of them, such as {"mod": 7}.
 
@@ -88,40 +138,64 @@ class Raftline:
 
     def change(self, op, **fields):
         """A write in the session of this client: it is applied once, however often it has to be sent."""
-        with self._lock:
-            end = time.monotonic() + self._timeout
-            while True:
-                if self._session is None:
-                    self._session = self._ask({"op": "session"}, end)["session"]
-                self._seq += 1
-                once = {"session": self._session, "seq": self._seq}
-                if self._level >= 4 and self._seq > 1:
-                    once["answered"] = self._seq - 1  # so that the cluster forgets these answers
-                try:
-                    return self._ask({"op": op, **fields, **once}, end)
-                except RaftlineError as error:
-                    if error.code != "SESSION_EXPIRED":
-                        raise
-                    self._session = None
-                    if not error.definite:
-                        raise  # an earlier try may have been applied, and the session no longer knows
+        return self._in_turn(self._change, {"op": op, **fields})
 
     def request(self, op, **fields):
-        """Any other operation."""
-        with self._lock:
-            return self._ask({"op": op, **fields}, time.monotonic() + self._timeout)
+        """Any other operation that does no harm if it is sent twice, such as a read."""
+        return self._in_turn(self._ask, {"op": op, **fields})
 
     def close(self):
-        with self._lock:
-            if self._connection:
-                self._connection.close()
-            self._connection = None
+        state = self._state
+        with state.turn:
+            state.hang_up()
 
     # Requests and connections.
+
+    def _in_turn(self, send, request):
+        """Calls `send` with the request and its deadline, once no other thread is using the client."""
+        state, start = self._state, time.monotonic()
+
+        def end():
+            return max(start, state.answered_at) + self._timeout
+
+        try:
+            while not state.turn.acquire(timeout=max(0, min(end() - time.monotonic(), TRY))):
+                if time.monotonic() >= end():
+                    error = state.failure or {"code": "TIMEOUT", "message": "no request is being answered", "retry": True}
+                    raise RaftlineError({**error, "definite": True})
+            try:
+                state.calls += 1
+                # If each call in a queue had only the rest of its time, none might get as far as a login after an outage.
+                return send(request, max(end(), time.monotonic() + min(self._timeout / 2, TRY)))
+            finally:
+                state.calls -= 1
+        finally:
+            try:
+                state.turn.release()
+            except RuntimeError:
+                pass  # It was not acquired. No flag could tell, since an exception may come just after `acquire`.
+
+    def _change(self, request, end):
+        state = self._state
+        while True:
+            session = state.session or self._ask({"op": "session"}, end)["session"]
+            state.session, seq = session, next(state.seqs)
+            once = {"session": session, "seq": seq}
+            if self._level >= 4 and seq > 1 and state.calls == 1:
+                once["answered"] = seq - 1  # so that the cluster forgets these answers
+            try:
+                return self._ask({**request, **once}, end)
+            except RaftlineError as error:
+                if error.code != "SESSION_EXPIRED":
+                    raise
+                state.session = None
+                if not error.definite:
+                    raise  # an earlier try may have been applied, and the session no longer knows
 
     def _ask(self, request, end):
         """Sends a request until it is answered: to the next node if one fails. Only reads, and writes with a seq, come here,
         so that it does no harm to send them again. (A session that is opened twice ends by itself.)"""
+        state = self._state
         request = {name: value for name, value in request.items() if value is not None}
         is_open = False  # whether an earlier try may have been applied
         error = {"code": "TIMEOUT", "message": "there was no time to ask", "retry": True}
@@ -132,38 +206,51 @@ class Raftline:
                 raise RaftlineError({**error, "definite": not is_open})
             limit = min(left, TRY)
             sent = False
+            # The connection is put back only after an answer. An interruption may leave half a line in either direction.
+            connection, state.connection = state.connection, None
             try:
-                if self._connection is None:
-                    self._connection = self._open(limit)
+                connection = connection or self._open(limit)
                 sent = True
-                reply = self._connection.ask({**request, "timeout": max(1, int(limit * 1000))}, limit + 0.5)
+                reply = connection.ask({**request, "timeout": max(1, int(limit * 1000))}, limit + 0.5)
+                if reply["ok"] or not reply["error"]["retry"]:
+                    connection, state.connection = state.connection, connection
                 if reply["ok"]:
+                    state.note_answer()
                     return reply
                 error = reply["error"]
-                if not error["retry"]:
-                    is_lost = is_open and error["code"] == "SESSION_EXPIRED"
-                    raise RaftlineError({**error, "definite": error["definite"] and not is_lost})
-                is_open = is_open or not error["definite"]
+            except RaftlineError as refusal:
+                if _is_from_signal_handler(refusal):
+                    raise
+                error = refusal.details
             except _Replaced:
-                self._session = None
                 message = "another cluster answers now: read again before you change anything"
-                error = {"code": "CLUSTER_MISMATCH", "message": message, "definite": not is_open, "retry": False}
-                raise RaftlineError(error) from None
+                error = {"code": "CLUSTER_MISMATCH", "message": message, "definite": True, "retry": False}
             except (OSError, ValueError) as problem:
+                if _is_from_signal_handler(problem):
+                    raise
                 is_open = is_open or (sent and "seq" in request)
                 # An attempt that the deadline cut short must not hide why the earlier ones failed.
                 if tries == 0 or time.monotonic() < end:
-                    error = {"code": "TIMEOUT", "message": f"{self._addresses[0]}: {problem}", "retry": True}
+                    message = f"{state.addresses[0]}: {problem}"
+                    error = {"code": "TIMEOUT", "message": message, "definite": True, "retry": True}
+            finally:
+                if connection:
+                    connection.close()
+            is_open = is_open or not error["definite"]
+            if not error["retry"]:
+                state.note_answer()
+                # A conflict is the session's answer to all tries. Another refusal, such as of a login, may be about the last alone.
+                raise RaftlineError({**error, "definite": not is_open or error["code"] == "CONFLICT"})
             # No answer, or a temporary error: try the next node.
-            self.close()
-            self._addresses.append(self._addresses.pop(0))
+            state.failure = error
+            state.next_address()
             tries += 1
             if tries >= len(self._addresses):
                 time.sleep(max(0, min(random.random() * 0.05 * 2 ** min(tries, 5), end - time.monotonic())))
 
     def _open(self, limit):
         """Connects to the first address, logs in, and makes sure that it is the same cluster as before."""
-        host, port = self._addresses[0].strip().rsplit(":", 1)
+        host, port = self._state.addresses[0].strip().rsplit(":", 1)
         stream = socket.create_connection((host.strip("[]"), int(port)), limit)
         try:
             stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -187,10 +274,11 @@ class Raftline:
         connection.is_promising = reply.get("leader") is not None and not reply.get("behind")
         self._level = reply.get("level", 0)
         cluster = (reply["cluster"], reply["origin"])
-        before, self._cluster = self._cluster, cluster
-        if before not in (None, cluster):
+        if self._cluster not in (None, cluster):
+            self._state.session, self._cluster = None, cluster
             connection.close()
             raise _Replaced
+        self._cluster = cluster
         return connection
 
     # Watches.
@@ -199,12 +287,46 @@ class Raftline:
         """Yields {"rev", "entries"} with all entries below a prefix, and then {"rev", "events"} for each revision, once and in
         order. If the nodes no longer know what has happened meanwhile, it yields all entries again.
 
-        `on_current` is called with False when the watch may be missing changes, and with True when it has caught up."""
-        watcher = Raftline(",".join(self._addresses), timeout=self._timeout)
-        watcher._login, watcher._tls = self._login, self._tls
+        `on_current` is called with False when the watch may be missing changes, and with True when it has caught up.
+
+        A watch outlasts any outage. It fails if it has never reached a node, and the certificate at every address is wrong."""
+        return _Watcher(self).updates(prefix, on_current)
+
+
+class _Watcher(Raftline):
+    """The client of one watch."""
+
+    def __init__(self, client):
+        super().__init__(",".join(client._addresses), timeout=client._timeout)
+        self._login, self._tls = client._login, client._tls
+        self._rejected = []  # the addresses of the latest tries, if all of these have failed verification
+        self._warnings = set()  # the addresses whose certificates are wrong
+
+    def _open(self, limit):
+        address = self._state.addresses[0]
+        rejected, self._rejected = self._rejected, []
+        try:
+            connection = super()._open(limit)
+        except ssl.SSLCertVerificationError as problem:
+            if self._cluster is None:
+                self._rejected = [*rejected, address]
+            if len(self._rejected) >= max(len(self._addresses), BALANCED):
+                message = f"no address has a certificate that this CA accepts; {address}: {problem}"
+                raise RaftlineError({"code": "UNAUTHENTICATED", "message": message, "definite": True, "retry": False}) from None
+            if address not in self._warnings:
+                self._warnings.add(address)
+                _log.warning("raftline: a watch rejects the certificate of %s, and tries again: %s", address, problem)
+            raise
+        if address in self._warnings:
+            self._warnings.remove(address)
+            _log.warning("raftline: a watch accepts the certificate of %s now", address)
+        return connection
+
+    def updates(self, prefix, on_current):
         following = None  # the next revision, once the entries are known
         entries = {}
         was_current = None
+        has_warned = False
 
         def report(is_current):
             nonlocal was_current
@@ -216,17 +338,18 @@ class Raftline:
             while True:
                 try:
                     if following is None:
-                        page = watcher.request("list", prefix=prefix, values=True)
-                        following, complete = page["rev"] + 1, page["rev"]
+                        page = self.request("list", prefix=prefix, values=True)
+                        first = complete = page["rev"]
                         entries = {entry["key"]: entry for entry in page["entries"]}
                         while page["next"] is not None:
-                            page = watcher.request("list", prefix=prefix, values=True, after=page["next"])
+                            page = self.request("list", prefix=prefix, values=True, after=page["next"])
                             complete = page["rev"]
                             entries.update((entry["key"], entry) for entry in page["entries"])
+                        following = first + 1
                         if complete < following:
                             yield {"rev": complete, "entries": entries}
                             entries = None
-                    for push in watcher._follow(prefix, following, report):
+                    for push in self._follow(prefix, following, report):
                         events = push.get("events", [])
                         if entries is None:
                             if events:
@@ -242,7 +365,7 @@ class Raftline:
                         following = push["rev"] + 1
                 except _Replaced:
                     following = None
-                    watcher.close()
+                    self.close()
                 except RaftlineError as error:
                     if error.code in ("COMPACTED", "CLUSTER_MISMATCH"):
                         following = None
@@ -250,27 +373,33 @@ class Raftline:
                         time.sleep(0.1)  # this node is behind the one before
                     elif not error.details["retry"]:
                         raise
-                    watcher.close()
+                    elif self._cluster is None and not has_warned:
+                        has_warned = True
+                        _log.warning("raftline: a watch has not reached any node yet, and tries again: %s", error)
+                    self.close()
                 report(False)
         finally:
-            watcher.close()
+            self.close()
 
     def _follow(self, prefix, following, report):
         """Yields the messages of one watch, until it has to be resumed at another node."""
+        state = self._state
         opened = self.request("watch", **{"prefix": prefix, "from": following})
         is_behind = opened.get("behind", False)
         search_at, pause = 0, 4.0
         while True:
             report(not is_behind and following > opened["rev"])
+            if state is not self._state:
+                return  # the process has forked, and the connection is the parent's
             if is_behind and time.monotonic() >= search_at:
                 if self._move_to_better_node():
                     return
                 # The whole cluster may be down or overloaded, and hopping between its nodes would not help.
                 search_at, pause = time.monotonic() + pause * (0.5 + random.random()), min(2 * pause, 16.0)
-            push = self._connection.read_or_ping()
+            push = state.connection.read_or_ping()
             if push is None or "closed" in push:
-                self.close()
-                self._addresses.append(self._addresses.pop(0))
+                state.hang_up()
+                state.next_address()
                 return
             if "watch" in push:  # otherwise it answers a ping
                 if push.get("progress"):
@@ -279,20 +408,29 @@ class Raftline:
                 yield push
 
     def _move_to_better_node(self):
-        """Connects to a node that is not behind, if there is one. A single address may be a load balancer."""
-        for _ in range(len(self._addresses) - 1 or 3):
-            self._addresses.append(self._addresses.pop(0))
+        """Connects to a node that is not behind, if there is one."""
+        state = self._state
+        for _ in range(len(self._addresses) - 1 or BALANCED):
+            state.next_address()
             try:
                 connection = self._open(GLANCE)
-            except (OSError, ValueError, RaftlineError):
+            except (OSError, ValueError, RaftlineError) as problem:
+                if _is_from_signal_handler(problem):
+                    raise
                 continue
             if connection.is_promising:
-                self.close()
-                self._connection = connection
+                state.hang_up()
+                state.connection = connection
                 return True
             connection.close()
-        self._addresses.append(self._addresses.pop(0))  # the present node is the first again
+        state.next_address()  # the present node is the first again
         return False
+
+
+def _is_from_signal_handler(error):
+    """Such an exception is for the caller, even if it is a TimeoutError like that of a socket."""
+    handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
+    return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 class _Connection:
@@ -301,22 +439,39 @@ class _Connection:
     def __init__(self, stream):
         self._stream = stream
         self._bytes = b""
+        self._ids = itertools.count(1)
         self.is_promising = False  # whether the node knew a leader, and was not behind
 
     def ask(self, request, limit):
-        self._stream.settimeout(limit)
-        self._stream.sendall(json.dumps(request).encode() + b"\n")
-        return self.read(limit)
+        """The reply with the id of the request. An error without an id is about the line or the connection."""
+        request_id = request.get("id", next(self._ids))
+        self._send({**request, "id": request_id}, limit)
+        end = time.monotonic() + limit
+        while True:
+            reply = self.read(limit)
+            if reply.get("id") == request_id or (reply.get("id") is None and "error" in reply):
+                if "id" not in request:
+                    reply.pop("id", None)
+                return reply
+            if time.monotonic() >= end:
+                raise socket.timeout("no line has the id of the request")
 
     def read_or_ping(self):
         """The next line, which may answer a ping. None if the node has gone, or is frozen."""
-        try:
+        for is_last in (False, True):
             try:
+                if is_last:
+                    self._send({"op": "ping"}, SILENCE)
                 return self.read(SILENCE)
-            except socket.timeout:
-                return self.ask({"op": "ping"}, SILENCE)
-        except (OSError, ValueError):
-            return None
+            except (OSError, ValueError) as problem:
+                if _is_from_signal_handler(problem):
+                    raise
+                if is_last or not isinstance(problem, socket.timeout):
+                    return None
+
+    def _send(self, request, limit):
+        self._stream.settimeout(limit)
+        self._stream.sendall(json.dumps(request).encode() + b"\n")
 
     def read(self, limit):
         self._stream.settimeout(limit)

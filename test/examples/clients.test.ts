@@ -1,10 +1,9 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
@@ -18,10 +17,7 @@ import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { cheapHash } from '../shared/passwords.ts';
 import { rejection, startScriptedServer } from '../shared/scripted-server.ts';
-import { skip } from '../shared/skip.ts';
-
-const clients = fileURLToPath(new URL('../../../examples/clients/', import.meta.url));
-const programs = fileURLToPath(new URL('../../../test/examples/clients/', import.meta.url));
+import { buildProgram, LANGUAGES, PROGRAM_ENV } from './clients/programs.ts';
 
 /** What both programs print first, each line as JSON. */
 const EXPECTED_BASIC_OUTPUT = [
@@ -33,26 +29,9 @@ const EXPECTED_BASIC_OUTPUT = [
 ];
 const INCREMENT_COUNT = 200;
 
-const LANGUAGES = {
-  Python: { tool: ['python3', '--version'], build: () => ['python3', join(programs, 'drive.py')] },
-  Go: { tool: ['go', 'version'], build: buildGo },
-} as const;
-
-/** Builds the Go program in a module with a copy of the client, as a user would. */
-function buildGo(directory: string): string[] {
-  mkdirSync(join(directory, 'raftline'), { recursive: true });
-  copyFileSync(join(clients, 'raftline.go'), join(directory, 'raftline/raftline.go'));
-  copyFileSync(join(programs, 'drive.go'), join(directory, 'main.go'));
-  writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
-  const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
-  const build = spawnSync('go', ['build', '-o', 'drive', '.'], { cwd: directory, env, encoding: 'utf8' });
-  expect(build, build.stderr).to.include({ status: 0 });
-  return [join(directory, 'drive')];
-}
-
 /** Runs a program, and returns its output. After printing `["counting"]`, the program waits for `onCounting`. */
 async function run([command = '', ...args]: string[], env: object, onCounting = async () => {}) {
-  const child = spawn(command, args, { env: { ...process.env, CLIENTS: clients, ...env } });
+  const child = spawn(command, args, { env: { ...PROGRAM_ENV, ...env } });
   let errors = '';
   child.stderr.on('data', chunk => {
     errors += chunk;
@@ -74,16 +53,14 @@ async function run([command = '', ...args]: string[], env: object, onCounting = 
   return { said: messages, errors };
 }
 
-for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
+for (const language of LANGUAGES) {
   long.describe(`the client for ${language}`, function () {
     this.timeout(240_000).slow(60_000);
     const directory = mkdtempSync(join(tmpdir(), 'raftline-clients-'));
     let program: string[];
 
     before(function () {
-      const [command = '', ...args] = tool;
-      if (spawnSync(command, args).status !== 0) skip(this, `needs ${command}`);
-      program = build(directory);
+      program = buildProgram(this, language, 'drive', directory);
     });
     after(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -117,8 +94,7 @@ for (const [language, { tool, build }] of Object.entries(LANGUAGES)) {
       const world = await World.start({ stage: 8, nodes: 3, directory: data, verdicts: new Verdicts() });
       const [command = '', ...args] = program;
       const env = {
-        ...process.env,
-        CLIENTS: clients,
+        ...PROGRAM_ENV,
         ADDRESSES: world.cluster.addresses.join(),
         FOLLOW: '1',
       };

@@ -1,0 +1,44 @@
+import { spawnSync } from 'node:child_process';
+import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { skip } from '../../shared/skip.ts';
+
+const CLIENTS = fileURLToPath(new URL('../../../../examples/clients/', import.meta.url));
+export const PROGRAMS = fileURLToPath(new URL('../../../../test/examples/clients/', import.meta.url));
+
+export const LANGUAGES = ['Python', 'Go'] as const;
+
+export const PROGRAM_ENV = {
+  ...process.env,
+  CLIENTS,
+  PYTHONDONTWRITEBYTECODE: '1',
+  GORACE: 'halt_on_error=1 atexit_sleep_ms=0',
+};
+
+/** Returns the command that runs a program of this directory. Skips the suite if the language is not installed. */
+export function buildProgram(
+  context: Mocha.Context,
+  language: (typeof LANGUAGES)[number],
+  name: string,
+  directory: string,
+): string[] {
+  if (language === 'Python') {
+    if (spawnSync('python3', ['--version']).status !== 0) skip(context, 'needs python3');
+    return ['python3', join(PROGRAMS, `${name}.py`)];
+  }
+  const cgo = spawnSync('go', ['env', 'CGO_ENABLED'], { encoding: 'utf8' });
+  if (cgo.status !== 0) skip(context, 'needs go');
+  if (cgo.stdout.trim() !== '1') skip(context, 'needs gcc, for the race detector');
+  // A module with a copy of the client, as a user would have it.
+  mkdirSync(join(directory, 'raftline'), { recursive: true });
+  copyFileSync(join(CLIENTS, 'raftline.go'), join(directory, 'raftline/raftline.go'));
+  copyFileSync(join(PROGRAMS, `${name}.go`), join(directory, 'main.go'));
+  writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
+  const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
+  const args = ['build', '-race', '-o', name, '.'];
+  const build = spawnSync('go', args, { cwd: directory, env, encoding: 'utf8' });
+  expect(build, build.stderr).to.include({ status: 0 });
+  return [join(directory, name)];
+}
