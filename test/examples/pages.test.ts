@@ -122,11 +122,17 @@ long.describe('the programs in the documentation', function () {
       const finished = exporter.getFinishedSpans();
       for (const { name, parentSpanContext, attributes, status } of finished) {
         const parent = finished.find(other => other.spanContext().spanId === parentSpanContext?.spanId);
-        if (parent) console.log(parent.name, name, ...Object.values(attributes), status.message ?? 'ok');
+        if (parent) console.log(parent.name, name, JSON.stringify(attributes), status.message ?? 'ok');
       }
       await client.close();`);
-    const attributes = `raftline /traced/a ${store.address}`;
-    expect(output).to.equal(`save set ${attributes} ok\ncreate set ${attributes} CONFLICT\n`);
+    const attributes = {
+      'db.system.name': 'raftline',
+      'db.operation.name': 'set',
+      'raftline.key': '/traced/a',
+      'raftline.node': store.address,
+    };
+    const failed = JSON.stringify({ ...attributes, 'error.type': 'CONFLICT' });
+    expect(output).to.equal(`save set ${JSON.stringify(attributes)} ok\ncreate set ${failed} CONFLICT\n`);
   });
 
   it('a documented example releases its locks when it is terminated by a signal', async () => {
