@@ -85,7 +85,8 @@ async function printBanner({ client }: Prompt): Promise<void> {
   await print(`raftline ${VERSION}: help lists the commands, Tab completes, Ctrl-D exits.`);
   try {
     const { node, stage, role } = await client.hello();
-    await print(`${node ?? client.address} answers (stage ${stage}, ${role}).`);
+    // Some of the small servers report no role.
+    await print(`${node ?? client.address} answers (stage ${stage}${role ? `, ${role}` : ''}).`);
   } catch (error) {
     reportError(error, 'repl');
   }

@@ -1,4 +1,8 @@
 import { createInterface, type Interface } from 'node:readline';
+import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
+
+/** After Ctrl-D, a line may run for as long as a request. Then it is interrupted, since a `watch` never ends. */
+const MAX_LINE_MS_AFTER_END = DEFAULT_REQUEST_TIMEOUT_MS;
 
 export type Completion = [candidates: string[], word: string];
 
@@ -15,7 +19,7 @@ export interface LineHandler {
 
 /**
  * A terminal with line editing, history and completion. Lines are executed in order, including those typed or pasted in
- * the meantime. Ctrl-C interrupts them, or discards the line being typed.
+ * the meantime. Ctrl-C interrupts them, or discards the line being typed. Ctrl-D ends the session after them.
  */
 export class Terminal {
   readonly #handler: LineHandler;
@@ -23,6 +27,7 @@ export class Terminal {
   #queuedLines: string[] = [];
   #wake = () => {};
   #isBusy = true;
+  #hasInputEnded = false;
   isClosed = false;
 
   /** `history`: earlier lines, the newest first. */
@@ -42,33 +47,63 @@ export class Terminal {
 
   /** Executes lines until a command, Ctrl-C or Ctrl-D ends the session. */
   async run(): Promise<void> {
-    const closed = new Promise<false>(resolve => {
-      this.#readline.on('close', () => {
-        this.isClosed = true;
-        resolve(false);
-      });
+    this.#readline.on('close', () => {
+      this.#hasInputEnded = true;
+      this.#wake();
     });
     this.#readline.on('SIGINT', () => this.#interrupt());
     this.#readline.on('line', line => {
       this.#queuedLines.push(line);
       this.#wake();
     });
-    for (let shouldContinue = true; shouldContinue; ) {
-      if (this.#queuedLines.length === 0) {
-        this.#isBusy = false;
-        this.#showPrompt();
-        const lineEntered = new Promise<true>(resolve => {
-          this.#wake = () => resolve(true);
-        });
-        if (!(await Promise.race([closed, lineEntered]))) {
-          if (!this.#isBusy) process.stdout.write('\n');
-          return;
-        }
-        this.#isBusy = true;
-      }
-      shouldContinue = await Promise.race([this.#handler.run(this.#queuedLines.shift() ?? ''), closed]);
+    try {
+      for (let line = await this.#nextLine(); line !== undefined; line = await this.#nextLine())
+        if (!(await this.#execute(line))) return;
+    } finally {
+      this.close();
     }
-    this.close();
+  }
+
+  /** Undefined if there will be none. */
+  async #nextLine(): Promise<string | undefined> {
+    if (this.#queuedLines.length === 0 && !this.#hasInputEnded) {
+      this.#isBusy = false;
+      this.#showPrompt();
+      await this.#nextEvent();
+      if (this.#queuedLines.length === 0 && !this.#isBusy) process.stdout.write('\n');
+      this.#isBusy = true;
+    }
+    return this.isClosed ? undefined : this.#queuedLines.shift();
+  }
+
+  /** Resolves with false if the session ends with this line. */
+  async #execute(line: string): Promise<boolean> {
+    let isOverdue = false;
+    const timer = setTimeout(() => {
+      isOverdue = true;
+      this.#wake();
+    }, MAX_LINE_MS_AFTER_END);
+    try {
+      const result = this.#handler.run(line);
+      while (!this.isClosed && !(this.#hasInputEnded && isOverdue)) {
+        const shouldContinue = await Promise.race([result, this.#nextEvent()]);
+        if (shouldContinue !== undefined) return shouldContinue;
+      }
+    } finally {
+      clearTimeout(timer);
+    }
+    const { length } = this.#queuedLines;
+    if (!this.isClosed && length > 0)
+      console.error(
+        `Ctrl-D has interrupted a command; ${length} ${length === 1 ? 'line' : 'lines'} after it did not run`,
+      );
+    return false;
+  }
+
+  #nextEvent(): Promise<undefined> {
+    return new Promise(resolve => {
+      this.#wake = () => resolve(undefined);
+    });
   }
 
   #showPrompt(): void {
@@ -80,7 +115,7 @@ export class Terminal {
     const { hint } = this.#handler;
     if (this.#isBusy) {
       this.#queuedLines = [];
-      if (!this.#handler.interrupt()) this.#readline.close();
+      if (!this.#handler.interrupt()) this.close();
     } else if (this.#readline.line === '' && hint === undefined) this.#readline.close();
     else {
       process.stdout.write(this.#readline.line === '' ? `^C (${hint})\n` : '^C\n');
@@ -100,6 +135,8 @@ export class Terminal {
 
   close(): void {
     this.#isBusy = true;
+    this.isClosed = true;
     this.#readline.close();
+    this.#wake();
   }
 }

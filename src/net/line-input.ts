@@ -4,8 +4,10 @@ import type { Account } from '../memory/ledger.ts';
 import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { stringBytes } from '../memory/sizes.ts';
 import { LONG_STRING_LENGTH } from '../wire/json.ts';
+import { TELNET_TIMING_MARK } from '../wire/telnet.ts';
 
 const NEWLINE = 0x0a;
+const TIMING_MARK = Buffer.from(TELNET_TIMING_MARK, 'latin1');
 const EMPTY_BUFFER = Buffer.alloc(0);
 /** This many bytes of each partial line are exempt from the budget, so an exhausted budget rejects only long lines. */
 const UNBUDGETED_BYTES = 16_384;
@@ -91,6 +93,7 @@ export class LineBuffer {
     const start = this.partialBytes > 0 ? this.partialLine : bytes;
     const limit = this.#limitOf(start, length);
     if (length > limit) this.#fail('LINE_TOO_LONG');
+    else if (bytes.subarray(-TIMING_MARK.length).equals(TIMING_MARK)) this.#fail('BAD_ENCODING');
     else if (length > this.#partialLine.length && !this.#grow(length, limit)) this.#fail('BUSY');
     else {
       bytes.copy(this.#partialLine, this.partialBytes);

@@ -132,13 +132,19 @@ function endOfString(text: string, start: number): number | JsonFault {
   for (let found = needsEscape.exec(text); found !== null; found = needsEscape.exec(text)) {
     const position = found.index;
     if (found[0] === '"') return position + 1;
-    if (found[0] !== '\\')
-      return { at: position, reason: 'a line break or a tab in a string must be written as \\n or \\t' };
+    if (found[0] !== '\\') return { at: position, reason: describeControlCharacter(found[0]) };
     const length = matchLengthAt(ESCAPE, text, position);
     if (length === 0) return { at: position, reason: 'a backslash in a string must be escaped: \\\\' };
     needsEscape.lastIndex = position + length;
   }
   return { at: start, reason: 'the string that starts here has no closing quote' };
+}
+
+function describeControlCharacter(character: string): string {
+  if (/[\n\r\t]/.test(character)) return 'a line break or a tab in a string must be written as \\n or \\t';
+  const code = formatCodePoint(character);
+  const advice = `remove it, or write it as \\u${code.slice('U+'.length)}`;
+  return `a control character (${code}) is here, such as an arrow key or a backspace sends; ${advice}`;
 }
 
 /** Describes the first invisible character other than a space, tab or line break, with its line. */

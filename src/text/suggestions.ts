@@ -16,7 +16,13 @@ const FOREIGN_NAMES: Readonly<Record<NameKind, Readonly<Record<string, readonly 
     cacert: ['tls-ca'],
   },
   field: { path: ['key', 'prefix'] },
-  command: { leader: ['status'], 'get --prefix': ['list --values'] },
+  command: {
+    ...Object.fromEntries(
+      ['incr', 'incrby', 'increment', 'decr', 'decrby', 'decrement'].map(name => [name, ['add']]),
+    ),
+    leader: ['status'],
+    'get --prefix': ['list --values'],
+  },
 };
 
 /** What a name from another tool means here. With `candidates`, it is one of those. */
@@ -26,8 +32,10 @@ export function foreignMeaning(
   candidates?: readonly string[],
 ): string | undefined {
   const names = FOREIGN_NAMES[kind];
-  if (!Object.hasOwn(names, name)) return undefined;
-  return names[name]?.find(meaning => candidates?.includes(meaning) ?? true);
+  // Redis writes its commands in upper case.
+  const known = kind === 'command' ? name.toLowerCase() : name;
+  if (!Object.hasOwn(names, known)) return undefined;
+  return names[known]?.find(meaning => candidates?.includes(meaning) ?? true);
 }
 
 /** The candidate that an unknown name probably stands for, by its meaning or else by its spelling. */

@@ -1,10 +1,11 @@
 /* Turns a line of the protocol into a request. Only servers need this, whereas clients also check requests. */
 import { describeJsonFault } from '../text/json-fault.ts';
+import { foreignMeaning } from '../text/suggestions.ts';
 import { type Failure, failure, RaftlineError, rejectRequest } from './errors.ts';
 import { rejectField } from './fields.ts';
 import { isObject } from './json.ts';
 import { LARGE_LIMITS, LARGE_MARKER_BYTES, LIMITS } from './limits.ts';
-import { OPS, type OpName, type Request, type RequestId } from './ops.ts';
+import { OP_ALIASES, OPS, type OpName, type Request, type RequestId } from './ops.ts';
 import { checkRequest } from './request.ts';
 import { excerpt, isLongerThan } from './text.ts';
 
@@ -122,7 +123,8 @@ function parseInput(line: string, parseJson: JsonParser): Input {
 /** The hint for a line that was not meant as JSON, such as `get /app/db`. */
 function usageHint(line: string): string {
   const [word = ''] = /[a-z-]+/i.exec(line.slice(0, 40)) ?? [];
-  const op = word.toLowerCase();
+  const name = word.toLowerCase();
+  const op = OP_ALIASES.get(name) ?? foreignMeaning('command', name) ?? name;
   return Object.hasOwn(OPS, op)
     ? `write it as in ${OPS[op as OpName].example}; send help for a list of operations`
     : 'send one JSON object per line, or the word help';

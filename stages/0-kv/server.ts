@@ -18,6 +18,7 @@ import { OPERATIONS, type Request } from '../../src/kv/operations.ts';
 import { failure, rejectRequest } from '../../src/wire/errors.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { LIMITS } from '../../src/wire/request-limits.ts';
+import { TELNET_TIMING_MARK } from '../../src/wire/telnet.ts';
 import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
 import { isMain } from './is-main.ts';
 import { idOf, validate } from './request.ts';
@@ -49,6 +50,9 @@ export function serve(socket: Socket, handle: Handler): void {
   // split2 would silently replace invalid UTF-8. Latin-1 maps each byte to one character, which preserves the bytes.
   const lines = socket.setEncoding('latin1').pipe(split2({ maxLength: LIMITS.line }));
   socket.on('error', () => lines.destroy());
+  socket.on('data', (text: string) => {
+    if (text.includes(TELNET_TIMING_MARK)) socket.destroy(); // Ctrl-C in telnet
+  });
   // Input that is still arriving at the end is discarded, so that the socket can close.
   pipeline(repliesTo(lines, handle), ndjson.stringify(), socket, () => socket.resume());
 }

@@ -242,6 +242,7 @@ export async function expectToServeClients(cluster: SmallServers, id: string): P
   expect(await run('status'), 'the result of raftline status')
     .to.include(`${id} at ${address}`)
     .and.not.include('undefined');
+  expect(await run('hello'), 'the result of raftline hello').not.to.include('undefined');
   await run('ping');
   await run('remove', '/cli/a');
 }

@@ -215,11 +215,15 @@ export const hello = clientCommand({
     const node = await sendRequest(context, 'hello', {});
     if (invocation.flags.json) return 0;
     const { client } = context;
-    if (node.node === undefined) {
-      // An unauthenticated client gets only these fields.
-      await print(
-        `${client.address}: ${node.name}, protocol ${node.protocol}, stage ${node.stage}, ${node.role}`,
-      );
+    if (node.node === undefined || node.protocol === undefined) {
+      // An unauthenticated client gets only these fields. A small server has no name or protocol, and may have no role.
+      const facts = [
+        node.name,
+        node.protocol && `protocol ${node.protocol}`,
+        `stage ${node.stage}`,
+        node.role,
+      ];
+      await print(`${client.address}: ${facts.filter(Boolean).join(', ')}`);
       return 0;
     }
     const leader = node.leader === null ? 'none known' : `${node.leader.id} at ${node.leader.address}`;

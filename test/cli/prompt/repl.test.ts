@@ -55,6 +55,7 @@ describe(
       expect((await pipe('get /a', 'get /none')).status).to.equal(1);
       expect((await pipe('get /none', ' # and nothing behind it')).status).to.equal(1);
       expect((await pipe('gte /a')).err).to.include('did you mean get?');
+      expect((await pipe('incr /a')).err).to.include('did you mean add?');
       expect((await pipe('set /a -')).status).to.equal(2);
       for (const wrapper of ['lock x', 'elect x', 'register web w1 web-1:80'])
         expect((await pipe(`${wrapper} -- ls`)).err).to.include('run it from a shell');
@@ -296,5 +297,24 @@ long.describe('the prompt at a terminal', () => {
     expect(status, 'the status of the last line').to.equal(1);
     const savedHistory = readFileSync(join(directory, 'raftline', 'history'), 'utf8');
     expect(savedHistory).to.equal('set /app/db "my host"\nget /app/db \nstatus --watch\nget /none\n');
+  });
+
+  it('Ctrl-D after a paste lets its lines finish, but ends a watch and counts the lines behind it', async function () {
+    if (spawnSync('script', ['--version']).status !== 0) {
+      skip(this, 'needs script (util-linux) for a pseudo-terminal');
+    }
+    const command = `'${process.execPath}' '${PROGRAM}' --address ${node.address}`;
+    const terminal = spawn('script', ['--quiet', '--command', command, '/dev/null'], {
+      env: { ...process.env, XDG_STATE_HOME: directory, TERM: 'xterm' },
+      timeout: 60_000,
+    });
+    let screen = '';
+    terminal.stdout.on('data', chunk => {
+      screen += chunk;
+    });
+    await eventually('the prompt is shown', () => screen.includes(`${node.address}> `));
+    terminal.stdin.write('set /a 1\rset /b 2\rstatus --watch\rset /c 3\r\u0004');
+    await once(terminal, 'close');
+    expect(screen).to.include('/b is set, mod 2').and.include('1 line after it did not run');
   });
 });

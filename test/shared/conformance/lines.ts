@@ -54,6 +54,9 @@ export function indentedLines({ connect, uniquePrefix }: Subject): void {
   });
 }
 
+/** What telnet sends for Ctrl-C: IAC IP, IAC DO TIMING-MARK. */
+export const TELNET_INTERRUPT = Buffer.from([0xff, 0xf4, 0xff, 0xfd, 0x06]);
+
 /** Framing, ids, ordering, and the replies to lines that are not requests. */
 export function lines(subject: Subject): void {
   const { connect, uniquePrefix } = subject;
@@ -182,6 +185,14 @@ export function lines(subject: Subject): void {
       expect(replies.at(-1).keys).to.have.length(200);
     });
 
+    it('Ctrl-C in telnet closes the connection, although no newline follows it', async () => {
+      const client = await connect();
+      await client.request({ op: 'ping' });
+      client.sendBytes(TELNET_INTERRUPT);
+      expectRejection(await client.readReply(), 'BAD_ENCODING');
+      expect(await client.readUntilClosed()).to.deep.equal([]);
+    });
+
     it('the last line needs no newline', async () => {
       const client = await connect();
       client.sendBytes('{"op":"ping"}\n{"op":"ping","id":"last"}');
@@ -249,6 +260,7 @@ export function lines(subject: Subject): void {
         ['stauts', 'status'],
         ['put', 'set'],
         ['delete', 'remove'],
+        ['incr', 'add'],
         ['frobnicate', undefined],
         ['', undefined],
         ['__proto__', undefined],
@@ -260,6 +272,23 @@ export function lines(subject: Subject): void {
         expect(reply.id).to.equal(7);
         if (suggestion) expect(message).to.contain(`did you mean ${suggestion}?`);
         else expect(message).to.not.contain('did you mean');
+      }
+    });
+
+    it("the error for another tool's command shows the request that it means", async () => {
+      const reply = await (await connect()).request('INCR /counter');
+      expect(expectRejection(reply, 'BAD_JSON').message).to.contain('{"op":"add",');
+    });
+
+    it('the error for an arrow key or a backspace in a string names those keys', async () => {
+      const client = await connect();
+      for (const [typed, cause] of [
+        ['\x1b[D', /U\+001B.*arrow key/],
+        ['\b', /U\+0008.*backspace/],
+        ['\t', /a line break or a tab/],
+      ] as const) {
+        const reply = await client.request(`{"op":"get","key":"a${typed}"}`);
+        expect(expectRejection(reply, 'BAD_JSON').message).to.match(cause);
       }
     });
 

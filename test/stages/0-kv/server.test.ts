@@ -12,7 +12,7 @@ import { createKvServer } from '../../../stages/0-kv/server.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { conditions } from '../../shared/conformance/conditions.ts';
 import { keys } from '../../shared/conformance/keys.ts';
-import { indentedLines } from '../../shared/conformance/lines.ts';
+import { indentedLines, TELNET_INTERRUPT } from '../../shared/conformance/lines.ts';
 import { lists } from '../../shared/conformance/lists.ts';
 import { expectRejection } from '../../shared/conformance/subject.ts';
 import { strings } from '../../shared/conformance/text.ts';
@@ -68,6 +68,16 @@ describe(
       const { status, out, err } = await runInProcess(['status', '--address', server.address]);
       expect({ status, err }).to.deep.equal({ status: 0, err: '' });
       expect(out).to.match(/^stage: 0\nrole: single\nrevision: 1\nkeys: 1\n\nThis is a single node/);
+    });
+
+    it('Ctrl-C in telnet closes the connection', async () => {
+      client.sendBytes(TELNET_INTERRUPT);
+      expect(await client.readUntilClosed()).to.deep.equal([]);
+    });
+
+    it('raftline hello prints only the fields that the server has', async () => {
+      const { out } = await runInProcess(['hello', '--address', server.address]);
+      expect(out).to.equal(`${server.address}: stage 0\n`);
     });
 
     it('the server replies to every request of a client that half-closes, with or without a final newline', async () => {
