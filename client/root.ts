@@ -225,7 +225,8 @@ export class RootContext implements UntypedContext {
     const open = (receiver: StreamListener) =>
       inBackground(() => this.#exchange.open(op, fields, this.timeout, receiver));
     const endTrace = startTrace(op, fields, this.#exchange);
-    return endTrace === undefined ? open(listener) : traceOpening(endTrace, listener, open);
+    const observed = this.#pursuits.observe(listener);
+    return endTrace === undefined ? open(observed) : traceOpening(endTrace, observed, open);
   }
 
   canonicalKey(key: string): string {

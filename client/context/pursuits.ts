@@ -1,6 +1,7 @@
 import type { Clock } from '../../src/ports/clock.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
 import { backoffMs } from '../connection/backoff.ts';
+import type { StreamListener } from '../connection/link.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
 import { ClientError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -45,6 +46,18 @@ export class Pursuits {
     if (this.#isConnectionInUse) return;
     this.#isConnectionInUse = true;
     for (const end of this.#idlePauseEnders) end();
+  }
+
+  /** Wraps the listener of a stream, which uses the connection once a node has accepted it. */
+  observe(listener: StreamListener): StreamListener {
+    return {
+      onOpen: reply => {
+        this.recordUse();
+        listener.onOpen(reply);
+      },
+      onPush: (push, size) => listener.onPush(push, size),
+      onEnd: error => listener.onEnd(error),
+    };
   }
 
   /** The client has left its node, or reached another. */

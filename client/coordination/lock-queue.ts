@@ -79,7 +79,7 @@ export class LockQueue {
       const { mod } = await withAnySignal([signal, lease.lost], async stopSignal => {
         if (oldKey !== undefined) await this.#leave(oldKey, lease, stopSignal);
         if (this.#hasLeft) await this.#waitUntilReadable(lease, stopSignal);
-        const fields = { key, value, lease: lease.id, if: { absent: true } };
+        const fields = { key, value, lease: lease.id, if: { absent: true } } as const;
         return this.#context.request('set', fields, { signal: stopSignal });
       });
       return new QueueEntry(this.#context, lease, key, mod);

@@ -49,6 +49,20 @@ describe(
         },
       );
 
+      slow.it('is freed over the connection of a watch, which stays open', async () => {
+        const client = cluster.client();
+        const states: boolean[] = [];
+        outcomeOf(client.watch('/app/', { onCurrent: isCurrent => states.push(isCurrent) }).next());
+        const lock = await client.lock('job', { ttl: 30 });
+        for (const node of cluster.nodes) node.kill();
+        await once(lock.lost, 'abort');
+        await lock.release();
+        await advance(10_000);
+        await Promise.all(cluster.nodes.map(node => node.start()));
+        await advance(15_000);
+        expect({ queue: await queue(), states }).to.deep.equal({ queue: [], states: [true, false, true] });
+      });
+
       slow.it('lasts until it expires while its holder still works', async () => {
         const { client, lock } = await lostInOutage();
         cluster.heal();
