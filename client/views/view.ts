@@ -1,21 +1,18 @@
 import type { Secret } from '../../src/config/secrets.ts';
-import { formatAge, formatIsoTime } from '../../src/text/time.ts';
 import type { Identity } from '../age/identity.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort } from '../connection/signals.ts';
-import {
-  type ClientContext,
-  SlowStartWarning,
-  type SyncableView,
-  type SyncLimits,
-} from '../context/context.ts';
-import { type ClientError, localError } from '../errors.ts';
+import type { ClientContext, SyncableView, SyncLimits } from '../context/context.ts';
+import { localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
-import { CacheFile, hasTargets, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
+import { CacheFile, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
 import { DenialWarning, isDenial, RETRY_DENIED_HINT } from './denials.ts';
+import { type EntryLookup, lookupIn, traceLookups } from './entry-lookup.ts';
+import { OfflineStart } from './offline-start.ts';
 import { SyncWaiters } from './sync.ts';
+import { ViewDecryption } from './view-decryption.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { type SecretUse, ViewSecrets } from './view-secrets.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
@@ -59,9 +56,6 @@ export interface ViewOptions extends CacheOptions, SecretUse {
   readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
 }
 
-/** Returns the entries of a key or prefix; undefined if the view has not loaded them. */
-export type EntryLookup = (target: WatchTarget) => ReadonlyMap<string, Entry> | undefined;
-
 /**
  * A copy of several keys and prefixes that is always consistent at one revision (docs/design/watches.md).
  *
@@ -88,8 +82,8 @@ export class View implements SyncableView {
   readonly #stopController = new AbortController();
   readonly #syncWaiters: SyncWaiters;
   readonly #denialWarning: DenialWarning;
-  /** Undefined once a `load` has succeeded. From then on, the view outlasts any outage. */
-  #slowStartWarning: SlowStartWarning | undefined;
+  readonly #decryption: ViewDecryption | undefined;
+  readonly #offlineStart: OfflineStart;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
   #wakeLoad = (): void => {};
   /** The revision at which the staged changes can be published. */
@@ -100,7 +94,6 @@ export class View implements SyncableView {
   #rereads = 0;
   #isAdvanceScheduled = false;
   #isProgressScheduled = false;
-  #isDecrypting = false;
   /** When a node last confirmed the published entries, and for which cluster and revision. */
   #confirmation: { readonly cluster: string; readonly rev: number; readonly confirmedAt: number } | undefined;
   #isFromFile = false;
@@ -116,7 +109,27 @@ export class View implements SyncableView {
     const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
     this.#file =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
-    this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
+    const onFailure = (error: Error) => this.#fail(error);
+    this.#decryption =
+      this.#secrets &&
+      new ViewDecryption(this.#secrets, {
+        feeds: this.#feeds,
+        stopped: this.#stopController.signal,
+        findSecrets: options.findSecrets,
+        onDecrypted: () => this.#scheduleAdvance(),
+        onFailure,
+        onWarning,
+      });
+    this.#offlineStart = new OfflineStart(context, {
+      subject,
+      file: this.#file,
+      secrets: this.#secrets,
+      read: entriesOf => this.#reader(entriesOf),
+      timesOut: () => options.timesOut?.() === true,
+      onSaved: (saved, targets) => this.#publishSaved(saved, targets),
+      onFailure,
+      onWarning,
+    });
     this.#denialWarning = new DenialWarning(`the watch of ${subject}`, onWarning);
     this.#syncWaiters = new SyncWaiters(context, subject, () => this.#scheduleAdvance());
     if (options.isLive !== false) context.openViews.add(this);
@@ -153,15 +166,7 @@ export class View implements SyncableView {
 
   /** The keys whose published values have been decrypted, unless they are overridden. */
   get decryptedKeys(): string[] {
-    if (this.#secrets === undefined) return [];
-    const keys = [...this.#feeds.values()].flatMap(({ entries, storedEntries }) =>
-      [...entries.values()].flatMap(({ key, value }) => (value === storedEntries.get(key)?.value ? [] : key)),
-    );
-    const { findSecrets } = this.#options;
-    if (keys.length === 0 || findSecrets === undefined) return keys;
-    const storedAt = (prefix: string) => this.#feeds.get(idOfTarget({ prefix }))?.storedEntries ?? new Map();
-    const usedKeys = new Set(Array.from(findSecrets(storedAt, keys), ({ key }) => key));
-    return keys.filter(key => usedKeys.has(key));
+    return this.#decryption?.decryptedKeys ?? [];
   }
 
   /** The keys of a prefix whose latest value was left out, each with the reason why it cannot be decrypted. */
@@ -191,7 +196,7 @@ export class View implements SyncableView {
       const isClosed = this.#stopController.signal.aborted;
       if (!isClosed) this.#select(targets);
       if ([...targets.keys()].every(id => this.#feeds.get(id)?.isLoaded)) {
-        this.#slowStartWarning = undefined;
+        this.#offlineStart.end();
         return { result, saveCache: this.checkpoint() };
       }
       if (isClosed)
@@ -255,6 +260,7 @@ export class View implements SyncableView {
     this.#context.openViews.delete(this);
     this.#syncWaiters.interrupt();
     this.#stopController.abort();
+    this.#offlineStart.end();
     for (const feed of this.#feeds.values()) feed.stop();
     this.#file?.close();
     this.#wakeLoad();
@@ -288,7 +294,7 @@ export class View implements SyncableView {
   readonly #feedOwner: FeedOwner = {
     onUpdate: () => this.#scheduleAdvance(),
     onRewind: () => this.#restart(),
-    onRetry: error => this.#handleRetry(error),
+    onRetry: error => this.#offlineStart.handleFailedAttempt(error),
     onFailure: error => this.#fail(error),
   };
 
@@ -310,7 +316,8 @@ export class View implements SyncableView {
     this.#isAdvanceScheduled = true;
     void Promise.resolve().then(() => {
       this.#isAdvanceScheduled = false;
-      if (!this.#stopController.signal.aborted && !this.#isDecrypting) inBackground(() => this.#advance());
+      if (!this.#stopController.signal.aborted && !this.#decryption?.isRunning)
+        inBackground(() => this.#advance());
     });
   }
 
@@ -325,8 +332,8 @@ export class View implements SyncableView {
     const isWhole = reachedRev >= this.#dueRev;
     const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
     // The feeds are not resumed meanwhile, so that the next revision does not join this one.
-    if (hasChanges && this.#startDecrypting(feeds)) return;
-    if (hasChanges) this.#discardUnreadable(feeds);
+    if (hasChanges && this.#decryption?.start()) return;
+    if (hasChanges) this.#decryption?.discardUnreadable();
     if (this.#stopController.signal.aborted) return;
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
@@ -353,7 +360,7 @@ export class View implements SyncableView {
     this.#rereads += 1;
     const delayMs = backoffMs(this.#rereads, this.#context.random);
     for (const feed of unwatched) feed.start(delayMs);
-    if (this.#rereads > MAX_REREADS_AT_START) this.#handleRetry(refusal);
+    if (this.#rereads > MAX_REREADS_AT_START) this.#offlineStart.handleFailedAttempt(refusal);
   }
 
   /** Runs after pending socket input, which often brings the other feeds to the same revision without a request. */
@@ -375,130 +382,17 @@ export class View implements SyncableView {
     this.#inOwnerScope(() => notifyListeners(this.#listeners, changes));
   }
 
-  // ---- Decrypting ----
-
-  /** Returns false if no entry has to be decrypted. Otherwise the view advances again once they are. */
-  #startDecrypting(feeds: readonly Feed[]): boolean {
-    const secrets = this.#secrets;
-    const sealed = secrets === undefined ? [] : feeds.flatMap(feed => feed.sealedEntries);
-    if (sealed.length === 0) return false;
-    const decryptAll = async () => {
-      for (const entry of sealed) if (!this.#stopController.signal.aborted) await secrets?.decrypt(entry);
-    };
-    this.#isDecrypting = true;
-    decryptAll().then(
-      () => {
-        this.#isDecrypting = false;
-        this.#scheduleAdvance();
-      },
-      error => this.#fail(error),
-    );
-    return true;
-  }
-
-  /**
-   * A needed value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates.
-   * It is then left out even if it is unused, since the reader may yet fall back to its key.
-   */
-  #discardUnreadable(feeds: readonly Feed[]): void {
-    const secrets = this.#secrets;
-    if (secrets === undefined) return;
-    const owners = new Map(
-      feeds.flatMap(feed => feed.unreadableEntries.map(entry => [entry, feed] as const)),
-    );
-    const storedAt = (prefix: string) => this.#feeds.get(idOfTarget({ prefix }))?.nextEntries;
-    const failures = secrets.findFailures([...owners.keys()], storedAt);
-    let hasDiscarded = false;
-    for (const [entry, feed] of owners) {
-      const error = feed.toleratesUnreadable(entry.key) ? failures.get(entry) : secrets.errorOf(entry);
-      if (error === undefined) continue;
-      if (!feed.isLoaded) {
-        this.#fail(error);
-        return;
-      }
-      feed.discard(entry, error);
-      hasDiscarded = true;
-      (this.#options.onWarning ?? warn)(`${error.message}; this change of the key is ignored`);
-    }
-    // The reader may now need another secret.
-    if (hasDiscarded && !this.#stopController.signal.aborted) this.#discardUnreadable(feeds);
-  }
-
-  async #decryptSaved(secrets: ViewSecrets, { sections }: SavedView): Promise<void> {
-    const entries = sections.flatMap(section => section.entries);
-    for (const entry of entries) if (secrets.isSealed(entry)) await secrets.decrypt(entry);
-    const entriesOf = lookupIn(sections);
-    const unreadable = entries.filter(entry => secrets.errorOf(entry));
-    const [error] = secrets.findFailures(unreadable, prefix => entriesOf({ prefix })).values();
-    if (error !== undefined) throw error;
-  }
-
-  // ---- Starting without the cluster ----
-
-  #handleRetry(error: ClientError): void {
-    if (this.#slowStartWarning === undefined) return;
-    // The cache file is for outages, and an exceeded quota or rate limit is not one.
-    const saved = error.code === 'LIMIT_REACHED' ? undefined : this.#file?.load();
-    const isStarting = () => this.#slowStartWarning !== undefined && !this.#stopController.signal.aborted;
-    const start = () => {
-      if (!isStarting() || (saved !== undefined && this.#startFromFile(saved, error))) return;
-      if (this.#context.failFast || this.#options.timesOut?.()) this.#fail(error);
-      else this.#slowStartWarning?.recordFailure(error);
-    };
-    if (saved === undefined || this.#secrets === undefined) start();
-    else
-      this.#decryptSaved(this.#secrets, saved)
-        .then(start)
-        .catch(failure => isStarting() && this.#fail(failure));
-  }
-
-  /** Returns false if the file is for other keys. */
-  #startFromFile(saved: SavedView, cause: ClientError): boolean {
-    const file = this.#file as CacheFile;
-    const { sections, notes, ...confirmation } = saved;
+  #publishSaved(
+    { sections, notes, ...confirmation }: SavedView,
+    targets: ReadonlyMap<string, WatchTarget>,
+  ): void {
     const entriesById = new Map(sections.map(({ target, entries }) => [idOfTarget(target), entries]));
-    const { targets } = traceLookups(this.#reader, lookupIn(sections, this.#secrets));
-    if (!hasTargets(saved, [...targets.values()])) {
-      file.warnOfOtherTargets();
-      return false;
-    }
-
-    this.#slowStartWarning = undefined;
     this.#select(targets);
     this.#restart();
     for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
     this.#confirmation = confirmation;
     this.#isFromFile = true;
     this.notesFromFile = notes;
-    const { onWarning = warn, subject } = this.#options;
-    const age = `${formatAge(this.stale?.ageMs ?? 0)} ago (${formatIsoTime(saved.confirmedAt)})`;
-    onWarning(
-      `${subject} may be stale: using revision ${saved.rev} from ${file.name}, last confirmed ${age}, because the cluster is unavailable: ${cause.message}`,
-    );
-    this.#publish(saved.rev);
-    return true;
+    this.#publish(confirmation.rev);
   }
-}
-
-function lookupIn(sections: readonly SavedSection[], secrets?: ViewSecrets): EntryLookup {
-  const entriesById = new Map(
-    sections.map(({ target, entries }) => [
-      idOfTarget(target),
-      new Map(entries.map(entry => [entry.key, secrets?.reveal(entry) ?? entry])),
-    ]),
-  );
-  return target => entriesById.get(idOfTarget(target));
-}
-
-/** Calls a reader, and records what it looks up, by id. */
-function traceLookups<Result>(
-  reader: (entriesOf: EntryLookup) => Result,
-  entriesOf: EntryLookup,
-): { result: Result; targets: ReadonlyMap<string, WatchTarget> } {
-  const targets = new Map<string, WatchTarget>();
-  const result = reader(target => {
-    targets.set(idOfTarget(target), target);
-    return entriesOf(target);
-  });
-  return { result, targets };
 }
