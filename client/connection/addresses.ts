@@ -83,7 +83,7 @@ const MAX_TIMEOUT_FACTOR = 8;
 const ATTEMPTS_PER_SINGLE_ADDRESS = 3;
 /**
  * A balancer may choose a node that has just fallen silent again and again, while the leases of the client run out. So
- * the timeouts start at this factor then. A node that is merely slow can still answer the first connection (see `SlowLinks`).
+ * the timeouts start at this factor then. A node that is merely slow can still answer the first connection (see `SlowAdmission`).
  */
 const TIMEOUT_FACTOR_AFTER_SILENCE = 1 / 4;
 

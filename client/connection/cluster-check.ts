@@ -10,7 +10,8 @@ import {
   unconfirmedAddresses,
   verdictOn,
 } from './cluster-survey.ts';
-import type { Dial, Link, Reply } from './link.ts';
+import type { Link, Reply } from './link.ts';
+import type { Ask } from './link-roles.ts';
 import { warn } from './notifications.ts';
 
 /**
@@ -27,15 +28,15 @@ export interface ClusterConflict {
 export class ClusterCheck {
   readonly #clock: Clock;
   readonly #addresses: AddressList;
-  readonly #dial: Dial;
+  readonly #ask: Ask;
   #hasPassed = false;
   #hasWarned = false;
   #survey: ClusterSurvey | undefined;
 
-  constructor(clock: Clock, addresses: AddressList, dial: Dial) {
+  constructor(clock: Clock, addresses: AddressList, ask: Ask) {
     this.#clock = clock;
     this.#addresses = addresses;
-    this.#dial = dial;
+    this.#ask = ask;
   }
 
   get isSurveying(): boolean {
@@ -69,7 +70,7 @@ export class ClusterCheck {
     // Use full timeouts, not remaining time: after an outage, some call is always about to expire.
     const calls = [...queued, ...link.inFlight.values()];
     const timeoutMs = calls.reduce((min, { timeout }) => Math.min(min, timeout / 2), SURVEY_TIMEOUT_MS);
-    this.#survey = new ClusterSurvey(this.#clock, others, this.#dial, Math.ceil(timeoutMs), sightings => {
+    this.#survey = new ClusterSurvey(this.#clock, others, this.#ask, Math.ceil(timeoutMs), sightings => {
       this.#survey = undefined;
       const verdict = verdictOn(own, sightings, knownCluster());
       if (verdict.kind === 'proceed') return markPassed();

@@ -1,8 +1,8 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { AddressList } from './addresses.ts';
-import { Call } from './call.ts';
 import { type ClusterId, clusterIdOf, isSameCluster } from './cluster-identity.ts';
-import type { Dial, DialledAddress, Link, LinkOwner, Reply } from './link.ts';
+import type { DialledAddress, Link, Reply } from './link.ts';
+import type { Ask, Question } from './link-roles.ts';
 
 /** How long requests may be delayed while the client asks its other addresses for their cluster. */
 export const SURVEY_TIMEOUT_MS = 500;
@@ -73,11 +73,9 @@ export function describeClusters(first: Sighting, other: Sighting): string {
 }
 
 /** Asks several addresses for their status, each over a connection of its own. */
-export class ClusterSurvey implements LinkOwner {
+export class ClusterSurvey {
   readonly #links: Set<Link>;
   readonly #sightings: Sighting[] = [];
-  readonly #timeoutMs: number;
-  readonly #clock: Clock;
   readonly #timer: Timer;
   readonly #onDone: (sightings: readonly Sighting[]) => void;
 
@@ -85,14 +83,18 @@ export class ClusterSurvey implements LinkOwner {
   constructor(
     clock: Clock,
     addresses: readonly DialledAddress[],
-    dial: Dial,
+    ask: Ask,
     timeoutMs: number,
     onDone: (sightings: readonly Sighting[]) => void,
   ) {
-    this.#clock = clock;
-    this.#timeoutMs = timeoutMs;
     this.#onDone = onDone;
-    this.#links = new Set(addresses.map(address => dial(address, this)));
+    const question: Question = {
+      op: 'status',
+      timeout: timeoutMs,
+      onAnswer: (link, reply) => this.#handleAnswer(link, reply),
+      onClose: link => this.#forget(link),
+    };
+    this.#links = new Set(addresses.map(address => ask(address, question)));
     let ticksLeft = SURVEY_TICKS;
     this.#timer = clock.every(timeoutMs / SURVEY_TICKS, () => {
       ticksLeft -= 1;
@@ -100,27 +102,14 @@ export class ClusterSurvey implements LinkOwner {
     });
   }
 
-  onOpen(link: Link): void {
-    const call = new Call(this.#clock, {
-      op: 'status',
-      fields: {},
-      timeout: this.#timeoutMs,
-      isInternal: true,
-    });
-    link.inFlight.set(-1, call);
-    link.write(call.encodeAttempt(-1, this.#clock.now()));
-  }
-
-  onDrain(): void {}
-
-  onReply(link: Link, _call: Call, reply: Reply): void {
+  #handleAnswer(link: Link, reply: Reply): void {
     const sighting = sightingOf(link.name, reply);
     if (sighting !== undefined) this.#sightings.push(sighting);
     link.destroy('was surveyed');
-    this.onClose(link);
+    this.#forget(link);
   }
 
-  onClose(link: Link): void {
+  #forget(link: Link): void {
     if (this.#links.delete(link) && this.#links.size === 0) this.#finish();
   }
 

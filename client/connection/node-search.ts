@@ -1,8 +1,7 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
-import type { CloseReason } from '../errors.ts';
 import type { AddressList } from './addresses.ts';
-import { Call } from './call.ts';
-import type { Dial, Link, LinkOwner, Reply } from './link.ts';
+import type { Link, Reply } from './link.ts';
+import type { Ask } from './link-roles.ts';
 
 /** The pause between the addresses of the first round. It does not wait for replies, since a node may be frozen. */
 const FIRST_ROUND_PAUSE_MS = 250;
@@ -13,10 +12,11 @@ const RETRY_JITTER_MS = 1_000;
 const CALM_MS = 10_000;
 const HELLO_TIMEOUT_MS = 4_000;
 
-export interface SearchOwner extends LinkOwner {
+export interface SearchOwner {
   /** The address of the current connection. */
   readonly address: string;
-  /** Makes this open connection the current one. Its later events go to the owner. */
+  readonly ask: Ask;
+  /** Makes this open connection the current one. */
   moveTo(link: Link): void;
 }
 
@@ -24,7 +24,6 @@ interface SearchParts {
   readonly clock: Clock;
   readonly random: () => number;
   readonly addresses: AddressList;
-  readonly dial: Dial;
 }
 
 /**
@@ -34,12 +33,11 @@ interface SearchParts {
  * Each address is asked for `hello` over a connection of its own, which loads nothing. The client then keeps that very
  * connection, since a load balancer might send the next one to another node.
  */
-export class NodeSearch implements LinkOwner {
+export class NodeSearch {
   readonly #owner: SearchOwner;
   readonly #parts: SearchParts;
   /** The connections that await their `hello`, each with its timeout. */
   readonly #candidates = new Map<Link, Timer>();
-  readonly #handedOver = new WeakSet<Link>();
   #timer: Timer | undefined;
   /** These two outlast a search, so that a move to a node that falls behind too does not speed up the next move. */
   #attempts = 0;
@@ -68,9 +66,14 @@ export class NodeSearch implements LinkOwner {
   }
 
   #askNextAddress(): void {
-    const { clock, random, addresses, dial } = this.#parts;
+    const { clock, random, addresses } = this.#parts;
     const alternatives = addresses.alternativesTo(this.#owner.address);
-    const link = dial(alternatives[this.#attempts % alternatives.length] ?? addresses.next, this);
+    const link = this.#owner.ask(alternatives[this.#attempts % alternatives.length] ?? addresses.next, {
+      op: 'hello',
+      timeout: HELLO_TIMEOUT_MS,
+      onAnswer: (candidate, reply) => this.#handleHello(candidate, reply),
+      onClose: candidate => this.#forget(candidate),
+    });
     const timeout = clock.after(HELLO_TIMEOUT_MS, () => this.#drop(link));
     this.#candidates.set(link, timeout);
     this.#attempts += 1;
@@ -92,31 +95,13 @@ export class NodeSearch implements LinkOwner {
     link.destroy('was left');
   }
 
-  onOpen(link: Link): void {
-    const { clock } = this.#parts;
-    const call = new Call(clock, { op: 'hello', fields: {}, timeout: HELLO_TIMEOUT_MS, isInternal: true });
-    link.inFlight.set(-1, call);
-    link.write(call.encodeAttempt(-1, clock.now()));
-  }
-
-  onReply(link: Link, call: Call, reply: Reply, line: string): void {
-    if (this.#handedOver.has(link)) this.#owner.onReply(link, call, reply, line);
+  #handleHello(link: Link, reply: Reply): void {
     // A node without watchers, or before 0.12.0, does not report that it is behind.
-    else if (!reply.ok || reply.behind === true || reply.leader === null) this.#drop(link);
+    if (!reply.ok || reply.behind === true || reply.leader === null) this.#drop(link);
     else {
       this.#forget(link);
-      this.#handedOver.add(link);
       this.stop();
       this.#owner.moveTo(link);
     }
-  }
-
-  onDrain(link: Link): void {
-    if (this.#handedOver.has(link)) this.#owner.onDrain(link);
-  }
-
-  onClose(link: Link, reason: CloseReason): void {
-    if (this.#handedOver.has(link)) this.#owner.onClose(link, reason);
-    else this.#forget(link);
   }
 }

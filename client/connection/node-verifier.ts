@@ -4,7 +4,8 @@ import { Call } from './call.ts';
 import { ClusterCheck, type ClusterConflict } from './cluster-check.ts';
 import type { ClusterIdentity, ClusterVerdict } from './cluster-identity.ts';
 import { isUnauthenticated } from './connection-login.ts';
-import type { Dial, Link, Reply } from './link.ts';
+import type { Link, Reply } from './link.ts';
+import type { Ask } from './link-roles.ts';
 import { isDiscardable, type Outbox } from './outbox.ts';
 
 const PROBE_TIMEOUT_MS = 2_000;
@@ -16,11 +17,6 @@ const REFUSAL_VALID_MS = 250;
 /** The feature level is polled with exponential backoff. */
 const LEVEL_POLL_INTERVAL_MS = 1_000;
 const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
-
-/** What is known about the connected node. While `polling`, a verified node is asked for its feature level. */
-type Verification =
-  | { readonly is: 'unverified' | 'verified' }
-  | { readonly is: 'probing' | 'polling'; readonly probe: Call };
 
 interface HeldReply {
   readonly call: Call;
@@ -40,7 +36,7 @@ export interface VerifierOwner {
 interface VerifierParts {
   readonly clock: Clock;
   readonly addresses: AddressList;
-  readonly dial: Dial;
+  readonly ask: Ask;
   readonly cluster: ClusterIdentity;
   readonly outbox: Outbox;
 }
@@ -52,7 +48,7 @@ export class NodeVerifier {
   readonly #cluster: ClusterIdentity;
   readonly #outbox: Outbox;
   readonly #clusterCheck: ClusterCheck;
-  #state: Verification = { is: 'unverified' };
+  #probe: Call | undefined;
   /** Replies to reads that were pipelined with the probe. They may be from the wrong cluster. */
   readonly #heldReplies: HeldReply[] = [];
   /** A wall-clock time, since a firewall also drops an idle connection while this process is paused. */
@@ -61,16 +57,12 @@ export class NodeVerifier {
   #nextLevelPollAt = 0;
   #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
 
-  constructor(owner: VerifierOwner, { clock, addresses, dial, cluster, outbox }: VerifierParts) {
+  constructor(owner: VerifierOwner, { clock, addresses, ask, cluster, outbox }: VerifierParts) {
     this.#owner = owner;
     this.#clock = clock;
     this.#cluster = cluster;
     this.#outbox = outbox;
-    this.#clusterCheck = new ClusterCheck(clock, addresses, dial);
-  }
-
-  get isVerified(): boolean {
-    return this.#state.is === 'verified' || this.#state.is === 'polling';
+    this.#clusterCheck = new ClusterCheck(clock, addresses, ask);
   }
 
   /** Whether other addresses are being asked for their cluster. */
@@ -80,30 +72,33 @@ export class NodeVerifier {
 
   /** The pending `status` request, if there is one. */
   get probe(): Call | undefined {
-    return this.#state.is === 'probing' || this.#state.is === 'polling' ? this.#state.probe : undefined;
+    return this.#probe;
+  }
+
+  /** Whether a node that was verified must be probed again before the queued requests. */
+  needsProbe(link: Link): boolean {
+    if (this.#probe === undefined && this.#isRefusalOutdated) return true;
+    return this.#mayBeDead(link) && !this.#outbox.isRepeatable;
   }
 
   /**
-   * Returns whether the queued requests may be sent now, and probes the node if the connection is new or was idle.
-   * Requests are pipelined with the probe, except that these wait for its reply:
+   * Probes the node, unless a probe is pending. Returns whether the queued requests may be pipelined with it. These wait
+   * for its reply:
    * - a write that cannot be retried, since the connection may be dead;
    * - a request with revisions, leases or a session, since the cluster may have been replaced;
    * - any write, while another address may still lead to a second cluster;
    * - a value to validate, since the reply says whether it must be encrypted.
    */
-  admitQueuedCalls(link: Link): boolean {
-    if (this.isSurveying) return false;
-    if (this.#state.is === 'verified' && this.#isRefusalOutdated) this.#state = { is: 'unverified' };
+  probeAheadOfQueue(link: Link): boolean {
     const outbox = this.#outbox;
-    const mayBeDead =
-      link.lastReceivedAt === 0 || this.#clock.date() - this.#lastReplyDate > IDLE_PROBE_AFTER_MS;
-    if (this.isVerified && (!mayBeDead || outbox.isRepeatable)) return true;
-    const probe = this.probe;
-    if (probe === undefined) this.#sendProbe(link, 'probing');
-    else this.#state = { is: 'probing', probe };
+    this.refresh(link);
     if (this.#cluster.isKnown && !outbox.isClusterIndependent) return false;
     if (this.#clusterCheck.isPending && !outbox.isDiscardable) return false;
-    return !mayBeDead || (outbox.isRepeatable && !outbox.hasValueToValidate);
+    return !this.#mayBeDead(link) || (outbox.isRepeatable && !outbox.hasValueToValidate);
+  }
+
+  #mayBeDead(link: Link): boolean {
+    return link.lastReceivedAt === 0 || this.#clock.date() - this.#lastReplyDate > IDLE_PROBE_AFTER_MS;
   }
 
   get #isRefusalOutdated(): boolean {
@@ -112,29 +107,29 @@ export class NodeVerifier {
 
   /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
   pollFeatureLevel(link: Link, now: number): void {
-    if (this.#state.is !== 'verified' || !this.#cluster.canLevelRise || now < this.#nextLevelPollAt) return;
+    if (this.#probe !== undefined || !this.#cluster.canLevelRise || now < this.#nextLevelPollAt) return;
     this.#nextLevelPollAt = now + this.#levelPollIntervalMs;
     this.#levelPollIntervalMs = Math.min(2 * this.#levelPollIntervalMs, MAX_LEVEL_POLL_INTERVAL_MS);
-    this.#sendProbe(link, 'polling');
+    this.#sendProbe(link);
   }
 
-  /** Asks a verified node for its status again. */
+  /** Asks the node for its status, unless a probe is pending. */
   refresh(link: Link): void {
-    if (this.#state.is === 'verified') this.#sendProbe(link, 'polling');
+    if (this.#probe === undefined) this.#sendProbe(link);
   }
 
-  #sendProbe(link: Link, is: 'probing' | 'polling'): void {
+  #sendProbe(link: Link): void {
     // Use the waiting requests' timeouts for the probe, so that it does not delay their failover from a silent node.
     const waiting = this.#clusterCheck.isPending ? this.#outbox.calls : [];
     const timeout = waiting.reduce((min, call) => Math.min(min, call.timeout), PROBE_TIMEOUT_MS);
     const probe = new Call(this.#clock, { op: 'status', fields: {}, timeout, isInternal: true });
-    this.#state = { is, probe };
+    this.#probe = probe;
     this.#outbox.sendImmediately(probe, link, this.#clock.now());
   }
 
   /** Takes over a probe that was sent while its connection was not the current one. */
   adoptProbe(probe: Call): void {
-    this.#state = { is: 'probing', probe };
+    this.#probe = probe;
   }
 
   /** Sees each reply of the connected node. Returns true if it answers the probe, or is held until the verdict. */
@@ -151,7 +146,7 @@ export class NodeVerifier {
     const refusal = !status.ok && isUnauthenticated(status.error) ? status.error : undefined;
     if (refusal?.retry === true) {
       // The connection is logging in again.
-      this.#sendProbe(link, this.isVerified ? 'polling' : 'probing');
+      this.#sendProbe(link);
       return;
     }
     this.#refusedAt = refusal && this.#clock.now();
@@ -160,7 +155,7 @@ export class NodeVerifier {
     this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {
       if (conflict !== undefined) return this.#owner.onConflict(link, conflict);
       const verdict = this.#cluster.observeStatus(status);
-      this.#state = { is: verdict === 'same' || verdict === 'replaced' ? 'verified' : 'unverified' };
+      this.#probe = undefined;
       this.#owner.onVerdict(link, verdict);
     });
   }
@@ -172,14 +167,14 @@ export class NodeVerifier {
   /** The client no longer waits for the reply to this call, which may be the probe. */
   handleUnanswered(call: Call): void {
     if (call !== this.probe) return;
-    this.#state = { is: this.isVerified ? 'verified' : 'unverified' };
+    this.#probe = undefined;
     this.#cancelCheck();
   }
 
   /** Forgets the node, since the next one may run another stage or belong to another cluster. */
   reset(): void {
     this.probe?.cancel();
-    this.#state = { is: 'unverified' };
+    this.#probe = undefined;
     this.#clusterCheck.reset();
     this.#cancelCheck();
   }

@@ -5,7 +5,7 @@ import { Call, type Fields } from './call.ts';
 import { type Link, LinkStream, type Stream, type StreamListener } from './link.ts';
 import type { LivenessCheck } from './liveness-check.ts';
 
-export interface StreamsOwner {
+interface StreamsOwner {
   submit(call: Call, signal: undefined): void;
   /** Asks the node to end a stream that is no longer needed. */
   unwatch(link: Link, watch: number): void;

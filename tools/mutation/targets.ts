@@ -76,7 +76,7 @@ export const TARGETS: readonly Target[] = [
     sources: filesOf(
       'src/replica/cluster/(health|stall-poll|stall-timers|leader-preference|member-reach|leadership-transfers)\\.',
       'src/(replica/watches/freshness|peers/stall-detector|node/(hand-over|peer-reachability)|api/readiness)\\.',
-      'client/connection/(liveness-check|node-search|slow-links)\\.',
+      'client/connection/(liveness-check|node-search|link-roles)\\.',
     ),
     testFiles: filesOf(
       'test/sim/(health|stall-poll|slow-disks)\\.',

@@ -200,7 +200,7 @@ long.describe(
       expect(overdue.error).to.include({ code: 'TIMEOUT', definite: true });
       expect(overdue.error?.message).to.include('is not reading requests');
       link.writeCapacity = 1;
-      exchange.onDrain(link);
+      link.owner.onDrain(link);
       expect(link.ops).to.deep.equal(['get']);
     });
 
@@ -823,7 +823,7 @@ long.describe(
       const closed = outcomeOf(exchange.close());
       await advance(100);
       expect(closed.state).to.equal('pending');
-      exchange.onClose(link, { summary: '' });
+      link.owner.onClose(link, { summary: '' });
       await flush();
       expect([closed.state, events]).to.deep.equal(['resolved', [A, `${A} is slow`]]);
     });

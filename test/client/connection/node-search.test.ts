@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { AddressList } from '../../../client/connection/addresses.ts';
-import type { Call } from '../../../client/connection/call.ts';
-import type { Dial, Link, Reply } from '../../../client/connection/link.ts';
+import type { Link, Reply } from '../../../client/connection/link.ts';
+import type { Ask, Question } from '../../../client/connection/link-roles.ts';
 import { NodeSearch } from '../../../client/connection/node-search.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
@@ -17,12 +17,13 @@ describe(
     /** Starts a search by a client at port 1, which also knows the ports 2 and 3. Nodes answer only through `answer`. */
     function start() {
       const startedAt = now();
-      const links: (Link & { port: number; at: number; isClosed: boolean })[] = [];
+      const links: (Link & { port: number; at: number; isClosed: boolean; question: Question })[] = [];
       const events: string[] = [];
-      const dial: Dial = ({ port }) => {
+      const ask: Ask = ({ port }, question) => {
         const link = {
           name: `127.0.0.1:${port}`,
           port,
+          question,
           at: 10 * Math.round((now() - startedAt) / 10),
           isClosed: false,
           destroy: () => Object.assign(link, { isClosed: true }),
@@ -30,26 +31,17 @@ describe(
         links.push(link);
         return link;
       };
-      const record = (event: string) => (link: Link) => void events.push(`${event} ${link.name}`);
       search = new NodeSearch(
-        {
-          address: '127.0.0.1:1',
-          moveTo: record('move to'),
-          onOpen: record('open'),
-          onDrain: record('drain'),
-          onReply: record('reply from'),
-          onClose: record('close'),
-        },
+        { address: '127.0.0.1:1', ask, moveTo: link => events.push(`move to ${link.name}`) },
         {
           clock: currentPlatform().clock,
           random: () => 0.5,
           addresses: new AddressList([1, 2, 3].map(port => ({ host: '127.0.0.1', port }))),
-          dial,
         },
       );
       search.start();
-      const answer = (link: Link | undefined, reply: object) =>
-        search.onReply(link as Link, {} as Call, reply as Reply, '');
+      const answer = (link: (typeof links)[number] | undefined, reply: object) =>
+        link?.question.onAnswer(link, reply as Reply);
       return { links, events, answer };
     }
 
@@ -80,21 +72,6 @@ describe(
           closed: [true, false],
         });
       });
-
-    it('reports the events of a connection only once the client has moved to it', async () => {
-      const { links, events, answer } = start();
-      await advance(300);
-      const [refused, chosen] = links as unknown as [Link, Link];
-      search.onDrain(refused);
-      search.onClose(refused, { summary: 'refused the connection' });
-      answer(chosen, CURRENT);
-      answer(chosen, CURRENT);
-      search.onDrain(chosen);
-      search.onClose(chosen, { summary: 'closed the connection' });
-      expect(events).to.deep.equal(
-        ['move to', 'reply from', 'drain', 'close'].map(is => `${is} 127.0.0.1:3`),
-      );
-    });
 
     for (const [calmMs, count, pace] of [
       [5_000, 1, 'asks one address at a time'],

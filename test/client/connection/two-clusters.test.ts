@@ -3,13 +3,18 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { joinCluster } from '../../../cli/commands/nodes/join.ts';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
+import { AddressList } from '../../../client/connection/addresses.ts';
+import { ClusterIdentity } from '../../../client/connection/cluster-identity.ts';
 import {
   ClusterSurvey,
   type Sighting,
   SURVEY_TIMEOUT_MS,
 } from '../../../client/connection/cluster-survey.ts';
+import { Connector, type ConnectorListener } from '../../../client/connection/connector.ts';
 import { LineLink } from '../../../client/connection/line-link.ts';
 import type { Dial } from '../../../client/connection/link.ts';
+import { ConnectionMonitor } from '../../../client/connection/monitor.ts';
+import { Outbox } from '../../../client/connection/outbox.ts';
 import { Security } from '../../../src/net/security.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
@@ -80,8 +85,16 @@ describe(
     it('the survey of other addresses finds a cluster even if the event loop stalls', async () => {
       const host = simulation().createHost('stalling');
       const dial: Dial = (address, owner) => new LineLink(host, address, owner);
+      const { ask } = new Connector({} as ConnectorListener, {
+        platform: host,
+        addresses: new AddressList([parseAddress(cluster.address('a'))]),
+        dial,
+        cluster: new ClusterIdentity(),
+        outbox: new Outbox(),
+        monitor: new ConnectionMonitor(host.clock),
+      });
       let sightings: readonly Sighting[] | undefined;
-      new ClusterSurvey(host.clock, [parseAddress(cluster.address('b'))], dial, SURVEY_TIMEOUT_MS, found => {
+      new ClusterSurvey(host.clock, [parseAddress(cluster.address('b'))], ask, SURVEY_TIMEOUT_MS, found => {
         sightings = found;
       });
       // Block the event loop for the whole timeout of the survey, again and again.
