@@ -71,6 +71,17 @@ export const TARGETS: readonly Target[] = [
     minPercent: 80,
   },
   {
+    // A part of `client`, with only its own tests.
+    name: 'connection',
+    sources: filesOf('client/(connection|views)/'),
+    testFiles: filesOf(
+      'test/client/(connection|views)/',
+      'test/client/encryption/(encryption|write-order)\\.',
+    ),
+    includesSimulated: true,
+    minPercent: 80,
+  },
+  {
     // The mechanisms of docs/design/health.md that have a file of their own, outside the chapters.
     name: 'health',
     sources: filesOf(
