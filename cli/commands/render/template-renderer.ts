@@ -5,7 +5,8 @@ import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } fro
 import type { Entry } from '../../../client/client.ts';
 import { type Instance, instanceOf, servicePrefix } from '../../../client/coordination/instance.ts';
 import { sortByKey } from '../../../client/views/cached.ts';
-import type { EntryLookup, View } from '../../../client/views/view.ts';
+import type { EntryLookup } from '../../../client/views/entry-lookup.ts';
+import type { View } from '../../../client/views/view.ts';
 import type { WatchTarget } from '../../../client/views/watch.ts';
 import type { Finding } from '../../../src/config/findings.ts';
 import { findingsOfKey, layerOf, READERS, read } from '../../../src/config/read.ts';
