@@ -16,7 +16,9 @@ import { backoffMs } from '../../../client/connection/backoff.ts';
 import { clusterIdOf } from '../../../client/connection/cluster-identity.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
+import { contextsByClient } from '../../../client/context/context.ts';
 import { isQuotaExceeded } from '../../../client/errors.ts';
+import { isDenial } from '../../../client/views/denials.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
@@ -98,6 +100,7 @@ export class Mirror {
   readonly #options: MirrorOptions;
   #isActive = false;
   #isCurrent = true;
+  #hasBeenCurrent = false;
   #hasEndedTurn = false;
   #needsResync = false;
 
@@ -192,13 +195,19 @@ export class Mirror {
         });
       } catch (error) {
         if (signal.aborted) break;
-        if (!isRetryable(error)) throw error;
+        if (!isRetryable(error) && !this.#outlastsDenial(error)) throw error;
         if (this.progress.rev > rev) failures = 1;
         if (failures === 1) this.#options.events.onRetry(error as Error);
         await sleep(backoffMs(failures, currentPlatform().random), signal);
       }
     }
     return undefined;
+  }
+
+  /** Like a watch with `retryDenied`, a mirror that has once worked waits for its login or its role to be repaired. */
+  #outlastsDenial(error: unknown): boolean {
+    const retriesDenied = contextsByClient.get(this.#options.source)?.retryDenied === true;
+    return retriesDenied && this.#hasBeenCurrent && error instanceof ClientError && isDenial(error);
   }
 
   async #replicate(signal: AbortSignal, check: TurnCheck): Promise<void> {
@@ -227,6 +236,7 @@ export class Mirror {
       signal: stopController.signal,
       onCurrent: isCurrent => {
         this.#isCurrent = isCurrent;
+        this.#hasBeenCurrent ||= isCurrent;
         check.observeWatch(isCurrent);
       },
     });

@@ -4,6 +4,8 @@ import { slow } from '../../../shared/long.ts';
 import { InProcessProgram } from '../../../shared/program.ts';
 import { advance, simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../../shared/warnings.ts';
+import { addUsers, asRoot, PASSWORD } from '../../../src/api/etcd/etcd-cluster.ts';
 
 describe(
   'a mirror that loses a cluster',
@@ -13,6 +15,7 @@ describe(
     const nodes = FaultyCluster.forEachTest();
     const source = nodes.cluster;
     const target = TestCluster.forEachTest();
+    collectProcessWarnings(/is denied/);
     let hostCount = 0;
 
     beforeEach(async () => {
@@ -21,11 +24,15 @@ describe(
       await target.initialise('t1');
     });
 
-    async function startMirror(sourceId: string) {
+    async function startMirror(sourceId: string, env = {}) {
       hostCount += 1;
       const host = simulation().createHost(`mirror${hostCount}`);
       const args = ['mirror', '/app/', '--to', target.address('t1')];
-      const program = new InProcessProgram(args, { RAFTLINE_ADDRESS: source.address(sourceId) }, host);
+      const program = new InProcessProgram(
+        args,
+        { RAFTLINE_ADDRESS: source.address(sourceId), ...env },
+        host,
+      );
       programs.push(program);
       await advance(1_000);
       const cutOffFrom = (id: string) => simulation().network.partition([[host.name], [id]]);
@@ -65,6 +72,23 @@ describe(
         expect(await copy()).to.equal('after');
         expect(active.program.errors).to.include('active again');
       });
+
+    slow.it('outlasts a wrong role with RAFTLINE_RETRY_DENIED, unless it has never worked', async () => {
+      await addUsers(source);
+      await asRoot(source, { op: 'access', on: true });
+      const allow = (read: string[]) => asRoot(source, { op: 'set-role', role: 'ann', read });
+      const env = { RAFTLINE_USER: 'ann', RAFTLINE_PASSWORD: PASSWORD, RAFTLINE_RETRY_DENIED: '1' };
+      expect(await (await startMirror('n3', env)).program.finish()).to.include({ status: 4 });
+      await allow(['/app/']);
+      await startMirror('n3', env);
+      await allow(['/other/']);
+      await source.set('n1', '/app/flag', 'on');
+      await advance(10_000);
+      expect(await copy()).to.equal(null);
+      await allow(['/app/']);
+      await advance(5_000);
+      expect(await copy()).to.equal('on');
+    });
 
     slow.it('stays active and silent through a change of the leader of its source', async () => {
       const { program } = await startMirror('n3');
