@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
-import { backoffMs } from '../connection/backoff.ts';
+import { backoffMs, refusalBackoffMs } from '../connection/backoff.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { ClientError, closedError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -13,6 +13,8 @@ const RENEWALS_PER_TTL = 3;
 /** The lease counts as held for this fraction of its TTL. The rest is a margin for clock drift. */
 const SAFE_TTL_FRACTION = 0.9;
 const MIN_RENEW_TIMEOUT_MS = 250;
+/** The longest pause before a registration repeats a request that was rejected. */
+export const MAX_REJECTION_BACKOFF_MS = 3_000;
 /** The least time that work has to stop after a loss, as a fraction of the TTL. */
 const STOP_TTL_FRACTION = 0.1;
 /** How long after its TTL the cluster may take to expire a lease. */
@@ -194,8 +196,9 @@ export class Lease {
     this.#timer?.stop();
     if (this.#isRenewalStopped) return;
     const now = this.#context.clock.now();
-    const lapseAt = this.#observer === undefined || now < this.#validUntil ? [this.#validUntil] : [];
-    const dueAt = Math.min(...lapseAt, ...(this.#isRenewing ? [] : [this.#renewAt]));
+    let dueAt = this.#isRenewing ? Number.POSITIVE_INFINITY : this.#renewAt;
+    // An observed lease outlives its validity, and reports that only once.
+    if (this.#observer === undefined || now < this.#validUntil) dueAt = Math.min(dueAt, this.#validUntil);
     if (Number.isFinite(dueAt))
       this.#timer = this.#context.clock.after(Math.max(0, dueAt - now), () => this.#onTimer());
   }
@@ -237,11 +240,18 @@ export class Lease {
         if (hasCode(error, 'TIMEOUT')) {
           this.#context.switchNode(`did not renew lease ${this.id} in time`, timeout / 2);
         }
-        this.#renewAt = this.#context.clock.now() + backoffMs(this.#renewalFailures, this.#context.random);
+        this.#renewAt = this.#context.clock.now() + this.#retryDelayMs();
         this.#scheduleTimer();
       }
     }
     this.#notifyObserver();
+  }
+
+  /** A rejected renewal is repeated quickly only while that can still save the lease. */
+  #retryDelayMs(): number {
+    const { random } = this.#context;
+    if (this.#rejection === undefined || this.isHeld) return backoffMs(this.#renewalFailures, random);
+    return refusalBackoffMs(this.#renewalFailures, MAX_REJECTION_BACKOFF_MS, random);
   }
 
   #markLost(error: ClientError): void {

@@ -8,7 +8,7 @@ import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
-import { backoffMs } from '../connection/backoff.ts';
+import { backoffMs, refusalBackoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { withAnySignal } from '../connection/signals.ts';
 import { backOff, type ClientContext, startWithRetry } from '../context/context.ts';
@@ -17,13 +17,11 @@ import type { KeepOptions } from '../options.ts';
 import type { WatchUpdate } from '../results.ts';
 import { watch } from '../views/watch.ts';
 import { type Instance, instanceKey, parseInstance } from './instance.ts';
-import { Lease } from './lease.ts';
+import { Lease, MAX_REJECTION_BACKOFF_MS } from './lease.ts';
 import { DEFAULT_TTL_SECONDS } from './lock.ts';
 
 /** Errors after which a new attempt can succeed: the lease has expired, or belonged to another cluster. */
 const RETRYABLE_CODES: ReadonlySet<string> = new Set(['LEASE_NOT_FOUND', 'CLUSTER_MISMATCH']);
-/** A rejection lasts until an operator acts, so its retries are this many times as far apart. */
-const REJECTION_BACKOFF_FACTOR = 3;
 
 /** The last known state of an instance's key. */
 interface KeyState {
@@ -396,7 +394,9 @@ export class Registration {
     if (isRejection) this.#rejections[activity] = error as Error;
     if (isRejection || activity === 'write') this.#notifyIfChanged();
     const { clock, random } = this.#context;
-    const delayMs = backoffMs(failures, random) * (isRejection ? REJECTION_BACKOFF_FACTOR : 1);
+    const delayMs = isRejection
+      ? refusalBackoffMs(failures, MAX_REJECTION_BACKOFF_MS, random)
+      : backoffMs(failures, random);
     await sleep(clock, delayMs, this.#stopController.signal);
   }
 

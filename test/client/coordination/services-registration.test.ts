@@ -116,7 +116,7 @@ long.describe(
     it('a denied write is retried, and is reported in `failure` and one warning until it succeeds', async () => {
       const { states } = await register();
       await context.stream.push(6, REMOVED);
-      for (const delayMs of [75, 150]) {
+      for (const delayMs of [750, 1_500]) {
         await context.refuse('set', 'DENIED');
         await advance(delayMs - 5);
         expect({ states, ops: context.ops }).to.deep.equal({ states: ['DENIED it is'], ops: [] });
@@ -142,7 +142,7 @@ long.describe(
       await advance(10);
       await context.refuse('get', 'DENIED');
       expect(states).to.deep.equal(['DENIED it is']);
-      await advance(160);
+      await advance(2_260);
       await context.answer('get', { rev: 6, ...entry(KEY, VALUE, 5, { lease: 7 }) });
       expect(states).to.deep.equal(['DENIED it is', true]);
     });
@@ -154,6 +154,16 @@ long.describe(
       await advance(30);
       await context.answer('renew', {}, { lease: 7 });
       expect({ states, ops: context.ops }).to.deep.equal({ states: ['DENIED it is', true], ops: [] });
+    });
+
+    it('once the lease has lapsed, a denied renewal is repeated less often', async () => {
+      await register();
+      await advance(900_000);
+      await context.refuse('renew', 'UNAUTHENTICATED');
+      await advance(740);
+      expect(context.ops).to.deep.equal([]);
+      await advance(20);
+      await context.take('renew', { lease: 7 });
     });
 
     it('a renewal after the TTL still gets a third of the TTL to answer, and makes the instance count again', async () => {

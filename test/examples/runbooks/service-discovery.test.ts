@@ -159,8 +159,10 @@ long.describe('the guide to service discovery', function () {
   }
 
   async function listed(): Promise<string[]> {
-    const { entries = [] } = await admin.request('list', { prefix: '/services/web/', values: true });
-    return entries.map(({ value }) => JSON.parse(value ?? '').address);
+    const found: string[] = [];
+    for await (const { value } of admin.list('/services/web/', { values: true }))
+      found.push(JSON.parse(value ?? '').address);
+    return found;
   }
 
   before(async function () {
