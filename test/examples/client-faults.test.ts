@@ -298,6 +298,12 @@ long.describe('the single-file clients under faults', function () {
       });
 
       if (language === 'Go') {
+        it('a watch of the client for Go can start while another goroutine fails over, without a data race', async () => {
+          const { address } = await switchableAddress('nothing');
+          const said = await scenario('race', { ADDRESSES: address, TIMEOUT: '0.5' }).finish();
+          expect(said).to.deep.equal([['wrote', { code: 'TIMEOUT', definite: true }]]);
+        });
+
         for (const [phase, env] of [
           ['a reply', () => ({})],
           ['a TLS handshake', () => ({ CA: certificates.path('ca.crt') })],

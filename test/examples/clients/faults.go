@@ -144,6 +144,22 @@ func watch() {
 	}
 }
 
+// race starts watches while a failing request goes from one address to the next.
+func race() {
+	cancelled, cancel := context.WithCancel(context.Background())
+	cancel()
+	running, stop := context.WithCancel(context.Background())
+	inParallel(2, func(index int) {
+		if index == 0 {
+			write()
+			stop()
+		}
+		for ; running.Err() == nil; time.Sleep(time.Millisecond) {
+			db.Watch(cancelled, prefix, func(raftline.Update) {})
+		}
+	})
+}
+
 func main() {
 	timeout, err := time.ParseDuration(os.Getenv("TIMEOUT") + "s")
 	if err != nil {
@@ -153,5 +169,8 @@ func main() {
 	if db, err = raftline.New(raftline.Options{Addresses: addresses, CA: os.Getenv("CA"), Timeout: timeout}); err != nil {
 		panic(err)
 	}
-	map[string]func(){"history": history, "threads": threads, "reply": reply, "write": write, "watch": watch}[os.Args[1]]()
+	scenarios := map[string]func(){
+		"history": history, "threads": threads, "reply": reply, "write": write, "watch": watch, "race": race,
+	}
+	scenarios[os.Args[1]]()
 }
