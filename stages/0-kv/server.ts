@@ -109,6 +109,9 @@ function parse(line: Buffer): unknown {
  * write that depends on it. That makes compare-and-set atomic without a lock.
  */
 export function execute(keys: Keyspace, request: Request, node: NodeFields = {}): Outcome {
+  // A write from a peer or the log may be newer than this code. If the node skipped it, its keys would diverge.
+  if (!Object.hasOwn(OPERATIONS, request.op))
+    stop(`cannot apply "${request.op}": start this node with code that has it in src/kv/operations.ts`);
   // The compiler cannot see that the operation and the request belong together.
   return OPERATIONS[request.op].run(keys, request as never, node);
 }

@@ -6,10 +6,11 @@ import { expect } from 'chai';
 import { transformSync } from 'esbuild';
 import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
 import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
-import { CLUSTER_STAGES, serverDirectoryOf } from '../../../lab/servers/programs.ts';
+import { CLUSTER_STAGES, serverDirectoryOf, serverOf } from '../../../lab/servers/programs.ts';
 import { makeVariant } from '../../../sim/mutants/variants.ts';
 import { OPERATIONS } from '../../../src/kv/operations.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
@@ -104,6 +105,19 @@ long.describe('the recipe for adding an operation, followed in a copy', function
           expect(await cluster.succeed(LENGTH, [id]), id).to.include({ length: value.length });
         }
       });
+
+      if (stage === FIRST_STAGE_WITH_LOG) {
+        it('a node whose code lacks a write in its log stops, and names the write', async () => {
+          const options = { server };
+          const cluster = await start(1, options);
+          await cluster.succeed(APPEND);
+          await cluster.kill('n1');
+          options.server = serverOf(stage);
+          await cluster.start('n1').catch(() => {}); // it may stop before or after it listens
+          await eventually('n1 has stopped', () => cluster.output.includes('n1 exited with status 1'));
+          expect(cluster.output.join()).to.include('cannot apply "append"');
+        });
+      }
 
       if (stage === 3) {
         it('a write whose field the schema lacks, or has with another type, is rejected and not applied', async () => {
