@@ -1,6 +1,7 @@
 import type { Client, Instance, Registration, Services } from '../../../client/client.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import { ClientError } from '../../../client/errors.ts';
+import { isDenial } from '../../../client/views/denials.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
@@ -156,6 +157,7 @@ class ManagedRegistration {
   readonly #instance: Instance;
   readonly #flags: RegisterInvocation['flags'];
   #registration: Registration | undefined;
+  #hasRegistered = false;
   #lastProblem = '';
 
   constructor({ args: [service = '', id = '', address = ''], flags }: RegisterInvocation, client: Client) {
@@ -175,6 +177,7 @@ class ManagedRegistration {
     const options = { signal, ...(ttl !== undefined && { ttl }) };
     const registration = await this.#client.register(this.#service, this.#instance, options);
     this.#registration = registration;
+    this.#hasRegistered = true;
     const confirmation = json
       ? JSON.stringify({ service: this.#service, ...this.#instance, key: registration.key })
       : `${this.#name} is registered at ${quoteIfNeeded(this.#instance.address)}`;
@@ -221,7 +224,10 @@ class ManagedRegistration {
     await this.deregister();
   }
 
-  /** Registers the instance. If no node is reachable, the command keeps running and the next check retries. */
+  /**
+   * Registers the instance. If no node is reachable, or an instance that was registered before is denied, the command
+   * keeps running and the next check retries.
+   */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
     try {
@@ -229,7 +235,8 @@ class ManagedRegistration {
       this.#lastProblem = '';
     } catch (error) {
       if (signal.aborted) return;
-      if (!(error instanceof ClientError && error.retry)) throw error;
+      if (!(error instanceof ClientError)) throw error;
+      if (!error.retry && !(this.#hasRegistered && isDenial(error))) throw error;
       this.#reportProblem(`is not registered yet: ${error.message}`);
     }
   }

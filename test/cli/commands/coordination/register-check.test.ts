@@ -1,6 +1,7 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { expect } from 'chai';
 import { long, slow } from '../../../shared/long.ts';
+import { cheapHash } from '../../../shared/passwords.ts';
 import { isAlive, Program } from '../../../shared/program.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -69,6 +70,30 @@ describe(
       const outcome = { isListed: await isListed(), isAlive: isAlive(pid) };
       process.kill(pid);
       expect(outcome).to.deep.equal({ isListed: true, isAlive: true });
+    });
+
+    slow.it('a denial ends the command only if the instance has never been registered', async () => {
+      for (const request of [
+        { op: 'set-role', role: 'web', write: ['/services/'] },
+        { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
+        { op: 'set-user', user: 'web', hash: cheapHash('web'), roles: ['web'] },
+        { op: 'access', on: true },
+      ])
+        await cluster.request('n1', request);
+      const root = cluster.client(['n1'], { user: 'root', password: 'root' });
+      cluster.env = { RAFTLINE_USER: 'web', RAFTLINE_PASSWORD: 'web' };
+      const program = register(['--every', '1s']);
+      await advance(500);
+      cluster.write('broken', '');
+      await advance(1_000);
+      await root.request('set-role', { role: 'web', write: ['/other/'] });
+      rmSync(cluster.path('broken'));
+      expect(await register([]).exit).to.include({ status: 4 });
+      await advance(2_000);
+      expect(program.errors).to.include('is not registered yet: web may not write');
+      await root.request('set-role', { role: 'web', write: ['/services/'] });
+      await advance(1_500);
+      expect(await isListed()).to.equal(true);
     });
 
     for (const [flags, message] of [

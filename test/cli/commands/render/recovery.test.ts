@@ -1,5 +1,6 @@
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { expect } from 'chai';
+import { encryptText, generateKeyPair } from '../../../../client/age/age.ts';
 import { slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -105,6 +106,24 @@ describe(
         await cluster.client().register('web', { id: 'd', address: 'd' });
         await advance(1_000);
         expect(read('out')).to.equal('d');
+      });
+
+      slow.it('the cache file does not get the plain text of an encrypted instance', async () => {
+        const { secretKey, recipient } = await generateKeyPair();
+        const value = await encryptText('{"address":"classified"}', [recipient]);
+        await cluster.client().set('/services/web/a', value, { ttl: 3 });
+        const identity = cluster.write('identity', secretKey);
+        const program = render(
+          TEMPLATE,
+          '--keep-last',
+          '--identity',
+          identity,
+          '--cache-file',
+          cluster.path('cache'),
+        );
+        await advance(8_000);
+        expect(program.errors).to.include('its last instance stays listed');
+        expect(read('cache')).to.include('/services/web/').and.not.include('classified');
       });
 
       for (const state of ['available', 'unavailable'])
