@@ -57,7 +57,7 @@ export class Services {
     return this.#cache.onChange(() => listener(this.list()));
   }
 
-  /** The permanent error that ended the updates, if any. */
+  /** The error that ended the updates, if any. With `retryDenied`, also a denial while it lasts. */
   get failure(): Error | undefined {
     return this.#cache.failure;
   }
