@@ -82,8 +82,8 @@ export class LiveCluster implements LiveFeed {
     if (view !== undefined) {
       this.#pollState(); // a page must learn of the process before it gets the node's first report
       const before = this.#views.get(id);
-      if (before !== undefined) this.#remember(diffViews(id, before, view));
-      this.#views.set(id, view);
+      if (before !== undefined) this.#remember(diffViews(id, before, view as NodeView));
+      this.#views.set(id, view as NodeView);
       this.#broadcast({ type: 'view', node: id, view });
     }
     if (this.#watchers.size === 0) return;
