@@ -242,6 +242,12 @@ export function isConnectionLimit({ code, failure }: ClientError): boolean {
   return code === 'BUSY' && failure.connections !== undefined;
 }
 
+/** Whether an error lasts until the client's login or permissions are repaired. */
+export function isDenial(error: Error): boolean {
+  const { code, retry } = error as Partial<ClientError>;
+  return (code === 'DENIED' || code === 'UNAUTHENTICATED') && retry !== true;
+}
+
 /** Whether a quota other than the rate limit is exhausted, such as the session quota. Retrying soon may not help. */
 export function isQuotaExceeded({ code, failure }: ClientError): boolean {
   if (code === 'LIMIT_REACHED') return failure.resource !== 'rate';

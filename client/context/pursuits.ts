@@ -3,13 +3,15 @@ import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import type { StreamListener } from '../connection/link.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
-import { ClientError } from '../errors.ts';
+import { ClientError, isDenial } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 
 /** The pause before an attempt that needs a connection of its own. The client's last requests time out within it. */
 const IDLE_PAUSE_MS = DEFAULT_REQUEST_TIMEOUT_MS + 1_000;
 /** The timeout of such an attempt, which is the longest that it delays the exit of the process. */
 const IDLE_TIMEOUT_MS = 2_000;
+/** A wrong password or role lasts until an operator repairs it. */
+const DENIED_PAUSE_MS = 2_000;
 
 export interface PursuitHost {
   readonly clock: Clock;
@@ -71,19 +73,23 @@ export class Pursuits {
       await this.#pause(delayMs, stopSignal);
       for (let attempts = 1; !stopSignal.aborted; attempts += 1) {
         if (!this.#isConnectionInUse) await this.#pause(IDLE_PAUSE_MS, stopSignal, this.#idlePauseEnders);
-        if (stopSignal.aborted || (await this.#attempt(send))) return;
-        await this.#pause(backoffMs(attempts, this.#host.random), stopSignal);
+        const error = stopSignal.aborted ? undefined : await this.#attempt(send);
+        if (!(error instanceof ClientError)) return;
+        if (isDenial(error)) await this.#pause(DENIED_PAUSE_MS, stopSignal);
+        else if (error.retry || !error.definite)
+          await this.#pause(backoffMs(attempts, this.#host.random), stopSignal);
+        else return;
       }
     });
   }
 
-  /** Resolves with false if another attempt may succeed. */
-  async #attempt(send: (options: CallOptions) => Promise<unknown>): Promise<boolean> {
+  /** Resolves with the error, if there is one. */
+  async #attempt(send: (options: CallOptions) => Promise<unknown>): Promise<unknown> {
     try {
       await send(this.#isConnectionInUse ? {} : { timeout: IDLE_TIMEOUT_MS });
-      return true;
+      return undefined;
     } catch (error) {
-      return !(error instanceof ClientError && (error.retry || !error.definite));
+      return error;
     } finally {
       if (!this.#isConnectionInUse) this.#host.switchNode('is no longer needed');
     }

@@ -4,7 +4,7 @@ import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs, refusalBackoffMs } from '../connection/backoff.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
-import { ClientError, closedError, hasCode, localError } from '../errors.ts';
+import { ClientError, closedError, hasCode, isDenial, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { LeaseReply, SetReply } from '../results.ts';
 
@@ -132,6 +132,7 @@ export class Lease {
     } catch (error) {
       if (!isRetryable(error)) {
         this.#unregister();
+        this.#pursueIfDenied(error);
         throw error;
       }
       void inBackground(() => this.#retryRevoke());
@@ -166,11 +167,18 @@ export class Lease {
       try {
         await this.#sendRevoke();
       } catch (error) {
-        if (!isRetryable(error)) break;
+        if (isRetryable(error)) continue;
+        this.#pursueIfDenied(error);
+        break;
       }
     }
     this.#isRetryingRevoke = false;
     this.#unregister();
+  }
+
+  #pursueIfDenied(error: unknown): void {
+    if (error instanceof ClientError && isDenial(error))
+      this.#pursueRevoke(backoffMs(1, this.#context.random));
   }
 
   /** An outage does not use up the TTL, so the lease would otherwise outlast it by nearly that long. */

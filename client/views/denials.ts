@@ -1,13 +1,12 @@
 /* What a view or watch says when it loses its permission or its login. */
-import type { ClientError } from '../errors.ts';
+import { contextsByClient } from '../context/context.ts';
 
 export const RETRY_DENIED_HINT =
   'to keep trying after a denial, give the option retryDenied, or set RAFTLINE_RETRY_DENIED=1';
 
-/** Whether an error lasts until the client's login or permissions are repaired. */
-export function isDenial(error: Error): boolean {
-  const { code, retry } = error as Partial<ClientError>;
-  return (code === 'DENIED' || code === 'UNAUTHENTICATED') && retry !== true;
+/** Whether a `Client` has `retryDenied`, for a command that retries more than its watches. */
+export function retriesDenied(client: object): boolean {
+  return contextsByClient.get(client)?.retryDenied === true;
 }
 
 /** Warns once when a denial starts, and once when it ends. */

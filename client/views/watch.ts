@@ -7,7 +7,7 @@ import type { Push, StreamListener } from '../connection/link.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
 import { backOff, type ClientContext, interruptedError, SlowStartWarning } from '../context/context.ts';
-import { ClientError, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
+import { ClientError, isDenial, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
 import type { WatchOptions } from '../options.ts';
 import type {
   Attribution,
@@ -19,7 +19,7 @@ import type {
   WatchEvent,
   WatchUpdate,
 } from '../results.ts';
-import { DenialWarning, isDenial } from './denials.ts';
+import { DenialWarning } from './denials.ts';
 
 /** The backlog allowed for a slow reader. Beyond it, the stream is closed and resumed later. */
 const MAX_BUFFERED_CHARS = 4_194_304;

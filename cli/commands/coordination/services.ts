@@ -1,7 +1,6 @@
 import type { Client, Instance, Registration, Services } from '../../../client/client.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
-import { ClientError } from '../../../client/errors.ts';
-import { isDenial } from '../../../client/views/denials.ts';
+import { ClientError, isDenial } from '../../../client/errors.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';

@@ -16,9 +16,8 @@ import { backoffMs } from '../../../client/connection/backoff.ts';
 import { clusterIdOf } from '../../../client/connection/cluster-identity.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
-import { contextsByClient } from '../../../client/context/context.ts';
-import { isQuotaExceeded } from '../../../client/errors.ts';
-import { isDenial } from '../../../client/views/denials.ts';
+import { isDenial, isQuotaExceeded } from '../../../client/errors.ts';
+import { retriesDenied } from '../../../client/views/denials.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
@@ -206,8 +205,12 @@ export class Mirror {
 
   /** Like a watch with `retryDenied`, a mirror that has once worked waits for its login or its role to be repaired. */
   #outlastsDenial(error: unknown): boolean {
-    const retriesDenied = contextsByClient.get(this.#options.source)?.retryDenied === true;
-    return retriesDenied && this.#hasBeenCurrent && error instanceof ClientError && isDenial(error);
+    return (
+      retriesDenied(this.#options.source) &&
+      this.#hasBeenCurrent &&
+      error instanceof ClientError &&
+      isDenial(error)
+    );
   }
 
   async #replicate(signal: AbortSignal, check: TurnCheck): Promise<void> {

@@ -123,11 +123,15 @@ long.describe(
       expect([lease.lost.reason.code, context.ops]).to.deep.equal(['CLUSTER_MISMATCH', []]);
     });
 
-    it('a revocation that is denied is not retried', async () => {
+    it('a revocation that is denied rejects, and is repeated in the background until it is allowed', async () => {
       const revoked = outcomeOf((await grant()).revoke());
       await context.refuse('revoke', 'DENIED');
-      await advance(1_000);
       expect(revoked.error).to.include({ message: 'DENIED it is' });
+      await expectAfter(25, 'revoke');
+      await context.refuse('revoke', 'UNAUTHENTICATED');
+      await expectAfter(2_000, 'revoke');
+      await context.answer('revoke');
+      await advance(10_000);
       expect([context.ops, context.handles.size]).to.deep.equal([[], 0]);
     });
 
@@ -162,7 +166,7 @@ long.describe(
       }
       expect(until[1]).to.be.closeTo(until[0] as number, 2);
       await advance(100);
-      await context.refuse('revoke', 'DENIED');
+      await context.refuse('revoke', 'BAD_REQUEST');
       await advance(1_000);
       expect([context.ops, context.handles.size]).to.deep.equal([[], 0]);
       void lease.revoke();
