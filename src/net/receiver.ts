@@ -42,6 +42,10 @@ export abstract class Receiver implements Client {
     else this.#listener = listener;
   }
 
+  protected get isReplaying(): boolean {
+    return this.#listener?.isReplaying?.() === true;
+  }
+
   protected drain(): void {
     this.#listener?.onDrain();
   }

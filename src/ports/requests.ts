@@ -195,6 +195,8 @@ export interface ClientListener {
   onClose(): void;
   /** This node is shutting down. A last notification can still be sent before the connection closes. */
   onShutDown(): void;
+  /** Whether past events that the client has asked for are still to be sent. A closing connection waits for them. */
+  isReplaying?(): boolean;
 }
 
 /**

@@ -12,13 +12,7 @@ import { PREFACE_LINE, warnOfGrpcClient } from '../../net/refused-grpc.ts';
 import { EVERY_SWEEP, NO_SWEEP } from '../../net/sweep-schedule.ts';
 import { ALWAYS_SERVED_OPS } from '../../net/urgency.ts';
 import { parseHandshake } from '../../peers/incoming-lines.ts';
-import {
-  type ClientListener,
-  type Identity,
-  type JsonParts,
-  type Notification,
-  timeoutOf,
-} from '../../ports/requests.ts';
+import { type Identity, type JsonParts, type Notification, timeoutOf } from '../../ports/requests.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
 import {
   LIMITS,
@@ -77,7 +71,7 @@ type Phase =
   | { readonly is: 'serving' }
   /** Each further request gets this error. */
   | { readonly is: 'rejecting'; readonly reason: Failure; readonly since: number }
-  /** No further line is handled, and pending requests still get their replies. */
+  /** No further line is handled, and pending requests still get their replies, and watches their past events. */
   | { readonly is: 'draining' }
   /** This side has ended the connection. `since` is the last time at which output was unread. */
   | { readonly is: 'lingering'; since: number }
@@ -374,12 +368,6 @@ export class Connection extends Receiver implements ConnectionHandler {
     return this.#phase.is === 'closed';
   }
 
-  override setListener(listener: ClientListener): void {
-    // A closing connection still gets its replies, but no notifications.
-    if (this.#readsLines) super.setListener(listener);
-    else listener.onClose();
-  }
-
   flush(): void {
     const wasInLongLine = this.#output.isInLongLine;
     if (this.#output.flush()) this.#server.flushLater(this);
@@ -407,6 +395,7 @@ export class Connection extends Receiver implements ConnectionHandler {
     }
     this.#connection.scheduleSweep();
     if (pending > 0 || isBlocked || this.#phase.is !== 'draining' || !this.#output.isFlushed) return;
+    if (this.isReplaying) return;
     // Further input is read and discarded. Closing a socket with unread input resets the connection, and the client
     // could lose the last reply.
     this.#phase = { is: 'lingering', since: this.#server.now() };

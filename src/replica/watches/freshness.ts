@@ -73,12 +73,13 @@ export class Freshness {
 
   /**
    * Runs the callback once `isBehind` is up to date. Without this, a node that had no watchers would pass for current
-   * with its first one.
+   * with its first one. Callbacks run in the order of the calls.
    */
   whenKnown(deadline: number, callback: () => void): void {
     const { clock, hasHeartbeats } = this.#context;
     const now = clock.now();
-    if (!hasHeartbeats || this.isBehind || this.#provenUntil >= now) {
+    const isKnown = !hasHeartbeats || this.isBehind || this.#provenUntil >= now;
+    if (isKnown && this.#waiting.length === 0) {
       callback();
       return;
     }

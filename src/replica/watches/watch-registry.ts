@@ -46,6 +46,7 @@ export class WatchRegistry {
   /** Kept after a client's watches are gone, so that replies on a closing connection never reuse a watch id. */
   readonly #lastWatchIdByClient = new WeakMap<Client, number>();
   readonly #countByUser = new Map<number | undefined, number>();
+  readonly #awaitingProof = new Set<Client>();
   /** The unconfirmed watchers whose read barrier has not been requested yet. */
   readonly #unconfirmed: Watcher[] = [];
   /** The users and permissions against which the watches were last checked. */
@@ -83,11 +84,22 @@ export class WatchRegistry {
       this.#freshness.expectWatcher();
       this.#reads.confirm(responder, () => this.#open(client, request, responder));
     } else if (request.cluster) this.#open(client, request, responder);
-    else {
+    else this.#afterProof(client, responder, () => this.#open(client, request, responder));
+  }
+
+  /** Keeps a request about a client's watches from overtaking a watch that waits for this node's first proof. */
+  afterEarlierWatches(client: Client, responder: Responder, callback: () => void): void {
+    if (this.#awaitingProof.has(client)) this.#afterProof(client, responder, callback);
+    else callback();
+  }
+
+  #afterProof(client: Client, responder: Responder, callback: () => void): void {
+    this.#awaitingProof.add(client);
+    this.#freshness.whenKnown(responder.deadline, () => {
+      this.#awaitingProof.delete(client);
       // A snapshot may start to load while the request waits.
-      const open = () => this.#reads.whenLoaded(responder, () => this.#open(client, request, responder));
-      this.#freshness.whenKnown(responder.deadline, open);
-    }
+      this.#reads.whenLoaded(responder, callback);
+    });
   }
 
   unwatch(client: Client, watchId: number, responder: Responder): void {
@@ -247,6 +259,7 @@ export class WatchRegistry {
     // Last, because a client that has already disconnected calls `onClose` at once.
     client.setListener({
       onDrain: () => this.#delivery.onDrain(client),
+      isReplaying: () => [...this.watchersOf(client).values()].some(isReplaying),
       onShutDown: () =>
         this.#closeAll(this.watchersOf(client).values(), failure('SHUTTING_DOWN', SHUTDOWN_MESSAGE)),
       onClose: () => {
@@ -312,6 +325,11 @@ export class WatchRegistry {
       this.close(watcher, watcher.group.selection.cluster ? reason : { ...reason, resume });
     }
   }
+}
+
+/** Whether a watcher has yet to be sent revisions from before its reply. */
+function isReplaying({ state, nextRev, openedRev }: Watcher): boolean {
+  return state.is !== 'live' && nextRev <= openedRev;
 }
 
 /** The memory that a member of a group adds to it. The only member also pays for the group. */

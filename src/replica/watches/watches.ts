@@ -105,11 +105,12 @@ export class Watches {
     if (client === undefined) {
       const message = `${request.op} must be sent to a node directly, not forwarded`;
       responder.reply(failed(failure('BAD_REQUEST', message)));
-    } else if (request.op === 'progress') {
-      this.#progressRequests.push({ client, rev: this.#context.store.rev, responder });
-      this.#replyToProgressRequests();
-    } else if (request.op === 'unwatch') this.#registry.unwatch(client, request.watch, responder);
-    else this.#registry.watch(client, request, responder);
+    } else if (request.op === 'watch') this.#registry.watch(client, request, responder);
+    else
+      this.#registry.afterEarlierWatches(client, responder, () => {
+        if (request.op === 'unwatch') this.#registry.unwatch(client, request.watch, responder);
+        else this.#requestProgress(client, responder);
+      });
   }
 
   onClusterChange(events: readonly object[]): void {
@@ -384,6 +385,11 @@ export class Watches {
       }
       this.#uninformed.delete(watcher);
     }
+  }
+
+  #requestProgress(client: Client, responder: Responder): void {
+    this.#progressRequests.push({ client, rev: this.#context.store.rev, responder });
+    this.#replyToProgressRequests();
   }
 
   /** Clients resume all their watches after the revision in the reply, so none may have been sent a later one. */
