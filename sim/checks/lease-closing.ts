@@ -1,6 +1,6 @@
 import type { Position } from '../../src/raft/log.ts';
 import type { Command, LastRenewal } from '../../src/state/command-levels.ts';
-import type { Effect, Model } from '../model/model.ts';
+import { type Effect, EXTENSION_AHEAD_MS, type Model } from '../model/model.ts';
 import type { Expiring } from '../model/sessions.ts';
 import type { CommandObserver } from './ledger.ts';
 import { violated } from './violation.ts';
@@ -22,6 +22,7 @@ export class LeaseClosingChecker implements CommandObserver {
     const model = this.#model;
     if (command.op === 'time') return () => this.#checkClosings(index, command.renewed ?? []);
     if (command.op !== 'grant' && command.op !== 'renew') return undefined;
+    if (command.op === 'renew' && command.ahead === EXTENSION_AHEAD_MS) return undefined;
     const before = new Map([...model.leases.values()].map(lease => [lease, lease.renewedAt]));
     return () => {
       for (const lease of model.leases.values())

@@ -5,7 +5,7 @@ import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Request, RequestOf } from '../../src/wire/ops.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
-import type { Model } from '../model/model.ts';
+import { EXTENSION_AHEAD_MS, type Model } from '../model/model.ts';
 import type { Expiring } from '../model/sessions.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import type { CommandObserver } from './ledger.ts';
@@ -89,7 +89,8 @@ export class LeaseExpiryChecker implements CommandObserver {
       for (const lease of this.#model.leases.values())
         if (lease.renewedAt > this.#model.time) this.#restart(lease);
     }
-    return command.op === 'renew' ? () => this.onRequest(command) : undefined;
+    const isRenewal = command.op === 'renew' && command.ahead !== EXTENSION_AHEAD_MS;
+    return isRenewal ? () => this.onRequest(command) : undefined;
   }
 
   onStart({ id }: SimNode): void {

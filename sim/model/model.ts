@@ -26,6 +26,8 @@ export type ModelRead = Exclude<ReadRequest, { op: 'changes' | 'validate' }>;
 
 /** The grace period by which leases and sessions outlive their TTL. */
 const EXPIRY_GRACE_MS = 250;
+/** A `renew` with this margin is the leader's own entry. It moves the deadline, but no holder has renewed the lease. */
+export const EXTENSION_AHEAD_MS = 60_000;
 const DEFAULT_SESSION_TTL_SECONDS = 3_600;
 const DEFAULT_PAGE_LIMIT = 1_000;
 /** The feature levels that change what existing commands do. */
@@ -442,7 +444,7 @@ export class Model {
   /** Renews a lease or a session, and returns its TTL. */
   #renew(expiring: Expiring, aheadMs = 0): number {
     expiring.renewedAt = this.time + aheadMs;
-    expiring.trulyRenewedAt = this.#simulationTimeMs;
+    if (aheadMs !== EXTENSION_AHEAD_MS) expiring.trulyRenewedAt = this.#simulationTimeMs;
     return expiring.ttl;
   }
 }

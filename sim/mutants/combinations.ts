@@ -45,8 +45,8 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'rejected grants postpone the closing of a lease',
     file: RENEWALS_FILE,
-    find: 'if (isDue && ',
-    replace: 'if (isDue && !isInFlight(this.#context.state, open.awaited) && ',
+    find: 'if (isDue && this.#findOpen',
+    replace: 'if (isDue && isInFlight(state, open.awaited)) continue; if (isDue && this.#findOpen',
     caughtBy: {
       file: 'test/src/replica/leases/renewals.test.js',
       title: 'does not wait for a request that will be rejected, at feature level 10',

@@ -19,8 +19,8 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader replies to a renewal without confirming that it still leads',
     file: 'src/replica/leases/renewals.js',
-    find: 'this.#replyIfStillLeader(responder, {',
-    replace: 'responder.reply({',
+    find: 'this.#replyIfStillLeader(responder, () =>',
+    replace: '((_, outcomeOf) => responder.reply(outcomeOf()))(responder, () =>',
     caughtBy: 'a deposed leader confirms no renewal',
   },
   {

@@ -24,6 +24,7 @@ export class PendingRequest implements Responder, ClientOrigin {
   readonly request: Request;
   readonly identity: Identity;
   readonly client?: Client;
+  connection: object | undefined = undefined;
   /** The time at which the request times out, on the clock of the server. */
   deadline: number;
   login: number | undefined = undefined;

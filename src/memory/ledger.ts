@@ -30,6 +30,8 @@ const LIMITS = {
   history: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
   /** Open watches. They may take what the state leaves free, and are closed if it needs that memory. */
   watchers: UNLIMITED,
+  /** The leases that are renewed in memory. Like the caches, they take no room from data: renewals can use the log. */
+  renewals: { share: 1 / 32, bytes: Number.POSITIVE_INFINITY },
   /** The cache of loaded schemas. It also shrinks as the heap fills. */
   schemas: { share: 1 / 4, bytes: Number.POSITIVE_INFINITY },
   /** The cache of serialised watch events. */

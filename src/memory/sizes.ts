@@ -56,6 +56,8 @@ export const OBJECT_BYTES = {
   /** A value with its revisions, whether it is current or replaced. */
   entry: 56,
   lease: 200,
+  /** What a node remembers of a lease that is renewed in memory. */
+  openLease: 200,
   /** The link between a key and its lease. */
   attachment: 88,
   revision: 40,

@@ -415,6 +415,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       directoryIdOf: peer => this.#metadata.directoryIds.get(peer),
       levelOf: peer => peers.featureLevelOf(peer),
       priorityOf: node => (node === id ? priority : peers.priorityOf(node)),
+      takesManyLeases: peer => peers.takesManyLeases(peer),
       isAbsent: peer => this.#metadata.isAbsent(peer),
       holds: {
         latest: () => this.#stored.hold,

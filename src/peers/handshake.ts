@@ -20,6 +20,8 @@ export interface Handshake {
   readonly since?: number | undefined;
   /** The caller's `--leader-priority`; 0 if absent. */
   readonly priority?: number;
+  /** As the leader, the caller can inherit any number of open leases (see `Renewals`). Absent before 0.13.0. */
+  readonly manyLeases?: true;
   /** Set on the caller's second connection, which carries only control traffic (see `Link`). */
   readonly control?: true;
   /** Before stage 8: the called node's data-directory id, as the caller recorded it at bootstrap. */

@@ -174,6 +174,8 @@ export class Peers<Message> implements Transport<Message> {
   readonly #etcdUrls = new Map<string, string>();
   /** The leader priority of each peer, from its last handshake. */
   readonly #priorities = new Map<string, number>();
+  /** The peers whose last handshake had `manyLeases`. */
+  readonly #takingManyLeases = new Set<string>();
   /** When each node was removed from the contacts. */
   readonly #removedAt = new Map<string, number>();
 
@@ -248,6 +250,11 @@ export class Peers<Message> implements Transport<Message> {
     return this.#priorities.get(id) ?? 0;
   }
 
+  /** Whether a peer has announced that it can inherit any number of open leases, even if it is down now. */
+  takesManyLeases(id: string): boolean {
+    return this.#takingManyLeases.has(id);
+  }
+
   /** Whether the log may contain entries that the peer's version cannot apply. */
   #isOutdated(id: string): boolean {
     const peerLevel = this.#featureLevels.get(id);
@@ -283,6 +290,7 @@ export class Peers<Message> implements Transport<Message> {
     const fields = { op: 'peer', protocol: 1, cluster, from, to: peer.id, level: MAX_FEATURE_LEVEL } as const;
     const base: Handshake = {
       ...fields,
+      manyLeases: true,
       ...(founder !== undefined && { founder }),
       ...(priority > 0 && { priority }),
     };
@@ -420,6 +428,8 @@ export class Peers<Message> implements Transport<Message> {
     }
     storeAnnouncedHold(handshake, this.#localNode);
     this.#priorities.set(from, priorityOf(handshake));
+    if (handshake.manyLeases === true) this.#takingManyLeases.add(from);
+    else this.#takingManyLeases.delete(from);
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);

@@ -84,6 +84,8 @@ export interface ClientOrigin {
   readonly identity: Identity | undefined;
   /** Receives the notifications of a watch or a backup. */
   readonly client?: Client | undefined;
+  /** Stands for the client's connection, where that is not `client`. */
+  readonly connection?: object | undefined;
   /** Set for a request without an id. The requests of a pipeline take effect in the order sent. */
   readonly pipeline?: Pipeline | undefined;
   /** The size limit for the reply to a read. If set, the results of a write may also exceed `LIMITS.line`. */

@@ -44,6 +44,7 @@ export interface ReplicaOptions extends ComponentOptions {
   readonly history?: HistoryBounds | undefined;
   readonly levelOf?: ReplicaContext['levelOf'];
   readonly priorityOf?: ReplicaContext['priorityOf'];
+  readonly takesManyLeases?: ReplicaContext['takesManyLeases'];
   readonly isAbsent?: ReplicaContext['isAbsent'];
   readonly holds?: LevelHoldStore;
   /** By default, memory is unlimited. */
@@ -111,6 +112,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       hasHeartbeats: stage.number >= FIRST_STAGE_WITH_HEARTBEATS,
       levelOf: options.levelOf ?? (() => undefined),
       priorityOf: options.priorityOf ?? (() => 0),
+      takesManyLeases: options.takesManyLeases ?? (() => false),
       isAbsent,
       holds: options.holds ?? NO_HOLDS,
       scheduleReadyCycle: this.#scheduleReadyCycle,
@@ -242,6 +244,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       applier,
       loader,
       time,
+      renewals,
       leaderEntries,
       reads,
       watches,
@@ -258,7 +261,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (loader.isLoading) loader.runSlice();
     else if (memory.snapshot !== 'urgent') applier.runSlice();
     if (isChangingStore) memory.readers.notifyIfShort();
-    if (time.hasExpiryBacklog) leaderEntries.propose();
+    if (time.hasExpiryBacklog || renewals.hasClosingBacklog) leaderEntries.propose();
 
     for (const read of ready.reads) reads.onReadIndex(read);
     for (const chunk of ready.snapshotChunks) incomingSnapshot.receive(chunk);

@@ -36,6 +36,18 @@ export const DEFAULT_THRESHOLDS = {
   /** How many leases and keys one entry may expire. Such an entry takes about 6 ms to apply; writes run in between. */
   expiriesPerEntry: 512,
 
+  // ---- Leases ----
+
+  /** How long a node collects the renewals of a fleet, and the most that it collects. They must fit into one `renew`. */
+  renewalBatchMs: 50,
+  renewalsPerBatch: 1_000,
+  /** How many leases one heartbeat reports as renewed, and one entry closes or extends. */
+  leasesPerMessage: 1_000,
+  /** How long the leader collects the leases whose window is about to end, before it extends them with one fsync. */
+  leaseExtensionMs: 1_000,
+  /** The most leases that are renewed in memory, however much of it is free. */
+  openLeases: 1_048_576,
+
   // ---- Long work. A step takes about a millisecond. ----
 
   /** A command that touches this many keys, leases or sessions runs in steps, so as not to block other requests. */

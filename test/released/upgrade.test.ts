@@ -35,10 +35,11 @@ const LOG_PEERS = [
   'data:text/javascript,process.env.DEBUG="raftline:peers,raftline:link,raftline:grpc"',
 ];
 
-/** Holds a lock, counts up a key under it, reads each write back, and watches the key. */
+/** Holds a lock, counts up a key under it, reads each write back, renews leases, and watches the key. */
 async function startApplication(client: Client, name: string) {
   const key = `/app/${name}`;
   const lock = await client.lock(name, { ttl: TIMEOUT_SECONDS });
+  const leases = await Promise.all([1, 2, 3].map(() => client.grant(TIMEOUT_SECONDS)));
   const { rev } = await client.get(key);
   const written: string[] = [];
   const watched: unknown[] = [];
@@ -55,6 +56,8 @@ async function startApplication(client: Client, name: string) {
       await client.set(key, value, { if: lock.guard });
       written.push(value);
       expect(await client.get(key)).to.include({ value, version: written.length });
+      // These renewals share a batch.
+      await Promise.all(leases.map(({ lease }) => client.renew(lease)));
       await sleep(WRITE_INTERVAL_MS);
     }
   }

@@ -1,13 +1,6 @@
-import type { Identity } from '../../ports/requests.ts';
 import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
-import {
-  LIMITS,
-  MAX_LEASE_TTL_SECONDS,
-  MAX_LEASES_PER_RENEW,
-  MIN_ETCD_TTL_SECONDS,
-} from '../../wire/limits.ts';
-import type { ReplyOf } from '../../wire/replies.ts';
+import { LIMITS, MAX_LEASE_TTL_SECONDS, MIN_ETCD_TTL_SECONDS } from '../../wire/limits.ts';
 import {
   type Call,
   catchUp,
@@ -24,6 +17,12 @@ import type { Bytes, Empty, Int64, WithHeader } from './schema.ts';
 
 type LeaseTtl = WithHeader<{ ID: Int64; TTL: number }>;
 
+interface Renewal {
+  readonly rev: number;
+  /** 0 if the lease has expired. */
+  readonly ttl: number;
+}
+
 type LeaseService = {
   /** With an `ID` of 0, the server chooses the id. */
   LeaseGrant: UnaryMethod<{ ID: Int64; TTL: Int64 }, LeaseTtl>;
@@ -37,7 +36,6 @@ type LeaseService = {
 };
 
 export function createLeaseService(node: EtcdNode): LeaseService {
-  const renewals = new RenewalBatcher(node);
   const listings = new Listings();
   const { service } = node.server;
 
@@ -62,11 +60,21 @@ export function createLeaseService(node: EtcdNode): LeaseService {
    */
   async function renew(lease: Int64, call: Call): Promise<Renewal> {
     if (isForbidden(lease, call)) await requireWritableKeys(lease, call);
-    const renewal = await renewals.renew(lease, call);
-    // A batched `renew` reports a TTL of 0 for a lease without permission, which the client would mistake for an
-    // expiry.
-    if (renewal.ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);
-    return renewal;
+    if (Number(lease) <= 0 && !(await mayExist(lease)))
+      return { rev: (await node.send({ op: 'ping' }, call)).rev, ttl: 0 };
+    const { rev, ttls } = await node.send({ op: 'renew', leases: [lease] }, withoutCancellation(call));
+    const ttl = ttls?.[0] ?? 0;
+    // With `leases`, a lease without permission gets a TTL of 0, which the client would mistake for an expiry.
+    if (ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);
+    return { rev, ttl };
+  }
+
+  /** For an id below 1. No lease has id 0, and negative ids need `FEATURE_LEVEL.etcdLeaseRanges`. */
+  async function mayExist(lease: Int64): Promise<boolean> {
+    const allowsNegativeIds = () => (node.status.level ?? 1) >= FEATURE_LEVEL.etcdLeaseRanges;
+    if (lease === 0) return false;
+    if (!allowsNegativeIds()) await service.catchUp();
+    return allowsNegativeIds();
   }
 
   return {
@@ -138,85 +146,4 @@ export function createLeaseService(node: EtcdNode): LeaseService {
       call.onEnd(() => void lastReply.then(() => call.end()));
     },
   };
-}
-
-const RENEWAL_BATCH_WINDOW_MS = 20;
-/** A batch that reaches this size is sent without waiting for `RENEWAL_BATCH_WINDOW_MS`. */
-const EARLY_BATCH_RENEWALS = 16;
-
-interface Renewal {
-  readonly rev: number;
-  /** 0 if the lease has expired. */
-  readonly ttl: number;
-}
-
-/** The leases that one user renews together. */
-interface RenewalBatch {
-  /** The position of each lease in the request, and so of its TTL in the reply. */
-  readonly leases: Map<Int64, number>;
-  readonly outcome: Promise<ReplyOf<'renew'>>;
-  readonly endWindow: () => void;
-}
-
-/**
- * Batches the renewals of many clients into one log entry. Otherwise thousands of clients that each renew every few
- * seconds would keep all disks busy.
- */
-class RenewalBatcher {
-  readonly #node: EtcdNode;
-  /** The open batch of each user. */
-  readonly #batches = new Map<string, RenewalBatch>();
-
-  constructor(node: EtcdNode) {
-    this.#node = node;
-  }
-
-  async renew(lease: Int64, call: Call): Promise<Renewal> {
-    // One invalid id would fail the whole batch.
-    if (Number(lease) <= 0 && !(await this.#mayExist(lease)))
-      return { rev: (await this.#node.send({ op: 'ping' }, call)).rev, ttl: 0 };
-    // An anonymous request will be rejected. Send it unbatched, since a batch would retain the call after a disconnect.
-    if (call.connection.isAnonymous) await this.#node.send({ op: 'renew', leases: [lease] }, call);
-    const batchKey = batchKeyOf(call.identity);
-    let batch = this.#batches.get(batchKey);
-    if (batch === undefined || batch.leases.size === MAX_LEASES_PER_RENEW) {
-      batch = this.#startBatch(batchKey, call);
-      this.#batches.set(batchKey, batch);
-    }
-    const { leases, outcome, endWindow } = batch;
-    const index = leases.get(lease) ?? leases.size;
-    leases.set(lease, index);
-    // Deferred, so that the other renewals of this event-loop iteration join the batch.
-    if (leases.size === EARLY_BATCH_RENEWALS) this.#node.clock.soon(endWindow);
-    const { rev, ttls } = await outcome;
-    return { rev, ttl: ttls?.[index] ?? 0 };
-  }
-
-  /** For an id below 1. No lease has id 0, and negative ids need `FEATURE_LEVEL.etcdLeaseRanges`. */
-  async #mayExist(lease: Int64): Promise<boolean> {
-    const allowsNegativeIds = () => (this.#node.status.level ?? 1) >= FEATURE_LEVEL.etcdLeaseRanges;
-    if (lease === 0) return false;
-    if (!allowsNegativeIds()) await this.#node.server.service.catchUp();
-    return allowsNegativeIds();
-  }
-
-  #startBatch(batchKey: string, call: Call): RenewalBatch {
-    const leases = new Map<Int64, number>();
-    let endWindow = () => {};
-    const window = new Promise<void>(resolve => {
-      endWindow = resolve;
-    });
-    const timer = this.#node.clock.after(RENEWAL_BATCH_WINDOW_MS, endWindow);
-    const outcome = window.then(() => {
-      timer.stop();
-      if (this.#batches.get(batchKey)?.leases === leases) this.#batches.delete(batchKey);
-      return this.#node.send({ op: 'renew', leases: [...leases.keys()] }, withoutCancellation(call));
-    });
-    return { leases, outcome, endWindow };
-  }
-}
-
-/** A batch is sent with the identity of its first caller, so only callers with the same identity may share it. */
-function batchKeyOf({ login, user, node, isRemote }: Identity): string {
-  return JSON.stringify([login, user, node, isRemote]);
 }

@@ -156,6 +156,7 @@ class EtcdRequest extends PendingRequest {
       ? Math.min(MAX_REPLY_BYTES, server.ledger.accounts.replies.maxBytes)
       : (call.maxReplyBytes ?? MAX_REPLY_BYTES);
     this.deadline = Math.min(this.deadline, call.deadline);
+    this.connection = call.connection;
     this.#call = call;
   }
 

@@ -107,6 +107,7 @@ function serve(
   }
   call.connection.recordCall(call.identity);
   const pending = new PendingRequest(server, request, call.identity, onOutcome, stream);
+  pending.connection = call.connection;
   call.onCancelled(() => pending.abandon());
   pending.deadline = Math.min(pending.deadline, call.deadline);
   const wait = call.admission.beforeServing(request);

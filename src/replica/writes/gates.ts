@@ -118,6 +118,6 @@ export class RenewalGate implements Gate {
     { nextIndex, clusterTime }: Batch,
   ): Verdict {
     if (this.#renewals.renewInMemory(request, responder, nextIndex, clusterTime)) return ANSWERED;
-    return { type: 'pass', fields: this.#renewals.aheadField(request, nextIndex, clusterTime) };
+    return { type: 'pass', fields: this.#renewals.aheadField(request, responder, nextIndex, clusterTime) };
   }
 }

@@ -1,5 +1,10 @@
 import type { Position } from '../../raft/log.ts';
-import type { FailedLoginsCommand, TimeCommand, TokenKeyCommand } from '../../state/command-levels.ts';
+import type {
+  Command,
+  FailedLoginsCommand,
+  TimeCommand,
+  TokenKeyCommand,
+} from '../../state/command-levels.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
@@ -11,7 +16,7 @@ import type { FailedLoginReports } from './failed-logins.ts';
 
 type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'storage' | 'scheduleReadyCycle'>;
 
-/** Proposes the entries that no client asked for: cluster time, feature-level upgrades, failed logins and the token key. */
+/** Proposes the entries that no client asked for: cluster time, lease extensions, upgrades, failed logins and the token key. */
 export class LeaderEntries {
   readonly #context: Context;
   readonly #time: ClusterTime;
@@ -38,9 +43,9 @@ export class LeaderEntries {
     this.#renewals = renewals;
   }
 
-  /** Leader only: proposes the entry that is due, if any. */
+  /** Leader only: proposes the entries that are due, if any. */
   propose(): void {
-    const { core, state, storage, scheduleReadyCycle } = this.#context;
+    const { state, storage } = this.#context;
     const clusterTime = this.#time.dueTime(this.#renewals.openCount);
     if (!this.#time.canPropose || isInFlight(state, this.#lastProposed) || storage.isFull) return;
     const command =
@@ -48,7 +53,12 @@ export class LeaderEntries {
       this.#tokenKeyCommand() ??
       this.#timeCommand(clusterTime) ??
       this.#failedLoginsCommand();
-    if (command === undefined) return;
+    if (command !== undefined) this.#append(command);
+    for (const extension of this.#renewals.takeDueExtensions()) this.#append(extension);
+  }
+
+  #append(command: Command): void {
+    const { core, state, storage, scheduleReadyCycle } = this.#context;
     const proposedIndex = core.propose([storage.encode(state.log.last.index + 1, state.term, command)]);
     this.#lastProposed = { index: proposedIndex, term: state.term };
     this.#renewals.onProposed(command, proposedIndex);

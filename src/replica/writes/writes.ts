@@ -15,12 +15,14 @@ import {
 } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
+import { RenewalBatcher } from '../leases/renewal-batcher.ts';
 import type { Renewals } from '../leases/renewals.ts';
 import type { Reads } from '../reads/reads.ts';
 import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
 import { type Lane, ordinaryLane, urgentLane, type WriteInLane } from './lanes.ts';
+import type { PendingWrite } from './pending-write.ts';
 import { PolicyGates } from './policy-gates.ts';
 import { Proposer } from './proposer.ts';
 import { RuleChangeGate } from './rule-change-gate.ts';
@@ -44,6 +46,7 @@ export class Writes {
   readonly #context: ReplicaContext;
   readonly #ordinaryLane: Lane;
   readonly #renewalLane: Lane;
+  readonly #batcher: RenewalBatcher;
   readonly #proposer: Proposer;
   readonly #forwarder: WriteForwarder;
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
@@ -63,6 +66,7 @@ export class Writes {
     ]);
     // A renewal writes no keys, so no policy concerns it.
     this.#renewalLane = urgentLane([...commonGates, new RenewalGate(renewals)]);
+    this.#batcher = new RenewalBatcher(context, renewals, write => this.#enterLane(write));
     this.#proposer = new Proposer(context, time, renewals, reads, [this.#ordinaryLane, this.#renewalLane]);
     this.#forwarder = new WriteForwarder(context, forwarding, featureLevel, {
       route: write => this.#route(write),
@@ -79,6 +83,10 @@ export class Writes {
     }
     const { clock, leaderTimeout } = this.#context;
     const until = leaderWaitDeadline(responder.deadline, clock.now(), leaderTimeout);
+    this.#batcher.submit({ request, responder, until });
+  }
+
+  #enterLane({ request, responder, until }: PendingWrite): void {
     const lane = request.op === 'renew' ? this.#renewalLane : this.#ordinaryLane;
     this.#rerouteIfNotLeading();
     this.#route({ request, responder, until, lane });
@@ -110,6 +118,7 @@ export class Writes {
 
   /** Called at the start of each Ready cycle: appends the accepted writes to the log as one batch. */
   propose(): void {
+    this.#batcher.releaseIfDue();
     this.#rerouteIfNotLeading();
     this.#proposer.propose();
   }
@@ -139,7 +148,12 @@ export class Writes {
 
   /** Whether any write is queued, or a pipeline's forwarded write is waiting for its reply. */
   get isWaiting(): boolean {
-    return this.#proposer.hasQueuedWrites || this.#awaitingLeader.length > 0 || this.#forwarder.isWaiting;
+    return (
+      this.#batcher.isWaiting ||
+      this.#proposer.hasQueuedWrites ||
+      this.#awaitingLeader.length > 0 ||
+      this.#forwarder.isWaiting
+    );
   }
 
   /** The size of the writes that this node has accepted as the leader, and not yet answered. */
@@ -167,6 +181,7 @@ export class Writes {
       ...this.#proposer.takeQueuedWrites(),
       ...this.#awaitingLeader.splice(0),
       ...this.#forwarder.takeHeldWrites(),
+      ...this.#batcher.takeAll(),
     ];
     for (const { responder } of unlogged) responder.reply(failed(shuttingDown()));
     this.#proposer.logged.shutDown();

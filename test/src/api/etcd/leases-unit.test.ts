@@ -45,7 +45,6 @@ describe(
     }
     const ttlsOf = ({ messages }: RecordingCall) => messages.map(({ TTL }) => TTL);
     const batches = () => node.sent('renew').map(({ leases }) => leases);
-    const idsUpTo = (length: number) => Array.from({ length }, (_, index) => index + 1);
 
     it('a TTL is granted from 2 s up to etcd’s maximum', async () => {
       expect(await lease('LeaseGrant', { ID: 5, TTL: 1 })).to.deep.equal({ header: HEADER, ID: 5, TTL: 2 });
@@ -133,32 +132,15 @@ describe(
       expect(node.requests.map(({ from }) => from)).to.deep.equal([undefined, 2]);
     });
 
-    it('the renewals of 20 ms share a request for each identity, and need no catching up', async () => {
+    it('each renewal goes to the node at once, and needs no catching up', async () => {
       node.service.isAccessControlOn = true;
-      const other = Object.assign(new RecordingCall(), { identity: { user: 'bob' } });
-      const calls = [keepAlive([1, 2, 1]), keepAlive([3]), keepAlive([4], other)];
-      await advance(19);
-      expect(batches()).to.deep.equal([]);
-      await advance(2);
-      expect(calls.map(ttlsOf)).to.deep.equal([[10, 20, 10], [30], [40]]);
-      keepAlive([5]);
-      await advance(21);
-      expect(batches()).to.have.deep.members([[1, 2, 3], [4], [5]]);
+      const calls = [keepAlive([1, 2, 1]), keepAlive([3])];
+      await advance(1);
+      expect(calls.map(ttlsOf)).to.deep.equal([[10, 20, 10], [30]]);
       expect(catchUps).to.equal(0);
     });
 
-    it('16 renewals are sent at once, and a request has at most 1,000', async () => {
-      keepAlive(idsUpTo(16));
-      await advance(1);
-      keepAlive(idsUpTo(1_001));
-      await advance(1);
-      expect(batches().map(({ length }) => length)).to.deep.equal([16, 1_000]);
-      keepAlive([2]);
-      await advance(20);
-      expect(batches().slice(2)).to.deep.equal([[1_001, 2]]);
-    });
-
-    it('an id that cannot exist gets TTL 0 without joining a batch', async () => {
+    it('an id that cannot exist gets TTL 0 without a renewal', async () => {
       const current = keepAlive([0, -1]);
       await advance(25);
       expect([ttlsOf(current), batches(), catchUps]).to.deep.equal([[0, 10], [[-1]], 0]);
@@ -173,7 +155,7 @@ describe(
       expect([ttlsOf(old), ttlsOf(lagging)]).to.deep.equal([[0], [10]]);
     });
 
-    it('an anonymous renewal is rejected without waiting for a batch', async () => {
+    it('an anonymous renewal ends its stream', async () => {
       node.on('renew', rejection('UNAUTHENTICATED'));
       const call = new RecordingCall();
       call.connection.isAnonymous = true;
@@ -184,9 +166,12 @@ describe(
 
     it('a forbidden lease is not renewed, and ends the stream after the earlier replies', async () => {
       node.service.store = storeWithLeases();
+      const { opened, open } = gate();
+      node.on('renew', () => opened);
       const call = keepAlive([1, 2]);
       await advance(1);
       expect(call.endings).to.deep.equal([]);
+      open({ ttls: [10] });
       await advance(25);
       expect([ttlsOf(call), call.endings, batches()]).to.deep.equal([[10], [DENIED], [[1]]]);
     });

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { OBJECT_BYTES } from '../../../../src/memory/sizes.ts';
 import { ClusterTime } from '../../../../src/replica/leases/cluster-time.ts';
 import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
@@ -83,6 +84,110 @@ describe('a renewal in memory', () => {
       oldPassword: renewsAs(oldLogin),
       withoutRole: renewsAs(loginOf('guest')),
     }).to.deep.equal({ permitted: true, anonymous: false, oldPassword: false, withoutRole: false });
+  });
+});
+
+describe('many open leases', () => {
+  const COUNT = 2_500;
+  const ids = Array.from({ length: COUNT }, (_, index) => 100 + index);
+
+  /** The leases of a minute are granted at 1 s. Each is then renewed once, and opened if the leader allows it. */
+  function leaderWithLeases(prepare = (_: NodeWithOpenLease) => {}): NodeWithOpenLease {
+    const node = new NodeWithOpenLease();
+    prepare(node);
+    for (const lease of ids) node.log({ op: 'grant', lease, ttl: 60, at: 1_000 });
+    node.applyAll();
+    for (const lease of ids) {
+      const request = { op: 'renew', lease } as const;
+      const ahead = node.renewals.aheadField(request, new Call(), node.state.log.last.index + 1, 1_000);
+      node.log({ ...request, ...ahead, at: 1_000 });
+    }
+    node.applyAll();
+    return node;
+  }
+
+  const renewAll = (node: NodeWithOpenLease) =>
+    node.renewals.renewInMemory(
+      { op: 'renew', leases: ids },
+      new Call(),
+      node.state.lastApplied + 1,
+      node.time.now(),
+    );
+
+  it('any number is open, and has an account', () => {
+    const node = leaderWithLeases();
+    node.renewals.sweep();
+    expect(node.renewals.openCount).to.equal(COUNT + 1);
+    expect(node.ledger.accounts.renewals.bytes).to.be.above(100 * COUNT);
+  });
+
+  it('at most 1,024 are open while a member has not announced that it takes more', () => {
+    expect(leaderWithLeases(node => node.olderPeers.add('n3')).renewals.openCount).to.equal(1_024);
+  });
+
+  it('no more are opened than their account holds', () => {
+    const node = leaderWithLeases(({ ledger }) =>
+      ledger.accounts.renewals.fitTo(2_000 * OBJECT_BYTES.openLease),
+    );
+    expect(node.renewals.openCount).to.equal(2_000);
+  });
+
+  it('a new leader closes them in bounded entries, all as of its election', () => {
+    const node = leaderWithLeases();
+    node.state.term += 1;
+    const entries = [1_000, 2_000, 3_000].map(time => {
+      node.runUntil(time);
+      const renewed = node.renewals.dueRenewals();
+      node.log({ op: 'time', at: time, renewed });
+      node.applyAll();
+      return {
+        count: renewed.length,
+        times: [...new Set(renewed.map(([, at]) => at))],
+        more: node.renewals.hasClosingBacklog,
+      };
+    });
+    expect(entries).to.deep.equal([
+      { count: 1_000, times: [1_000], more: true },
+      { count: 1_000, times: [1_000], more: true },
+      { count: 501, times: [1_000], more: false },
+    ]);
+  });
+
+  it('their renewals are announced in bounded heartbeats', () => {
+    const node = leaderWithLeases();
+    expect(renewAll(node)).to.equal(true);
+    const counts = [1, 2, 3, 4].map(round => {
+      const { renewed = '[]' } = node.renewals.annotate({
+        type: 'heartbeat',
+        term: node.state.term,
+        commit: 0,
+        round,
+      });
+      return JSON.parse(renewed).length;
+    });
+    expect(counts).to.deep.equal([1_000, 1_000, 500, 0]);
+  });
+
+  it('an extension prolongs the window, and does not count as a renewal', () => {
+    const node = leaderWithLeases();
+    node.runUntil(16_000);
+    renewAll(node);
+    node.runUntil(17_000);
+    const extensions = [1, 2, 3, 4].flatMap(() => node.renewals.takeDueExtensions());
+    expect(extensions.map(({ leases }) => leases?.length)).to.deep.equal([1_000, 1_000, 500]);
+    for (const extension of extensions) node.log(extension);
+    node.applyAll();
+    expect(node.renewals.timeLeftMs(100), 'the time left').to.equal(59_000);
+    node.runUntil(31_000);
+    expect(renewAll(node), 'a renewal after the first window is served in memory').to.equal(true);
+  });
+
+  it('no extension follows the revocation of a lease', () => {
+    const node = leaderWithLeases();
+    node.runUntil(16_000);
+    renewAll(node);
+    node.log({ op: 'revoke', lease: 100 });
+    expect(node.renewals.takeDueExtensions()[0]?.leases).to.include(101).and.not.include(100);
   });
 });
 
