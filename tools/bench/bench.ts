@@ -9,6 +9,7 @@ import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet, userCountOf } from './
 import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
 import { FLEET_PARTS, type FleetPart, fleetSubjects } from './fleet-subjects.ts';
 import { GRPC_TABLE, grpcTable } from './grpc-table.ts';
+import { LEASES_TABLE, leasesFigure } from './leases.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
@@ -68,7 +69,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
-                   discovery, workloads, fleet
+                   discovery, workloads, fleet, leases
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
@@ -82,7 +83,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 Each of these flags measures something else instead:
 
   --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
-                   and "beside-values", and it adds that version to the tables "fleet" and "grpc"
+                   and "beside-values", and it adds that version to the tables "fleet", "leases" and "grpc"
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
@@ -218,20 +219,31 @@ async function main(): Promise<void> {
   const isDefaultSuite = values.beside === undefined && !values.transports;
   const hasFleet = flags.tables?.includes(FLEET_TABLE) ?? isDefaultSuite;
   const hasGrpc = flags.tables?.includes(GRPC_TABLE) ?? isDefaultSuite;
+  const hasLeases = flags.tables?.includes(LEASES_TABLE) ?? isDefaultSuite;
   const needsEtcd =
-    hasFleet || hasGrpc || (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
+    hasFleet ||
+    hasGrpc ||
+    hasLeases ||
+    (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
     throw new Error(`--etcd ${values.etcd}: not an etcd binary`);
-  const [suiteTables, suiteFigures] =
+  const [suiteTables, otherFigures] =
     values.beside !== undefined
       ? [comparisonTables(resolve(values.beside)), []]
       : values.transports
         ? [[transportsTable()], [transportBytes]]
         : [allTables(etcd), [...FIGURES, slowFigure(etcd)]];
-  const goTable = flags.tables?.find(name => name === FLEET_TABLE || name === GRPC_TABLE);
+  const goTable = flags.tables?.find(name => [FLEET_TABLE, GRPC_TABLE, LEASES_TABLE].includes(name));
   if (goTable !== undefined && !etcd?.hasGoClient)
     throw new Error(`the table ${goTable} needs Go, to build its load generator`);
+  const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
+  const applications = parseCount('--applications', values.applications, fleetDefaults.applications);
+  const subjects = etcd ? fleetSubjects(etcd, values.beside && resolve(values.beside)) : [];
+  const suiteFigures = [
+    ...otherFigures,
+    ...(hasLeases && etcd?.hasGoClient ? [leasesFigure(subjects, applications)] : []),
+  ];
   const grpcTables = etcd?.hasGoClient ? [grpcTable(etcd, values.beside && resolve(values.beside))] : [];
   const tables = selectTables([...suiteTables, ...grpcTables], suiteFigures, flags);
   // `--only` selects table rows, so it excludes the standalone measurements.
@@ -244,12 +256,11 @@ async function main(): Promise<void> {
   const workloadPlan = etcd && tool !== undefined ? { etcd, tool, rounds, seconds } : undefined;
   if (workloadPlan === undefined && flags.tables?.includes(WORKLOADS_TABLE) && workloads.length > 0)
     throw new Error(`the table ${WORKLOADS_TABLE} needs Go, to build etcd's benchmark tool`);
-  const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
   const fleetRounds = parseCount('--rounds', values.rounds, fleetDefaults.rounds);
   const fleetPlan: FleetPlan = {
     ...fleetDefaults,
     parts: FLEET_PARTS.filter(part => hasFleet && etcd?.hasGoClient && (flags.only?.includes(part) ?? true)),
-    applications: parseCount('--applications', values.applications, fleetDefaults.applications),
+    applications,
     rounds: fleetRounds,
     kills: fleetRounds * fleetDefaults.killsPerRound,
   };
@@ -288,7 +299,6 @@ async function main(): Promise<void> {
   }
   printRemarks(measuredTables);
   const workloadRows = workloadPlan ? await runWorkloads(workloads, workloadPlan, directory) : [];
-  const subjects = etcd ? fleetSubjects(etcd, values.beside && resolve(values.beside)) : [];
   const fleet = await measureFleet(subjects, fleetPlan, `${directory}/${FLEET_TABLE}`);
   const fleetText =
     fleet.length > 0

@@ -76,7 +76,19 @@ export interface Callers {
 
 /** One step of the table `fleet`. A generator keeps its connections from one step to the next. */
 export interface FleetTask {
-  readonly step: 'seed' | 'start' | 'register' | 'stop' | 'change' | 'failover' | 'grant' | 'renew';
+  readonly step:
+    | 'seed'
+    | 'start'
+    | 'register'
+    | 'stop'
+    | 'change'
+    | 'failover'
+    | 'grant'
+    | 'renew'
+    | 'hold'
+    | 'write'
+    | 'check'
+    | 'renewInTurn';
   /** `library` is raftline's client library. The generator in Go speaks the others. */
   readonly protocol: 'lines' | 'etcd' | 'library';
   readonly addresses: readonly string[];
@@ -93,6 +105,10 @@ export interface FleetTask {
   /** The TTL of the lease, and for how long it is renewed, in seconds. */
   readonly ttl?: number;
   readonly seconds?: number;
+  /** The leases of each application. */
+  readonly leases?: number;
+  /** The writes per second of the step `write`. */
+  readonly rate?: number;
 }
 
 /** The duration of a step, the CPU time of its generator, and one error for each application that failed. */
@@ -100,6 +116,8 @@ export interface FleetResult {
   readonly ms: number;
   readonly cpuMs: number;
   readonly errors: readonly string[];
+  /** The renewals per second of the step `renewInTurn`. */
+  readonly rate?: number;
 }
 
 /** A command for a load generator: run a measurement, write all keys for the reads that follow, or drive a fleet. */

@@ -133,7 +133,7 @@ func (c *etcdConnection) put(key, value string, lease int64) (int64, error) {
 func (c *etcdConnection) grant(ttl int64) (int64, error) {
 	leases := pb.NewLeaseClient(c.channel)
 	reply, err := leases.LeaseGrant(c.ctx, &pb.LeaseGrantRequest{TTL: ttl})
-	if err == nil {
+	if err == nil && c.keepAlives == nil {
 		c.keepAlives, err = leases.LeaseKeepAlive(c.ctx)
 	}
 	return reply.GetID(), err

@@ -37,6 +37,10 @@ type fleetTask struct {
 	TTL          int64    `json:"ttl"`
 	Seconds      int64    `json:"seconds"`
 	CAPath       string   `json:"caPath"`
+	Leases       int      `json:"leases"`
+	Rate         int      `json:"rate"`
+	// rate is what the step has measured, if anything.
+	rate float64
 	// tls is nil without a CA.
 	tls *tls.Config
 }
@@ -46,6 +50,7 @@ type fleetResult struct {
 	Ms     float64  `json:"ms"`
 	CPUMs  float64  `json:"cpuMs"`
 	Errors []string `json:"errors"`
+	Rate   float64  `json:"rate"`
 }
 
 // connection is an application's connection to one node. Both protocols do the same work for it: they count the keys of
@@ -102,6 +107,7 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 	debug.SetGCPercent(400)
 	step := map[string]func() ([]error, error){
 		"seed": t.seed, "start": t.start, "change": t.change, "failover": t.failover, "grant": t.grant, "renew": t.renew,
+		"hold": t.hold, "write": t.write, "check": t.check, "renewInTurn": t.renewInTurn,
 	}[t.Step]
 	if step == nil {
 		return nil, fmt.Errorf("unknown step %q", t.Step)
@@ -116,7 +122,7 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 	}
 	began, cpu := time.Now(), processorTime()
 	failures, err := step()
-	result := &fleetResult{time.Since(began).Seconds() * 1_000, (processorTime() - cpu).Seconds() * 1_000, []string{}}
+	result := &fleetResult{time.Since(began).Seconds() * 1_000, (processorTime() - cpu).Seconds() * 1_000, []string{}, t.rate}
 	for _, failure := range failures {
 		if failure != nil {
 			result.Errors = append(result.Errors, failure.Error())
