@@ -26,6 +26,7 @@ import type { Fields, ReplyTo } from './connection/call.ts';
 import type { ClientEvents } from './connection/monitor.ts';
 import { contextsByClient, type UntypedContext } from './context/context.ts';
 import { NAMESPACE, Namespace } from './context/namespace.ts';
+import { warnOfUnknownOptions } from './context/report.ts';
 import type { Instance } from './coordination/instance.ts';
 import { lead, type Turn } from './coordination/lead.ts';
 import { Lease, setWithTtl } from './coordination/lease.ts';
@@ -67,7 +68,6 @@ import {
   type Txn,
   type WatchOptions,
   type WriteOptions,
-  warnOfUnknownOptions,
 } from './options.ts';
 import type {
   AddReply,

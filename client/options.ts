@@ -1,8 +1,6 @@
-import { closestMatch } from '../src/text/suggestions.ts';
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition, KeyOp } from '../src/wire/key-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
-import { warn } from './connection/notifications.ts';
 import { localError } from './errors.ts';
 
 /**
@@ -360,7 +358,7 @@ type AnyOptions = ClientOptions &
   OnceOptions;
 
 /** All known option names. The type makes the compiler report one that is missing here. */
-const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
+export const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   attempts: true,
   by: true,
   bytes: true,
@@ -415,21 +413,5 @@ export function checkOptions(op: string, options: object, takesCondition = false
     if (isKnown || value === undefined) continue;
     const message = `${op} has no option ${excerpt(name)}; check the spelling or remove it`;
     throw localError('BAD_REQUEST', message, { op }, { field: name });
-  }
-}
-
-/** The options of `cached`, `services` and `settings`. Like the others, they may be in an object that several calls share. */
-const VIEW_OPTION_NAMES = ['cacheFile', 'keepLast', 'onInvalid', 'required', 'validate'];
-const warnedOptions = new Set<string>();
-
-/** For the methods that have always accepted unknown options. Warns once for each method and name. */
-export function warnOfUnknownOptions(method: string, options: object | undefined): void {
-  const known = [...VIEW_OPTION_NAMES, ...Object.keys(OPTION_NAMES)];
-  for (const [name, value] of Object.entries(options ?? {})) {
-    const problem = `${method} ignores the unknown option ${excerpt(name)}`;
-    if (known.includes(name) || value === undefined || warnedOptions.has(problem)) continue;
-    warnedOptions.add(problem);
-    const meant = closestMatch(name, known);
-    warn(meant === undefined ? `${problem}; remove it` : `${problem}; did you mean "${meant}"?`);
   }
 }
