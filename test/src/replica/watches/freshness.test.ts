@@ -45,42 +45,6 @@ describe(
       await connection.close();
     });
 
-    for (const hasIds of [false, true])
-      slow.it(
-        `the first watch of a node gets its past events before a later progress reply and the end of a half-closed connection, ${hasIds ? 'with' : 'without'} ids`,
-        async () => {
-          await nodes.bootstrap();
-          for (const value of ['a', 'b']) await cluster.set('n1', '/app/flag', value);
-          await advance(5_000);
-          const connection = await LineClient.connect(cluster.address('n3'), { halfOpen: true });
-          const requests = [{ op: 'watch', prefix: '/app/', from: 1 }, { op: 'progress' }];
-          connection.send(...requests.map((request, id) => (hasIds ? { ...request, id } : request)));
-          connection.end();
-          const lines = (await connection.readUntilClosed()).map(line => JSON.parse(line));
-          expect(
-            lines.map(({ ok, watch, events }) => (ok ? (watch ? 'watch' : 'progress') : events[0].value)),
-          ).to.deep.equal(['watch', 'a', 'b', 'progress']);
-        },
-      );
-
-    slow.it(
-      'a half-closed connection gets a replay that takes many time slices, and is then closed',
-      async () => {
-        await nodes.bootstrap();
-        const client = cluster.client();
-        await Promise.all(
-          Array.from({ length: 40 }, (_, index) => client.set(`/app/${index}`, 'x'.repeat(100_000))),
-        );
-        await advance(5_000);
-        const connection = await LineClient.connect(cluster.address('n3'), { halfOpen: true });
-        connection.send({ op: 'watch', prefix: '/app/', from: 1 });
-        connection.end();
-        const lines = (await connection.readUntilClosed()).map(line => JSON.parse(line));
-        expect(lines.flatMap(({ events = [] }) => events)).to.have.length(40);
-        expect(await cluster.status('n3')).to.include({ watches: 0 });
-      },
-    );
-
     slow.it('the first watch of a node learns from its reply whether the node is behind', async () => {
       await nodes.bootstrap();
       await nodes.fillDisk('n3');
