@@ -182,12 +182,15 @@ export interface WatchTerms {
   readonly ack: 'after barrier' | 'before barrier';
   /** A revision that is longer than this as JSON ends the watch. */
   readonly maxRevisionCharacters: number;
+  /** Whether a watch may start at a compacted revision, if the node can prove that it misses nothing. */
+  readonly skipsCompacted: boolean;
 }
 
 /** The watch behaviour of the native protocol (PROTOCOL.md). */
 export const NATIVE_WATCH_TERMS: WatchTerms = {
   ack: 'after barrier',
   maxRevisionCharacters: MAX_NOTIFICATION_CHARACTERS,
+  skipsCompacted: false,
 };
 
 /** Connection events for a source of notifications, such as a watch. */

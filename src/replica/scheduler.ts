@@ -19,6 +19,7 @@ const PRIORITIES = {
   reads: 4,
   validation: 2,
   laggingWatches: 2,
+  watchProofs: 1,
   longReads: 1,
   snapshot: 1,
   backup: 1,

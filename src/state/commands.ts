@@ -345,6 +345,7 @@ function applyWrite(
 function compact(store: Store, { rev }: RequestOf<'compact'>): ApplyResult {
   if (rev > store.rev) return rejection('FUTURE_REV', 'futureRevision', { rev, latest: store.rev }, { rev });
   store.history.compactThrough(rev);
+  store.deletions.forgetThrough(rev);
   return { ok: true, rev: store.rev };
 }
 
@@ -390,7 +391,7 @@ function* applyLongWrite(store: Store, command: Exclude<LongCommand, TimeCommand
   if (documentViolation !== undefined) return rejectionFor(documentViolation);
   const outcome = yield* command.op === 'txn' ? transact(store, command) : removeAll(store, command);
   // A transaction has already committed or rolled back, so this commits only other writes.
-  if (store.hasChanged) store.commit();
+  if (store.hasChanged) yield* store.commitInSteps();
   while (!store.leases.deleteVacated(THRESHOLDS.removalsPerStep)) yield;
   return outcome;
 }

@@ -8,6 +8,7 @@ import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from './command-levels.ts';
+import type { DeletionSummaryImage } from './deletion-summary.ts';
 import { type Attribution, type KeyEvent, UNATTRIBUTED, UNBOUNDED_HISTORY } from './history.ts';
 import type { Gap } from './kept-gaps.ts';
 import { KeptVersionsReader, serializeKeptVersions } from './kept-versions-image.ts';
@@ -15,6 +16,7 @@ import type { Policy } from './policies.ts';
 import { objectBytesOfResult } from './result-budget.ts';
 import { Store } from './store.ts';
 import { StringPool, shareIfEqual } from './string-pool.ts';
+import { runToCompletion } from './work.ts';
 
 /**
  * Serialises the state as an *image*: one JSON record per line of a snapshot or backup. No record is larger than the
@@ -38,6 +40,8 @@ import { StringPool, shareIfEqual } from './string-pool.ts';
  *    `message` where they change, or `anonymous` if they change to none. Older versions ignore these fields.
  *    From level 7 on, no value is written twice: `{set: key}` refers to the key's current entry, and `{prev: true}` to
  *    the entry of its last event in the image.
+ *    `history` has `deletions` if the `DeletionSummary` reaches back further than the history. Otherwise a reader
+ *    rebuilds the summary from the events. Versions before 0.13.0 ignore that field, and do not write it.
  */
 export function* serializeStore(
   store: Store,
@@ -75,9 +79,11 @@ export function* serializeStore(
   const historyBaseRev = includeAuditLog ? history.compacted : Math.max(history.compacted, history.inherited);
   const { date } = history.attributionOf(historyBaseRev);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
-  yield includeAuditLog
-    ? { history: historyBaseRev, epoch, date, inherited, access: accessLog }
-    : { history: historyBaseRev };
+  yield {
+    history: historyBaseRev,
+    ...(includeAuditLog && { epoch, date, inherited, access: accessLog }),
+    ...(store.deletions.completeAfter < historyBaseRev && { deletions: store.deletions.toImage() }),
+  };
   const hasReferences = level >= FEATURE_LEVEL.historyReferences;
   let previousAttribution = UNATTRIBUTED;
   for (let historyRev = historyBaseRev + 1; historyRev <= history.lastRev; historyRev += 1) {
@@ -125,8 +131,9 @@ interface ImageHeader {
   readonly gaps?: readonly Gap[];
 }
 
-/** The extra fields of the `history` record, from level 4 on. */
+/** The extra fields of the `history` record. */
 interface HistoryHeader {
+  readonly deletions?: DeletionSummaryImage;
   readonly epoch?: number;
   readonly date?: number;
   readonly inherited?: number;
@@ -141,6 +148,7 @@ export class ImageReader {
   /** The revision that is being read. */
   #revision: KeyEvent[] | undefined;
   #attribution = UNATTRIBUTED;
+  #hasDeletionSummary = false;
   readonly #internedNames = new Map<string | undefined, string>();
   /** The strings of retained results, pooled so that kept versions, keys and history events can share them. */
   readonly #strings = new StringPool();
@@ -263,10 +271,13 @@ export class ImageReader {
     }
   }
 
-  #beginHistory(rev: number, { date, epoch, inherited = 0, access }: HistoryHeader): void {
+  #beginHistory(rev: number, { date, epoch, inherited = 0, access, deletions }: HistoryHeader): void {
     this.#store.finishRestore();
     this.#store.history.resetTo(rev, date);
     this.#store.history.restoreInherited(inherited);
+    this.#hasDeletionSummary = deletions !== undefined;
+    if (deletions === undefined) this.#store.deletions.forgetThrough(rev);
+    else this.#store.deletions.restore(deletions);
     const { keys, versions, leases } = this.#store.memory;
     this.#store.history.fitMemory(Math.max(0, this.#maxBytes - keys - versions - leases));
     this.#store.epoch = epoch;
@@ -356,6 +367,8 @@ export class ImageReader {
     for (const event of this.#revision)
       characters += history.charactersOf(event) - history.prevCharactersOf(event);
     history.add(this.#revision, clusterTime, characters, this.#attribution);
+    if (!this.#hasDeletionSummary)
+      runToCompletion(this.#store.deletions.record(this.#revision, history.lastRev));
     this.#revision = undefined;
   }
 

@@ -93,7 +93,7 @@ export function* revoke(
 /** Deletes a lease and all its keys in one revision. */
 export function* deleteLease(store: Store, id: LeaseId): Work<void> {
   while (store.deleteFirstOfLease(id, THRESHOLDS.removalsPerStep) === THRESHOLDS.removalsPerStep) yield;
-  if (store.hasChanged) store.commit();
+  if (store.hasChanged) yield* store.commitInSteps();
   store.leases.delete(id);
 }
 

@@ -21,6 +21,7 @@ export function rebaseForNewCluster(store: Store, oldOrigin?: string, aboveRev =
   store.restoreRev(store.rev + offset, store.time);
   store.versions.rebase(offset);
   store.history.rebase(offset);
+  store.deletions.forgetThrough(store.rev);
   store.accessLog = store.accessLog.rebase(offset);
   for (const { id } of [...store.leases.entries()]) store.leases.renew(id, store.time);
   store.leases.restoreLastId(store.leases.lastId + offset);

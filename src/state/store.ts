@@ -7,6 +7,7 @@ import type { LeaseId } from '../wire/fields.ts';
 import { keyBytes, truncateText, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
+import { DeletionSummary } from './deletion-summary.ts';
 import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
 import {
   DEFAULT_HISTORY,
@@ -65,6 +66,8 @@ export class Store {
   sessions: Sessions;
   readonly versions: KeptVersions;
   readonly history: History;
+  /** Like the history, it is not replicated state, and is not hashed. */
+  readonly deletions: DeletionSummary;
   /** The cluster time in milliseconds, from the last log entry that had a time. Set it with `advanceTime`. */
   time = 0;
   /** The wall-clock time at which cluster time was 0, in Unix milliseconds; undefined until a log entry sets it. */
@@ -138,6 +141,7 @@ export class Store {
     this.sessions = new Sessions(this.quotaUsage, source?.sessions);
     this.versions = new KeptVersions(this.quotaUsage, source?.versions);
     this.history = new History(history, source?.history);
+    this.deletions = new DeletionSummary(source?.deletions);
   }
 
   /** Takes over the contents of `other`, which must not be used afterwards. References to this store stay valid. */
@@ -154,6 +158,7 @@ export class Store {
   clear(): void {
     const empty = new Store(undefined, this.history.bounds);
     empty.history.resetTo(this.rev);
+    empty.deletions.forgetThrough(this.rev);
     empty.restoreRev(this.rev, this.time);
     empty.raiseFeatureLevel(this.level);
     const { access, tokenKey, ancestors, lastBackupAt } = this;
@@ -251,12 +256,13 @@ export class Store {
   }
 
   /**
-   * Drops the token key, and lowers the feature level as far as the content allows, so that older versions can restore
-   * a backup. A running cluster never lowers its level. Retained session results need no level: older versions can
-   * hash them in any form, and a restore closes all sessions.
+   * Drops the token key and the summary of deletions, and lowers the feature level as far as the content allows, so that
+   * older versions can restore a backup. A running cluster never lowers its level. Retained session results need no
+   * level: older versions can hash them in any form, and a restore closes all sessions.
    */
   downgradeForBackup(): void {
     this.tokenKey = undefined;
+    this.deletions.forgetThrough(this.rev);
     const requiredLevels = [
       this.access.minFeatureLevel,
       this.policies.minFeatureLevel,
@@ -469,16 +475,19 @@ export class Store {
 
   /** Completes the current write, and returns its revision. */
   commit(): number {
-    // Events need merging only if a key can occur twice.
-    if (this.#pendingSetCount === 0 || this.#pendingEvents.length === 1)
+    // Fast path: most writes set one key, which leaves nothing to merge or to summarise.
+    if (this.#pendingSetCount === 1 && this.#pendingEvents.length === 1)
       return this.#finishCommit(this.#pendingEvents);
     return runToCompletion(this.commitInSteps());
   }
 
   /** Like `commit`, but yields regularly, since a write can touch a million keys. */
   *commitInSteps(): Work<number> {
-    const events = this.#pendingEvents;
-    return this.#finishCommit(this.#pendingSetCount === 0 ? events : yield* mergeEventsByKey(events));
+    const pending = this.#pendingEvents;
+    // Events need merging only if a key can occur twice.
+    const events = this.#pendingSetCount === 0 ? pending : yield* mergeEventsByKey(pending);
+    if (this.#pendingSetCount < pending.length) yield* this.deletions.record(events, this.nextRev);
+    return this.#finishCommit(events);
   }
 
   #finishCommit(events: Revision): number {

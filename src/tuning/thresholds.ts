@@ -101,6 +101,8 @@ export const DEFAULT_THRESHOLDS = {
   revisionChunkBytes: MIB,
   /** A longer notification is serialised in parts of about this length, as its client reads them. */
   notificationPartCharacters: 64 * KIB,
+  /** The bound of the `DeletionSummary`. As with a shorter history, a lower one makes more resumed etcd watches fail. */
+  deletionSummaryEntries: 4_096,
 
   // ---- Snapshots ----
 

@@ -137,6 +137,8 @@ export const MAX_WATCHES_PER_CONNECTION = 10_000;
 export const WATCH_PROGRESS_INTERVAL_MS = 10_000;
 /** Events that may wait for a stalled client before its watch is cancelled. */
 export const MAX_WATCH_BACKLOG_BYTES = 8_388_608;
+/** Keys in the range of an etcd watch, above which it cannot resume from a compacted revision. */
+export const MAX_PROVEN_WATCH_KEYS = 10_000;
 /**
  * Characters of one revision as JSON, above which a watch is cancelled. This protects the memory of the node and its
  * clients.

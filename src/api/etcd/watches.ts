@@ -32,11 +32,13 @@ const CANCELLATION_RETRY_MS = 50;
 
 /**
  * A watch is acknowledged without waiting for the leader to confirm its permission. etcd's clients create thousands of
- * watches, and wait for each `created` response before they request the next.
+ * watches, and wait for each `created` response before they request the next. They resume a watch after its last event,
+ * however old that is, and many of them give up if it is compacted.
  */
 const ETCD_WATCH_TERMS: WatchTerms = {
   ack: 'before barrier',
   maxRevisionCharacters: Number.POSITIVE_INFINITY,
+  skipsCompacted: true,
 };
 
 /** etcd's Watch service. A stream multiplexes any number of watches. */
@@ -60,7 +62,7 @@ interface Watch {
   readonly bytes: number;
 }
 
-type Cancellation = Pick<WatchResponse, 'watchId' | 'compactRevision' | 'cancelReason'>;
+type Cancellation = Pick<WatchResponse, 'watchId' | 'cancelReason'>;
 
 /**
  * One Watch stream, whose watches map one-to-one to watches of the node. Requests are handled sequentially, since
@@ -300,19 +302,16 @@ class WatchStream extends Receiver {
   }
 
   #onWatchClosed(watch: Watch, closed: Failure): void {
-    const { code, message, compacted } = closed;
+    const { code, message } = closed;
     this.#removeWatch(watch);
-    if (ERRORS[code].retry || code === 'UNAUTHENTICATED') {
+    if (ERRORS[code].retry || code === 'UNAUTHENTICATED' || code === 'COMPACTED') {
       // End the whole stream: clients then resume each of its watches after the last revision received, and clientv3
       // logs in again first. If only this watch were cancelled, clientv3 would close it without reporting an error.
+      // A watch that a snapshot has overtaken is cancelled when it resumes, unless it has missed nothing.
       this.#end(new EtcdError('UNAVAILABLE', message));
       return;
     }
-    const reason =
-      code === 'COMPACTED'
-        ? { compactRevision: Number(compacted) + 1 }
-        : { cancelReason: errorFromFailure(closed).message };
-    this.#cancellations.push({ watchId: watch.id, ...reason });
+    this.#cancellations.push({ watchId: watch.id, cancelReason: errorFromFailure(closed).message });
     // `#sendCancellations` runs for exactly as long as the list is not empty.
     if (this.#cancellations.length === 1)
       this.#sendCancellations().catch(error => this.#end(errorFromThrown(error)));

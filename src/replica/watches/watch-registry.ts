@@ -13,7 +13,8 @@ import type { Reads } from '../reads/reads.ts';
 import type { Freshness } from './freshness.ts';
 import { SilenceOrder } from './silence-order.ts';
 import { WatchGroups } from './watch-groups.ts';
-import { LIVE, type Watcher, type WatcherState } from './watcher.ts';
+import type { ProofRequest, Resumption } from './watch-proofs.ts';
+import { LIVE, type WatchBatch, type Watcher, type WatcherState, type WatchSelection } from './watcher.ts';
 
 /** Watches that are acknowledged before their read barrier are collected for this long, and then share one barrier. */
 const CONFIRM_DELAY_MS = 10;
@@ -30,6 +31,12 @@ interface Delivery {
   onDrain(client: Client): void;
   /** The first revision that a watcher has not been sent. */
   cursorOf(watcher: Watcher): number;
+  prove(selection: WatchSelection, request: ProofRequest): void;
+}
+
+interface OpenOptions {
+  readonly resumption?: Resumption | undefined;
+  readonly onReplied?: (watcher: Watcher) => void;
 }
 
 /** Opens and closes the watches of all connections: their ids, limits, quotas and permissions. */
@@ -78,13 +85,13 @@ export class WatchRegistry {
       responder.reply(failed(failure('BUSY', message)));
     } else if (core.membership.isRemoved) responder.reply(failed(noLeader(core)));
     else if (this.#mayAckEarly(client, request, responder))
-      this.#open(client, request, responder, watcher => this.#confirmLater(watcher));
+      this.#open(client, request, responder, { onReplied: watcher => this.#confirmLater(watcher) });
     else if (this.#needsBarrier(request)) {
       // The barrier of a node that is behind never passes. Its client needs to hear why, although it is no watcher yet.
       this.#freshness.expectWatcher();
-      this.#reads.confirm(responder, () => this.#open(client, request, responder));
+      this.#reads.confirm(responder, () => this.#openOrResume(client, request, responder));
     } else if (request.cluster) this.#open(client, request, responder);
-    else this.#afterProof(client, responder, () => this.#open(client, request, responder));
+    else this.#afterProof(client, responder, () => this.#openOrResume(client, request, responder));
   }
 
   /** Keeps a request about a client's watches from overtaking a watch that waits for this node's first proof. */
@@ -147,17 +154,37 @@ export class WatchRegistry {
     });
   }
 
+  /** If its client's protocol allows it, a watch from a compacted revision waits for a proof that it misses nothing. */
+  #openOrResume(client: Client, request: RequestOf<'watch'>, responder: Responder): void {
+    const { store, clock } = this.#context;
+    const { from = Number.POSITIVE_INFINITY } = request;
+    const needsProof = () => client.watchTerms.skipsCompacted && from <= store.history.compacted;
+    if (!needsProof() || store.access.checkPermission(responder.login, request) !== undefined) {
+      this.#open(client, request, responder);
+      return;
+    }
+    this.#delivery.prove(request, {
+      from,
+      isAbandoned: () => client.isClosed || clock.now() >= responder.deadline,
+      // A snapshot may have arrived meanwhile, and its history may even reach back further.
+      onDone: resumption => {
+        if (!this.#reads.isPaused && needsProof()) this.#open(client, request, responder, { resumption });
+        else this.#reads.whenLoaded(responder, () => this.#openOrResume(client, request, responder));
+      },
+    });
+  }
+
   #open(
     client: Client,
     request: RequestOf<'watch'>,
     responder: Responder,
-    onReplied = (watcher: Watcher) => this.#start(watcher),
+    { resumption, onReplied = watcher => this.#start(watcher, resumption?.batch) }: OpenOptions = {},
   ): void {
     const { store, clock } = this.#context;
     const { rev, access } = store;
     const { login } = responder;
     const { from } = request;
-    const nextRev = Math.max(1, from ?? rev + 1);
+    const nextRev = resumption?.nextRev ?? Math.max(1, from ?? rev + 1);
     const rejection =
       access.checkPermission(login, request) ??
       this.#checkStart(nextRev) ??
@@ -177,7 +204,7 @@ export class WatchRegistry {
       group: this.groups.getOrCreate(request),
       openedRev: rev,
       state: { is: 'opening' },
-      nextRev,
+      nextRev: resumption?.batch?.firstRev ?? nextRev,
       sentRev: 0,
       notifiedAt: 0,
       earlier: undefined,
@@ -234,12 +261,14 @@ export class WatchRegistry {
   }
 
   /** Lets a watcher receive events, unless it has lost its permission while it waited for its reply or its barrier. */
-  #start(watcher: Watcher): void {
+  #start(watcher: Watcher, batch?: WatchBatch): void {
     const { client, group, nextRev } = watcher;
     const { rev, access } = this.#context.store;
-    if (nextRev > rev || group.selection.cluster) this.#delivery.setState(watcher, LIVE);
+    const { matchedBytes } = group;
+    if (batch !== undefined) this.#delivery.setState(watcher, { is: 'lagging', matchedBytes, batch });
+    else if (nextRev > rev || group.selection.cluster) this.#delivery.setState(watcher, LIVE);
     else if (nextRev <= watcher.openedRev) this.#delivery.setState(watcher, { is: 'replaying' });
-    else this.#delivery.setState(watcher, { is: 'lagging', matchedBytes: group.matchedBytes });
+    else this.#delivery.setState(watcher, { is: 'lagging', matchedBytes });
     const denial = access.checkPermission(watcher.login, group.selection);
     if (denial !== undefined && access.hasDroppedRoles) this.#evict(watcher);
     else if (denial !== undefined) this.close(watcher, denial);

@@ -18,7 +18,7 @@ export type WatcherState =
   | { readonly is: 'live' }
   /**
    * The watch has fallen behind. `matchedBytes` is the value of `WatchGroup.matchedBytes` when it last got events.
-   * `batch` is a large revision that is waiting to be sent, and is dropped if the client stalls.
+   * `batch` is a large or compacted revision that is waiting to be sent, and is dropped if the client stalls.
    */
   | { readonly is: 'lagging'; readonly matchedBytes: number; batch?: WatchBatch | undefined }
   | { readonly is: 'closed' };

@@ -15,6 +15,7 @@ import { bytesOfEvents } from './event-serializer.ts';
 import { Freshness } from './freshness.ts';
 import { WatchBatches } from './watch-batches.ts';
 import { WatchPacing } from './watch-pacing.ts';
+import { WatchProofs } from './watch-proofs.ts';
 import { compactedFailure, slowConsumerFailure, WatchRegistry } from './watch-registry.ts';
 import { LIVE, type WatchBatch, type Watcher, type WatchGroup } from './watcher.ts';
 
@@ -53,6 +54,7 @@ export class Watches {
   readonly #registry: WatchRegistry;
   readonly #batches: WatchBatches;
   readonly #pacing: WatchPacing;
+  readonly #proofs: WatchProofs;
   /** The watchers that are neither live nor closed, by client, in the order of their turns. */
   readonly #notLive = new Map<Client, Set<Watcher>>();
   /** The clients whose lagging watchers can be served. A client under backpressure is left out until it drains. */
@@ -79,6 +81,7 @@ export class Watches {
     this.#context = context;
     this.#pacing = new WatchPacing(context, reads);
     this.#batches = new WatchBatches(context);
+    this.#proofs = new WatchProofs(context, reads, this.#batches);
     this.freshness = new Freshness(context, reads, timing, () => {
       this.#uninformed = new Set(this.#registry.watchers);
       this.#schedule();
@@ -87,6 +90,7 @@ export class Watches {
       setState: (watcher, state) => this.#setState(watcher, state),
       onDrain: client => this.#giveTurn(client),
       cursorOf: watcher => this.#cursorOf(watcher),
+      prove: (selection, request) => this.#proofs.request(selection, request),
     });
     this.#dispatchedRev = context.store.rev;
   }
@@ -157,6 +161,7 @@ export class Watches {
     this.#replyToProgressRequests();
     this.#registry.closeAllIfRemoved();
     this.#batches.sweep(now);
+    this.#proofs.sweep(now);
     this.freshness.sweep(this.count > 0);
     this.#informWatchers();
     if (this.count > 0) this.#reviewLag();

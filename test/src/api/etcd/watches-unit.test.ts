@@ -63,10 +63,11 @@ describe(
     const pushLarge = (notification: object, number = 1) =>
       [...(stream.push([notification], number) ?? [])].length;
 
-    it('it accepts early acknowledgements and revisions of any size, and is stalled when its call is', () => {
+    it('it accepts early acknowledgements, proofs and revisions of any size, and is stalled when its call is', () => {
       expect(stream.watchTerms).to.deep.equal({
         ack: 'before barrier',
         maxRevisionCharacters: Number.POSITIVE_INFINITY,
+        skipsCompacted: true,
       });
       expect(stream).to.include({ isFull: false, isClosed: false, isStalled: false });
       call.isStalled = true;
@@ -217,12 +218,18 @@ describe(
 
     it('a watch that the node closes is cancelled with the reason, and its id is free again', async () => {
       await create({ watchId: 5 });
+      stream.push([{ fields: { closed: failure('DENIED', 'why') } }], 1);
+      expect(await read()).to.deep.equal([
+        { header: HEADER, watchId: 5, canceled: true, cancelReason: 'etcdserver: permission denied' },
+      ]);
+      expect(await create({ watchId: 5 })).to.deep.equal([{ header: HEADER, watchId: 5, created: true }]);
+    });
+
+    it('a watch that a snapshot overtakes ends the stream, so that its client resumes it', async () => {
+      await create();
       stream.push([{ fields: { closed: failure('COMPACTED', 'why', { compacted: 4 }) } }], 1);
-      const canceled = { header: HEADER, watchId: 5, canceled: true };
-      expect(await read()).to.deep.equal([{ ...canceled, compactRevision: 5 }]);
-      await create({ watchId: 5 });
-      stream.push([{ fields: { closed: failure('DENIED', 'why') } }], 2);
-      expect(await read()).to.deep.equal([{ ...canceled, cancelReason: 'etcdserver: permission denied' }]);
+      expect(await read()).to.deep.equal([]);
+      expect(call.endings).to.deep.equal(['UNAVAILABLE: why']);
     });
 
     slow.it(
