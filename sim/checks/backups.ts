@@ -5,6 +5,7 @@ import type { Store } from '../../src/state/store.ts';
 import type { Model } from '../model/model.ts';
 import { abbreviate } from '../model/replies.ts';
 import { violated } from './violation.ts';
+import { checkProofs } from './watch-proofs.ts';
 
 /** Checks that a backup has the keys of its revision, and then restores it as `raftline restore` does. */
 export function checkBackup(name: string, backup: Store | undefined, rev: number, model: Model): void {
@@ -15,6 +16,8 @@ export function checkBackup(name: string, backup: Store | undefined, rev: number
   };
   if (backup === undefined) violated('a backup restores the state of its revision', `${name} is incomplete`);
   expect('the revision', backup.rev, rev);
+  // A backup has no summary of deletions, like a snapshot from before 0.13.0.
+  checkProofs(name, backup, model);
   const leases = [...backup.leases.entries()];
   rebaseForNewCluster(backup);
   const reader = new ImageReader();

@@ -13,6 +13,7 @@ import type { SimNode, SimProcess } from '../world/sim-node.ts';
 import { checkState } from './check-state.ts';
 import type { Ledger } from './ledger.ts';
 import { violated } from './violation.ts';
+import { checkProofs } from './watch-proofs.ts';
 
 /** A whole store is compared after this many callbacks of its node, or soon after one of `REBUILDING_ACTIVITIES`. */
 const STORE_CHECK_INTERVAL_CALLBACKS = 4_000;
@@ -64,6 +65,7 @@ export class DerivedStateChecker implements ActivityListener {
     this.#gapCallbacks = MIN_STORE_CHECK_GAP_CALLBACKS + GAP_CALLBACKS_PER_KEY * replica.store.size;
     checkState(id, replica.store, this.#ledger.model);
     checkTotals(id, replica.store, process.build);
+    checkProofs(id, replica.store, this.#ledger.model, this.#ledger.model.compacted);
     checkLog(id, replica);
   }
 }

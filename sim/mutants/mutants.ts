@@ -9,6 +9,7 @@ import type { Mutant } from './mutant.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { STORE_MUTANTS } from './store.ts';
 import { TIMELINESS_MUTANTS } from './timeliness.ts';
+import { WATCH_PROOF_MUTANTS } from './watch-proofs.ts';
 
 /** Bugs that real projects had, or nearly had. They test the simulator, which must catch all of them. */
 export const MUTANTS: readonly Mutant[] = [
@@ -22,4 +23,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...IN_FLIGHT_MUTANTS,
   ...AVAILABILITY_MUTANTS,
   ...TIMELINESS_MUTANTS,
+  ...WATCH_PROOF_MUTANTS,
 ];

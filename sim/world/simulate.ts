@@ -144,6 +144,7 @@ function play(
   const operator = rng.chance(0.5) ? new Operator(world, rng.fork()) : undefined;
   const upgrades = chooseUpgrades(world, rng, duration);
   if (rng.chance(0.5)) world.addWatchOpener(RANDOM_CLIENT_PREFIX);
+  if (watchers === 1) world.addResumingWatcher();
   world.runUntil(() => world.callbacks >= MAX_FAULT_PHASE_CALLBACKS, duration);
   operator?.stop();
   upgrades?.finishUpgrade();

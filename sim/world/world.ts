@@ -21,6 +21,7 @@ import type { ClientContext, RequestSender } from '../clients/attempt.ts';
 import { LeaseHolder, type LeaseHolderOptions } from '../clients/lease-holder.ts';
 import { OrderedClient, OrderedConnection } from '../clients/ordered-client.ts';
 import { RandomClient, type RandomClientOptions } from '../clients/random-client.ts';
+import { resumeIdleWatches } from '../clients/resuming-watcher.ts';
 import { RevokedUserClient } from '../clients/revoked-user-client.ts';
 import { SimClient, type Workload } from '../clients/sim-client.ts';
 import { SimWatcher } from '../clients/sim-watcher.ts';
@@ -294,6 +295,10 @@ export class World {
 
   addWatchOpener(root: string): void {
     this.#clients.push(new WatchOpener(this.#clientContext(), root).attempts);
+  }
+
+  addResumingWatcher(): void {
+    this.#clients.push(resumeIdleWatches(this.#clientContext()));
   }
 
   addAdministrator(): void {

@@ -1,0 +1,39 @@
+import { NO_EVENT_IS_SKIPPED } from '../checks/watch-proofs.ts';
+import type { Mutant, SeedSearch } from './mutant.ts';
+
+function seedsFrom(fromSeed: number): SeedSearch {
+  return { run: 'world', property: NO_EVENT_IS_SKIPPED, fromSeed };
+}
+
+/** Bugs that let an etcd watch skip an event together with the compacted revisions. */
+export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a proof misses a compacted write that a retained event hides',
+    file: 'src/state/quiet-range.js',
+    find: 'survivors.add(name, prev);',
+    replace: ';',
+    caughtBy: seedsFrom(1),
+  },
+  {
+    name: 'a proof misses the keys that were deleted with their lease',
+    file: 'src/state/deletion-summary.js',
+    find: 'for (const { key, entry } of events.slice(start, start + chunkLength))',
+    replace:
+      'for (const { key, entry } of events.slice(start, start + chunkLength).filter(({ prev }) => !prev?.lease))',
+    caughtBy: seedsFrom(1),
+  },
+  {
+    name: 'a proof takes a snapshot without a summary for one without deletions',
+    file: 'src/state/image.js',
+    find: 'this.#store.deletions.forgetThrough(rev);',
+    replace: ';',
+    caughtBy: seedsFrom(2),
+  },
+  {
+    name: 'a proof after a crash lacks the deletions that were unmerged when the log was compacted',
+    file: 'src/state/deletion-summary.js',
+    find: 'entries: this.#entries().map(',
+    replace: 'entries: this.#merged.map(',
+    caughtBy: seedsFrom(1),
+  },
+];
