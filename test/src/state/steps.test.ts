@@ -95,7 +95,13 @@ describe('which commands run incrementally', () => {
 });
 
 describe('the amount of work per incremental step', () => {
-  withThresholds({ longCommandItems: 2_048, removalsPerStep: 256, visitsPerStep: 1_024 });
+  // A summary of deletions that has room for all of them adds no steps of its own.
+  withThresholds({
+    longCommandItems: 2_048,
+    removalsPerStep: 256,
+    visitsPerStep: 1_024,
+    deletionSummaryEntries: 1_000_000,
+  });
 
   slow.it('an incremental removal deletes 256 keys per step', () => {
     const yields = (command: object) =>
