@@ -16,10 +16,9 @@ export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a proof misses the keys that were deleted with their lease',
-    file: 'src/state/deletion-summary.js',
-    find: 'for (const { key, entry } of events.slice(start, start + chunkLength))',
-    replace:
-      'for (const { key, entry } of events.slice(start, start + chunkLength).filter(({ prev }) => !prev?.lease))',
+    file: 'src/state/store.js',
+    find: 'if (entry === undefined) this.deletions.recordKey(',
+    replace: 'if (entry === undefined && !events[0].prev?.lease) this.deletions.recordKey(',
     caughtBy: seedsFrom(1),
   },
   {

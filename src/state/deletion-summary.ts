@@ -76,7 +76,12 @@ export class DeletionSummary {
     this.#completeAfter = Math.max(this.#completeAfter, rev);
   }
 
-  /** Records the deletions among the events of a revision. Each of them also runs a step of the merge in progress. */
+  /** Records the deletion of one key, and runs a step of the merge in progress. */
+  recordKey(key: string, rev: number): void {
+    this.#add({ prefix: key, isKey: true, rev, previousRev: 0 });
+  }
+
+  /** Records the deletions among the events of a revision. */
   *record(events: Revision, rev: number): Work<void> {
     const chunkLength = THRESHOLDS.deletionSummaryEntries;
     const maxChunkSize = entriesFor(CHUNK_SHARE);
@@ -86,22 +91,22 @@ export class DeletionSummary {
       for (const { key, entry } of events.slice(start, start + chunkLength))
         if (entry === undefined) chunk.push({ prefix: key, isKey: true, rev, previousRev: 0 });
       for (const deletions of chunk.length > maxChunkSize ? yield* reduceTo(chunk, maxChunkSize) : chunk) {
-        this.#add(shorten(deletions));
-        if (this.#merge === undefined) continue;
-        this.#advanceMerge(this.#merge);
-        yield;
+        this.#add(deletions);
+        if (this.#merge !== undefined) yield;
       }
     }
   }
 
   #add(deletions: Deletions): void {
-    this.#unmerged = { deletions, older: this.#unmerged };
-    this.#unmergedSize += sizeOf(deletions);
-    if (this.#merge !== undefined || this.#unmergedSize < entriesFor(UNMERGED_SHARE)) return;
-    this.#merged = this.#entries();
-    this.#merge = { steps: reduceTo(this.#merged, entriesFor(MERGED_SHARE)) };
-    this.#unmerged = undefined;
-    this.#unmergedSize = 0;
+    this.#unmerged = { deletions: shorten(deletions), older: this.#unmerged };
+    this.#unmergedSize += sizeOf(this.#unmerged.deletions);
+    if (this.#merge === undefined && this.#unmergedSize >= entriesFor(UNMERGED_SHARE)) {
+      this.#merged = this.#entries();
+      this.#merge = { steps: reduceTo(this.#merged, entriesFor(MERGED_SHARE)) };
+      this.#unmerged = undefined;
+      this.#unmergedSize = 0;
+    }
+    if (this.#merge !== undefined) this.#advanceMerge(this.#merge);
   }
 
   /** Runs one step, or all of them if the summary has no room for another deletion. */
@@ -252,28 +257,26 @@ function* reduceTo(unsorted: readonly Deletions[], maxSize: number): Work<Deleti
     return children;
   }
 
-  /** Returns the size that the branch then has. */
-  function* reduceBranch(branch: Branch, room: number): Work<number> {
+  function* reduceBranch(branch: Branch, room: number): Work<void> {
     const { start, end } = branch;
     if (meter.endsStep(end - start)) yield;
     const depth = commonLength(prefixAt(start), prefixAt(end - 1));
     const children = room === 1 ? [] : childrenOf(branch, depth, room);
     if (children.length <= 1 || children.length > room) {
       const prefix = startOf(prefixAt(start), Math.min(depth, room * CHARACTERS_PER_ENTRY));
-      const combined = combine(entries, start, end, prefix, false);
-      reduced[start] = combined;
+      reduced[start] = combine(entries, start, end, prefix, false);
       for (let index = start + 1; index < end; index += 1) reduced[index] = undefined;
-      return sizeOf(combined);
+      return;
     }
-    // The small branches go first, and leave what they do not need to the others.
+    // Only the branches that fit leave room to the others. Else random names would keep the summary full, and merges slow.
     let used = 0;
     let remaining = children.length;
     for (const child of children.sort((a, b) => a.size - b.size)) {
       const share = Math.floor((room - used) / remaining);
-      used += child.size <= share ? child.size : yield* reduceBranch(child, share);
+      if (child.size > share) yield* reduceBranch(child, share);
+      used += Math.min(child.size, share);
       remaining -= 1;
     }
-    return used;
   }
 
   yield* reduceBranch({ start: 0, end: entries.length, size: totalSize }, maxSize);

@@ -475,15 +475,18 @@ export class Store {
 
   /** Completes the current write, and returns its revision. */
   commit(): number {
-    // Fast path: most writes set one key, which leaves nothing to merge or to summarise.
-    if (this.#pendingSetCount === 1 && this.#pendingEvents.length === 1)
-      return this.#finishCommit(this.#pendingEvents);
-    return runToCompletion(this.commitInSteps());
+    const events = this.#pendingEvents;
+    if (events.length !== 1) return runToCompletion(this.commitInSteps());
+    // Fast path: most writes change one key.
+    const { key, entry } = events[0] as KeyEvent;
+    if (entry === undefined) this.deletions.recordKey(key, this.nextRev);
+    return this.#finishCommit(events);
   }
 
   /** Like `commit`, but yields regularly, since a write can touch a million keys. */
   *commitInSteps(): Work<number> {
     const pending = this.#pendingEvents;
+    if (pending.length === 1) return this.commit();
     // Events need merging only if a key can occur twice.
     const events = this.#pendingSetCount === 0 ? pending : yield* mergeEventsByKey(pending);
     if (this.#pendingSetCount < pending.length) yield* this.deletions.record(events, this.nextRev);
