@@ -43,8 +43,8 @@ const MAX_PREFIX_CHARACTERS = 256;
 /** A long prefix counts as one entry for each this many characters, which bounds the summary in bytes too. */
 const CHARACTERS_PER_ENTRY = 64;
 /** The parts of the bound for the result of a merge, and for the deletions that start one. The rest fills while it runs. */
-const MERGED_SHARE = 5 / 8;
-const UNMERGED_SHARE = 1 / 4;
+const MERGED_SHARE = 3 / 8;
+const UNMERGED_SHARE = 1 / 2;
 /** A revision with many events enters in chunks as large as the bound, each reduced to this part of the bound. */
 const CHUNK_SHARE = 1 / 32;
 

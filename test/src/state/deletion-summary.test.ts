@@ -100,8 +100,8 @@ describe('the summary of deletions', () => {
   it('a merge is spread over the following deletions, and a copy can finish it', () => {
     setThresholds({ deletionSummaryEntries: 256, visitsPerStep: 1_024 });
     const size = () => summary.toImage().entries.length;
-    for (let count = 0; count < 64; count += 1) remove('/a');
-    expect(size()).to.equal(64);
+    for (let count = 0; count < 128; count += 1) remove('/a');
+    expect(size()).to.equal(128);
     const source = summary;
     for (summary of [new DeletionSummary(source), source]) {
       remove('/b');
