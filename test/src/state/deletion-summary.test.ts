@@ -37,7 +37,7 @@ describe('the summary of deletions', () => {
   });
 
   it('the newest deletion of a key does not hide the one before it, but the two newest hide a third', () => {
-    setThresholds({ deletionSummaryEntries: 4 });
+    setThresholds({ deletionSummaryEntries: 2 });
     for (rev of [9, 19, 29]) remove('/a');
     expect([15, 25, 35].map(through => lastUnder('/a', through))).to.deep.equal([15, 20, 30]);
   });
