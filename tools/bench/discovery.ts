@@ -1,4 +1,4 @@
-/* The table `discovery`: whether faults of the cluster remove healthy instances. */
+/* The measurement of the table `discovery`: whether faults of the cluster remove healthy instances. */
 import { spawn } from 'node:child_process';
 import { mkdtempSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -7,18 +7,13 @@ import { DEFAULT_TTL_SECONDS } from '../../client/coordination/lock.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { poll } from '../../lab/cluster/poll.ts';
-import { possibleConnections } from './crowds.ts';
-import type { Figure, FigureLine } from './figures.ts';
-import { spread } from './measure.ts';
 import { stopProcess } from './processes.ts';
 import { startNodes } from './subjects.ts';
 
-const CLIENT_COUNT = 5_000;
-const QUICK_CLIENT_COUNT = 300;
 const SERVICE_COUNT = 100;
 /** The fleet starts in groups of this size, since its start is not the subject. */
 const START_GROUP_SIZE = 100;
-const OUTAGE_MS = 20_000;
+export const OUTAGE_MS = 20_000;
 /** After each repair, the fleet is observed until a lease that nobody renews would have expired. */
 const OBSERVATION_MS = (DEFAULT_TTL_SECONDS + 3) * 1_000;
 const PATIENCE_MS = 60_000;
@@ -38,7 +33,16 @@ const FAULTS: Readonly<Record<string, (cluster: Cluster) => Promise<void>>> = {
   },
   'a full outage': cluster => killForAWhile(cluster.nodes),
 };
-const BUSY_RESTART = 'a rolling restart, one core busy';
+
+export interface Removals {
+  readonly fault: string;
+  /** Whether other work took one core meanwhile. */
+  readonly isBusy: boolean;
+  /** How many instances were listed before the fault, and how many of them left the list. */
+  readonly listed: number;
+  readonly removed: number;
+  readonly revisions: number;
+}
 
 async function killForAWhile(nodes: readonly NodeProcess[]): Promise<void> {
   await Promise.all(nodes.map(node => node.kill()));
@@ -72,24 +76,20 @@ async function readInstances(admin: Client): Promise<{ rev: number; createdAt: M
 }
 
 /** An instance was removed if its key is missing afterwards, or was created again. */
-async function observe(admin: Client, name: string, disrupt: () => Promise<void>): Promise<FigureLine[]> {
+async function observe(
+  admin: Client,
+  disrupt: () => Promise<void>,
+): Promise<Omit<Removals, 'fault' | 'isBusy'>> {
   const before = await readInstances(admin);
   await disrupt();
   await admin.get('/');
   await sleep(OBSERVATION_MS);
   const after = await readInstances(admin);
   const removed = [...before.createdAt].filter(([key, create]) => after.createdAt.get(key) !== create).length;
-  const hasGoal = name !== BUSY_RESTART;
-  if (hasGoal && removed > 0) process.exitCode = 1;
-  const unit = `of ${before.createdAt.size}`;
-  return [
-    { name: `${name}: removed`, value: spread([removed]), unit, digits: 0, ...(hasGoal && { goal: 'none' }) },
-    { name: `${name}: written`, value: spread([after.rev - before.rev]), unit: 'revisions', digits: 0 },
-  ];
+  return { listed: before.createdAt.size, removed, revisions: after.rev - before.rev };
 }
 
-async function measure(directory: string, isQuick: boolean): Promise<FigureLine[]> {
-  const count = possibleConnections(isQuick ? QUICK_CLIENT_COUNT : CLIENT_COUNT);
+export async function measureDiscovery(directory: string, count: number): Promise<Removals[]> {
   await using nodes = await startNodes({ nodes: 3, data: mkdtempSync(`${directory}-`) });
   const { cluster } = nodes;
   await using admin = connect(cluster.addresses, { timeout: PATIENCE_MS });
@@ -103,25 +103,15 @@ async function measure(directory: string, isQuick: boolean): Promise<FigureLine[
       );
     const waitForFleet = () =>
       poll(async () => (await readInstances(admin)).createdAt.size === count, OBSERVATION_MS, 1_000);
-    const lines: FigureLine[] = [];
-    for (const [name, disrupt] of Object.entries(FAULTS)) {
-      lines.push(...(await observe(admin, name, () => disrupt(cluster))));
+    const results: Removals[] = [];
+    for (const [fault, disrupt] of Object.entries(FAULTS)) {
+      results.push({ fault, isBusy: false, ...(await observe(admin, () => disrupt(cluster))) });
       await waitForFleet();
     }
     await using _otherWork = occupyCore();
-    return [...lines, ...(await observe(admin, BUSY_RESTART, () => restartOneByOne(cluster)))];
+    const removals = await observe(admin, () => restartOneByOne(cluster));
+    return [...results, { fault: 'a rolling restart, one core busy', isBusy: true, ...removals }];
   } finally {
     await Promise.all(clients.map(client => client.close()));
   }
 }
-
-export const discovery: Figure = {
-  name: 'discovery',
-  title: 'Registered instances during faults of the cluster',
-  about:
-    `Three nodes. Each of ${CLIENT_COUNT.toLocaleString('en')} clients (${QUICK_CLIENT_COUNT} with --quick) registers an instance, ` +
-    `with a TTL of ${DEFAULT_TTL_SECONDS} s. They share one process. The lost quorum and the outage last ${OUTAGE_MS / 1_000} s. ` +
-    '"removed" counts the healthy instances that left the list, however briefly.',
-  estimateMs: isQuick => (isQuick ? 130_000 : 180_000),
-  measure,
-};

@@ -1,7 +1,7 @@
 import { mkdtempSync } from 'node:fs';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { measureConnections, measureHandover, measureLeases, possibleConnections } from './crowds.ts';
-import { discovery } from './discovery.ts';
+import { measureDiscovery, OUTAGE_MS } from './discovery.ts';
 import { type Spread, spread } from './measure.ts';
 import { type Disruption, measureLimitedRestart, measureRestart } from './restart.ts';
 import { secureRaftline, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
@@ -134,6 +134,34 @@ const restart: Figure = {
       ...linesOf(`restart, ${LIMITED_CORES} cores`, limited.restart),
       ...linesOf(`kill -9, ${LIMITED_CORES} cores`, limited.crash),
     ];
+  },
+};
+
+const REGISTERED_CLIENTS = 5_000;
+const QUICK_REGISTERED_CLIENTS = 300;
+
+const discovery: Figure = {
+  name: 'discovery',
+  title: 'Registered instances during faults of the cluster',
+  about:
+    `Three nodes. Each of ${REGISTERED_CLIENTS.toLocaleString('en')} clients (${QUICK_REGISTERED_CLIENTS} with --quick) registers an instance, ` +
+    `with the default TTL. They share one process. The lost quorum and the outage last ${OUTAGE_MS / 1_000} s. ` +
+    '"removed" counts the healthy instances that left the list, however briefly.',
+  estimateMs: isQuick => (isQuick ? 150_000 : 200_000),
+  async measure(directory, isQuick) {
+    const clients = possibleConnections(isQuick ? QUICK_REGISTERED_CLIENTS : REGISTERED_CLIENTS);
+    const results = await measureDiscovery(directory, clients);
+    if (results.some(({ isBusy, removed }) => !isBusy && removed > 0)) process.exitCode = 1;
+    return results.flatMap(({ fault, isBusy, listed, removed, revisions }) => [
+      {
+        name: `${fault}: removed`,
+        value: spread([removed]),
+        unit: `of ${listed}`,
+        digits: 0,
+        ...(!isBusy && { goal: 'none' }),
+      },
+      { name: `${fault}: written`, value: spread([revisions]), unit: 'revisions', digits: 0 },
+    ]);
   },
 };
 
