@@ -4,7 +4,7 @@ import type { Machine, NodeFault } from '../machine.ts';
 import { restoreInPlace } from '../restore.ts';
 import type { Run } from '../run.ts';
 import { createBacklog } from '../timeliness/publisher.ts';
-import type { Fleet } from './fleet.ts';
+import type { Fleet, Harm } from './fleet.ts';
 import { type Operator, QUOTAS } from './operator.ts';
 
 /** As fractions of the TTL: too short to lose a lease, long enough to give one up, and longer than a client retries. */
@@ -19,17 +19,6 @@ export interface Scene {
   readonly operator: Operator;
   readonly fleet: Fleet;
 }
-
-/** What a fault may do to the applications while it lasts. A check excuses only that. */
-export type Harm =
-  /** A node refuses their login or their permission. */
-  | 'denial'
-  /** A quota keeps them from starting something. */
-  | 'limit'
-  /** They cannot renew their leases, although the cluster's time goes on. */
-  | 'expiry'
-  /** The cluster forgets what has happened since a backup, and keeps the leases of that time for a TTL. */
-  | 'rollback';
 
 export interface Fault {
   /** Resolves when the fault has been repaired. */

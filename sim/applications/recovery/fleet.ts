@@ -4,7 +4,6 @@ import type { Cluster } from '../cluster.ts';
 import type { Machine } from '../machine.ts';
 import type { Run } from '../run.ts';
 import { CONTEST_WAYS, Contest } from './contest.ts';
-import type { Harm } from './faults.ts';
 import type { Operator } from './operator.ts';
 import type { Part, Process, StartPart } from './part.ts';
 import { KEY, sendRequests, VIEWS } from './readers.ts';
@@ -14,6 +13,17 @@ import { Registry } from './registry.ts';
 const TTLS_SECONDS = [10, 20];
 const MAX_REASON_CHARS = 50;
 const CHECK_INTERVAL_MS = 250;
+
+/** What a fault may do to the applications while it lasts. A check excuses only that. */
+export type Harm =
+  /** A node refuses their login or their permission. */
+  | 'denial'
+  /** A quota keeps them from starting something. */
+  | 'limit'
+  /** They cannot renew their leases, although the cluster's time goes on. */
+  | 'expiry'
+  /** The cluster forgets what has happened since a backup, and keeps the leases of that time for a TTL. */
+  | 'rollback';
 
 /** All that an application has in common with its twin. */
 interface Blueprint {
