@@ -78,12 +78,17 @@ export class NetworkPath {
     this.#timeline.after(this.#busyUntil - now, onSent);
   }
 
-  /** An unreliable message may be lost, duplicated or reordered, according to the network conditions. */
-  transmit(isUnreliable: boolean, deliver: () => void): void {
+  /**
+   * An unreliable message may be lost, duplicated or reordered, according to the network conditions. Returns false if
+   * the message is lost.
+   */
+  transmit(isUnreliable: boolean, deliver: () => void): boolean {
     const isDuplicated = isUnreliable && this.#rng.chance(this.conditions.duplication);
-    if (isUnreliable && this.#rng.chance(this.conditions.loss)) return;
+    if (isUnreliable && this.#rng.chance(this.conditions.loss)) return false;
+    if (this.isCut && this.#held === undefined) return false;
     this.#scheduleDelivery(isUnreliable, deliver);
     if (isDuplicated) this.#scheduleDelivery(isUnreliable, deliver);
+    return true;
   }
 
   #scheduleDelivery(isUnreliable: boolean, deliver: () => void): void {

@@ -230,13 +230,17 @@ export class SimLink implements PeerLink {
     // Only Raft messages may be duplicated. A duplicate of a forwarded request would take effect twice.
     const { type } = frame.header;
     const isForwarding = type === 'forward' || type === 'forwarded';
-    this.#queuedChars += text.length;
-    path.transmit(!isForwarding, () => {
-      this.#queuedChars = Math.max(0, this.#queuedChars - text.length);
+    // A message leaves the queue when it is lost, or when its first copy arrives.
+    let queuedChars = 0;
+    const isUnderWay = path.transmit(!isForwarding, () => {
+      this.#queuedChars -= queuedChars;
+      queuedChars = 0;
       const isStale = epoch !== this.#connectionEpoch;
       if (isStale && (isForwarding || !this.#options.deliversStaleMessages || path.chance(0.5))) return;
       this.#deliver(text, isStale);
     });
+    if (isUnderWay) queuedChars = text.length;
+    this.#queuedChars += queuedChars;
     return true;
   }
 

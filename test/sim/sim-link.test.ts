@@ -2,40 +2,85 @@ import { expect } from 'chai';
 import { Rng } from '../../sim/core/rng.ts';
 import { Timeline } from '../../sim/core/timeline.ts';
 import { NetworkPath } from '../../sim/network/network-path.ts';
-import { type LinkEnd, SimLink } from '../../sim/network/sim-link.ts';
+import { type LinkEnd, SimLink, simCodec } from '../../sim/network/sim-link.ts';
 import { MS } from '../../sim/world/event-loop.ts';
+import type { PeerSession } from '../../src/net/security.ts';
+import type { NodeMessage } from '../../src/peers/codec.ts';
 import type { Handshake } from '../../src/peers/handshake.ts';
 import { MAX_BACKOFF_MS } from '../../src/peers/link.ts';
 import { failure } from '../../src/wire/errors.ts';
+
+function startLink(timeline: Timeline, path: NetworkPath, accept: LinkEnd['accept']): SimLink {
+  const node = (id: string): LinkEnd => ({
+    id,
+    incarnation: 1,
+    isRunning: true,
+    runIoCallback: run => run(),
+    accept,
+    sessionOf: () => undefined,
+  });
+  return new SimLink({
+    timeline,
+    path,
+    from: node('n1'),
+    to: node('n2'),
+    handshake: {} as Handshake,
+    events: { onUp() {}, onDown() {}, onReply() {} },
+    onSend() {},
+    onArrival: () => true,
+    deliversStaleMessages: false,
+  });
+}
 
 describe('a simulated link', () => {
   it('a link whose handshake is rejected redials at the maximum backoff, like a real one', () => {
     const timeline = new Timeline();
     const handshakeTimesUs: number[] = [];
-    const node = (id: string): LinkEnd => ({
-      id,
-      incarnation: 1,
-      isRunning: true,
-      runIoCallback: run => run(),
-      accept() {
-        handshakeTimesUs.push(timeline.now);
-        return { outcome: { ok: false, error: failure('CLUSTER_MISMATCH', 'another cluster') } };
-      },
-      sessionOf: () => undefined,
-    });
-    new SimLink({
-      timeline,
-      path: new NetworkPath(timeline, new Rng(1)),
-      from: node('n1'),
-      to: node('n2'),
-      handshake: {} as Handshake,
-      events: { onUp() {}, onDown() {}, onReply() {} },
-      onSend() {},
-      onArrival: () => true,
-      deliversStaleMessages: false,
+    startLink(timeline, new NetworkPath(timeline, new Rng(1)), () => {
+      handshakeTimesUs.push(timeline.now);
+      return { outcome: { ok: false, error: failure('CLUSTER_MISMATCH', 'another cluster') } };
     });
     while (timeline.step(10 * MAX_BACKOFF_MS * MS));
     // Jitter shortens a delay by at most half.
     expect(handshakeTimesUs.length).to.be.within(10, 20);
+  });
+
+  describe('that has been given more than its queue holds', () => {
+    const MESSAGE: NodeMessage = {
+      type: 'install',
+      term: 1,
+      lastIndex: 1,
+      lastTerm: 1,
+      offset: 0,
+      chunk: ['x'.repeat(1_048_576)],
+      bytes: 0,
+      hash: '',
+    };
+
+    /** Sends 17 MiB over an impaired path, and returns whether the link accepts one more message. */
+    function acceptsMoreAfter(impair: (path: NetworkPath) => void): boolean {
+      const timeline = new Timeline();
+      const path = new NetworkPath(timeline, new Rng(1));
+      const session = { receive() {}, onClosed() {} } as unknown as PeerSession;
+      const link = startLink(timeline, path, () => ({ outcome: { ok: true, rev: 0 }, session }));
+      while (timeline.step(1_000 * MS));
+      impair(path);
+      for (let count = 0; count < 17; count += 1) link.send(simCodec.encode(MESSAGE));
+      return link.send(simCodec.encode(MESSAGE));
+    }
+
+    it('accepts more if the messages were lost', () => {
+      const dropAll = (path: NetworkPath): void => {
+        path.conditions = { ...path.conditions, loss: 1 };
+      };
+      expect({
+        afterLoss: acceptsMoreAfter(dropAll),
+        afterCut: acceptsMoreAfter(path => path.cut(false)),
+      }).to.deep.equal({ afterLoss: true, afterCut: true });
+    });
+
+    it('refuses more while the messages wait', () => {
+      expect(acceptsMoreAfter(path => path.cut(true))).to.equal(false);
+    });
   });
 });
