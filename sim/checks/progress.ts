@@ -23,3 +23,16 @@ export function checkFailover(world: World, timeoutMs: number): void {
   if (!world.runUntil(() => world.ledger.lastIndex > lastIndex, timeoutMs))
     world.fail(new Violation('a majority elects a leader and commits', world.description));
 }
+
+/**
+ * Stops the clients, and waits for a condition that needs a quiet cluster. The time limit counts from the last write of
+ * their backlog: on slow disks, a pipeline of writes may take long although the cluster commits all the time.
+ */
+export function settleAfterBacklog(world: World, isSettled: () => boolean, timeoutMs: number): boolean {
+  world.stopClients();
+  while (!isSettled()) {
+    const { orderedWrites } = world;
+    if (!world.runUntil(() => isSettled() || world.orderedWrites > orderedWrites, timeoutMs)) return false;
+  }
+  return true;
+}

@@ -4,7 +4,7 @@ import type { Request } from '../../src/wire/ops.ts';
 import { MAX_GAP_MS } from '../checks/availability.ts';
 import { unfinishedWorkOf } from '../checks/derived-state.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
-import { checkFailover } from '../checks/progress.ts';
+import { checkFailover, settleAfterBacklog } from '../checks/progress.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
@@ -228,8 +228,7 @@ function recover(world: World, faultSchedule: FaultSchedule, timeoutMs: number):
   const isRecovered = () =>
     world.ledger.lastIndex > lastIndex + 3 && world.isConverged && areWatchersCaughtUp();
   world.runUntil(() => world.ledger.lastIndex > lastIndex + 3, timeoutMs);
-  world.stopClients();
-  if (!world.runUntil(isRecovered, timeoutMs) && world.violation === undefined) {
+  if (!settleAfterBacklog(world, isRecovered, timeoutMs) && world.violation === undefined) {
     world.fail(new Violation('a cluster recovers when its faults are repaired', world.description));
   }
   if (world.violation !== undefined) return;

@@ -363,6 +363,11 @@ export class World {
     for (const watcher of this.watchers) watcher.restrictTo(() => this.members);
   }
 
+  /** How many writes the ordered clients have had acknowledged. Their backlog still drains after `stopClients`. */
+  get orderedWrites(): number {
+    return this.#orderedClients.reduce((sum, { acknowledgedWrites }) => sum + acknowledgedWrites, 0);
+  }
+
   stopClients(): void {
     for (const client of this.#clients) client.stop();
   }

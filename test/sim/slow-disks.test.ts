@@ -1,9 +1,10 @@
 import { expect } from 'chai';
-import { checkFailover } from '../../sim/checks/progress.ts';
+import { checkFailover, settleAfterBacklog } from '../../sim/checks/progress.ts';
 import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
 import { MS } from '../../sim/world/event-loop.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { slow } from '../shared/long.ts';
+import { withThresholds } from '../shared/thresholds.ts';
 
 /** Plays a scenario in a cluster that n1 leads, with the duration of each node's fsync. */
 function playWithDisks(
@@ -91,5 +92,40 @@ slow.describe('the failover check of slow seeds', () => {
     const check = ({ world }: ScenarioDriver) => checkFailover(world, 10_000);
     playWithDisks([0, 0, 600], check);
     expect(() => playWithDisks([0, 0, 60_000], check)).to.throw('a majority elects a leader');
+  });
+});
+
+slow.describe('the wait for convergence at the end of a seed', () => {
+  const TIMEOUT_MS = 2_000;
+  const BACKLOG_WRITES = 6;
+  // A follower then forwards one write at a time.
+  withThresholds({ forwardWindowBytes: 6 });
+
+  /** Returns whether the cluster has converged after a client's last request, and how long the wait took. */
+  function settle(disturb: (driver: ScenarioDriver) => void): { isSettled: boolean; waitedMs: number } {
+    const result = { isSettled: false, waitedMs: 0 };
+    playWithDisks([600, 600, 600], driver => {
+      const { world } = driver;
+      const connection = driver.connect(driver.node(2));
+      for (let count = 0; count < BACKLOG_WRITES; count += 1) connection.set('/a', `${count}`);
+      driver.elapse(100);
+      disturb(driver);
+      const startedAt = world.seconds;
+      result.isSettled = settleAfterBacklog(world, () => world.isConverged, TIMEOUT_MS);
+      result.waitedMs = (world.seconds - startedAt) * 1_000;
+    });
+    return result;
+  }
+
+  it('counts from the end of a backlog of writes', () => {
+    const { isSettled, waitedMs } = settle(() => {});
+    expect({ isSettled, outlastsTimeout: waitedMs > TIMEOUT_MS }).to.deep.equal({
+      isSettled: true,
+      outlastsTimeout: true,
+    });
+  });
+
+  it('fails if a node does not catch up', () => {
+    expect(settle(driver => driver.world.kill(driver.node(3)))).to.include({ isSettled: false });
   });
 });
