@@ -47,7 +47,7 @@ export class Election {
   #electionElapsed = 0;
   #electionTimeout = 0;
   /** How many terms this node has entered since it last knew a leader. */
-  #termsWithoutLeader = 0;
+  #termsWithoutLeader: number;
   /** The responses in the current campaign. */
   readonly #votes = new Map<string, boolean>();
 
@@ -60,6 +60,7 @@ export class Election {
     this.#random = random;
     this.#onElected = onElected;
     this.#mayCampaign = mayCampaign;
+    this.#termsWithoutLeader = termsSinceLastEntry(state);
     this.#restartTimer();
   }
 
@@ -375,6 +376,15 @@ export class Election {
   campaignNow(): void {
     if (this.#mayCampaign()) this.#campaign(true);
   }
+}
+
+/**
+ * The backoff outlasts a restart. Otherwise a node that keeps crashing would raise its term in each short life, faster
+ * than slow disks finish an election, and its higher term would end every one. Each leader appends an entry, so the
+ * terms after the last entry are those without a known leader.
+ */
+function termsSinceLastEntry({ term, log }: State): number {
+  return term - log.last.term;
 }
 
 /** A pre-vote and its grant refer to a term that has not started (thesis §9.6). */

@@ -47,6 +47,20 @@ slow.describe('a cluster with slow disks', () => {
       });
     });
 
+  for (const fsyncMs of [0, 2_000])
+    it(`elects a leader with fsyncs of 2 s, while a third node with fsyncs of ${fsyncMs} ms keeps restarting`, () => {
+      playWithDisks([fsyncMs, 2_000, 2_000], driver => {
+        const { world } = driver;
+        const { lastIndex } = world.ledger;
+        const keepRestarting = (): void => {
+          driver.restart(driver.node(1));
+          world.timeline.after(1_500 * MS, keepRestarting);
+        };
+        keepRestarting();
+        driver.waitUntil(() => world.ledger.lastIndex > lastIndex, 'a new leader commits', 55_000);
+      });
+    });
+
   it('names the slow disk in the status of its node until a leader is elected', () => {
     playWithDisks([0, 0, 1_300], driver => {
       const notices = () => driver.nodes.flatMap(({ process }) => process?.node.status.notices ?? []);

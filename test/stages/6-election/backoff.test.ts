@@ -15,8 +15,9 @@ const VOTE_REQUEST = {
 } as const;
 const MAX_TICKS = 1_000;
 
-function start(): Node {
-  return new ScriptedNode(new Raft(initialState([], { term: 7 }), DEFAULT_TIMING, () => 0));
+/** Its last entry is of term 7. */
+function start(term = 7): Node {
+  return new ScriptedNode(new Raft(initialState([7], { term }), DEFAULT_TIMING, () => 0));
 }
 
 /** Ticks until the node asks for pre-votes. Returns how many election timeouts that took. */
@@ -61,6 +62,11 @@ describe(ourChoice('stage 6: backoff'), () => {
     const node = start();
     failElections(node, 3);
     expect(waitForPreVote(node)).to.equal(1);
+  });
+
+  it('a node that restarts resumes the backoff of the terms after its last entry', () => {
+    const timeouts = [7, 8, 9, 10, 20].map(term => waitForPreVote(start(term)));
+    expect(timeouts).to.deep.equal([1, 1, 2, 4, 16]);
   });
 
   it('the backoff ends when a node hears from a leader', () => {

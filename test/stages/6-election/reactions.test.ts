@@ -362,7 +362,7 @@ describe('stage 6: what restarts the election timer (Figure 2, followers)', () =
         expected: describeTimer(isRestarted),
       },
       () => {
-        const node = nodeWith([], { term: 2 });
+        const node = nodeWith([1], { term: 2 });
         node.tick(WAITED_TICKS);
         node.receive('n2', { ...message, term });
         return describeTimer(ticksUntilCampaign(node) >= WAITED_TICKS);
