@@ -117,6 +117,27 @@ describe(
       },
     );
 
+    slow.it(
+      'a slow read proves that a node was current when the read started, not when it ended',
+      async () => {
+        await nodes.bootstrap();
+        const { network } = simulation();
+        for (const id of ['n1', 'n2']) network.delay(id, 'n3', 1_500);
+        const { connection } = await watchAt('n3');
+        await advance(10_000);
+        expect(await behindIn('n3'), 'with slow reads').to.deep.equal([undefined, undefined, undefined]);
+        const read = cluster.request('n3', { op: 'get', key: '/app/flag' });
+        await advance(50);
+        // The leader's answer is on its way, and is the last that arrives.
+        for (const id of ['n1', 'n2']) network.cut(id, 'n3');
+        expect(await read).to.include({ ok: true });
+        await advance(1_700);
+        expect(await behindIn('n3'), 'after the cut').to.deep.equal([true, true, true]);
+        for (const id of ['n1', 'n2']) network.delay(id, 'n3', 0);
+        await connection.close();
+      },
+    );
+
     slow.it('a node that keeps pausing reports within 5 s that it is behind', async () => {
       await nodes.bootstrap();
       const { connection } = await watchAt('n3');
