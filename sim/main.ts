@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { simulateApplications } from './applications/simulate.ts';
+import { simulateApplications, simulateRecovery } from './applications/simulate.ts';
 import { checkDocuments } from './checks/documents.ts';
 import type { Violation } from './checks/violation.ts';
 import {
@@ -23,8 +23,8 @@ import { simulate } from './world/simulate.ts';
 const USAGE = `usage: npm run sim -- [FLAGS]
 
 Runs whole clusters in one process, with simulated time, network and disks. A seed decides every fault and every delay,
-so a seed that fails can be repeated exactly. Each seed has two runs: one checks Raft and the state machine, and the
-other checks what applications on the client library observe.
+so a seed that fails can be repeated exactly. Each seed has three runs. They check Raft and the state machine, what
+applications on the client library observe, and that these applications recover when a fault has passed.
 
   (no flags)                 300 seeds, on all cores
   --seeds N [--from SEED]    N seeds, from SEED on (default 1)
@@ -186,7 +186,8 @@ async function main(): Promise<number> {
   print(`see it: npm run site -- --serve, then ${replayUrl(seed, status === 0 ? 0 : run.seconds)}`);
   if (status !== 0) return status;
   const { violation } = await simulateApplications(seed, { trace });
-  return report(`the applications of seed ${seed}`, violation);
+  if (report(`the applications of seed ${seed}`, violation) !== 0) return 1;
+  return report(`the recovery of seed ${seed}`, (await simulateRecovery(seed, { trace })).violation);
 }
 
 try {

@@ -1,7 +1,7 @@
 import type { OutcomeCounts } from '../checks/history.ts';
 import { ALL_FAULTS } from '../world/fault-schedule.ts';
 import { ALL_OPERATOR_ACTIONS } from '../world/operator.ts';
-import type { SeedRun, Task, TaskResult } from './task.ts';
+import type { Task, TaskResult } from './task.ts';
 
 /** The replay starts this long before the violation. */
 const REPLAY_LEAD_SECONDS = 1;
@@ -26,12 +26,12 @@ export class Summary {
   #elapsedMs = 0;
   readonly #totals = new Map<string, number>();
   readonly #applicationTotals = new Map<string, number>();
-  readonly #recoveriesMs: Record<SeedRun, number[]> = { world: [], applications: [] };
+  readonly #recoveriesMs: Record<'world' | 'applications', number[]> = { world: [], applications: [] };
   readonly #delaysMs: number[] = [];
   readonly #longestDelaysMs: number[] = [];
 
   add(result: TaskResult): void {
-    const { run, finding, elapsedMs, applications } = result;
+    const { run, finding, elapsedMs, applications, recovery } = result;
     if (finding !== undefined) this.findings.push(result);
     if (run === undefined) return;
     this.seeds += 1;
@@ -49,14 +49,14 @@ export class Summary {
       ...run.operatorActions,
     ])
       this.#totals.set(name, (this.#totals.get(name) ?? 0) + count);
-    for (const [name, count] of applications?.counts ?? [])
+    for (const [name, count] of [...(applications?.counts ?? []), ...(recovery?.counts ?? [])])
       this.#applicationTotals.set(name, (this.#applicationTotals.get(name) ?? 0) + count);
   }
 
   get text(): string {
     const total = (name: (typeof COUNTERS)[number] | keyof OutcomeCounts) =>
       (this.#totals.get(name) ?? 0).toLocaleString('en');
-    const row = (name: string, count = 0) => `  ${name.padEnd(20)}${count.toLocaleString('en').padStart(9)}`;
+    const row = (name: string, count = 0) => `  ${name.padEnd(28)}${count.toLocaleString('en').padStart(9)}`;
     const seconds = this.#totals.get('seconds') ?? 0;
     const secondsPerSeed = this.#elapsedMs / 1_000 / Math.max(this.seeds, 1);
     return [

@@ -1,14 +1,22 @@
-import { type ApplicationsResult, simulateApplications } from '../applications/simulate.ts';
+import { type ApplicationsResult, simulateApplications, simulateRecovery } from '../applications/simulate.ts';
 import { checkDocuments } from '../checks/documents.ts';
+import type { Violation } from '../checks/violation.ts';
 import { runUnitTest, type UnitTest } from '../mutants/unit-test.ts';
 import { playScenario } from '../scenarios/scenarios.ts';
 import { type SeedResult, simulate } from '../world/simulate.ts';
 
-/** The two runs of a seed. */
-export type SeedRun = 'world' | 'applications';
+/** The runs of a seed. Each starts only if the one before has no violation. */
+export type SeedRun = 'world' | 'applications' | 'recovery';
+
+interface SeedTask {
+  readonly kind: 'seed';
+  readonly seed: number;
+  readonly duration?: number;
+  readonly only?: SeedRun;
+}
 
 export type Task =
-  | { readonly kind: 'seed'; readonly seed: number; readonly duration?: number; readonly only?: SeedRun }
+  | SeedTask
   | { readonly kind: 'scenario'; readonly name: string }
   | ({ readonly kind: 'test' } & UnitTest);
 
@@ -23,8 +31,8 @@ export interface TaskResult {
   readonly finding: Finding | undefined;
   readonly elapsedMs: number;
   readonly run: Omit<SeedResult, 'violation'> | undefined;
-  /** The applications run only if the `World` of the seed has no violation. */
-  readonly applications?: Omit<ApplicationsResult, 'violation'>;
+  readonly applications?: Omit<ApplicationsResult, 'violation'> | undefined;
+  readonly recovery?: Omit<ApplicationsResult, 'violation'> | undefined;
 }
 
 export async function runTask(task: Task): Promise<TaskResult> {
@@ -44,22 +52,24 @@ async function resultOf(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
       const finding = message === undefined ? undefined : { property: task.title, message };
       return { task, finding, run: undefined };
     }
-    case 'seed': {
-      const { seed, duration, only } = task;
-      if (only === 'applications') {
-        const { violation, ...applications } = await simulateApplications(seed);
-        return { task, finding: violation && findingOf(violation), run: undefined, applications };
-      }
-      const { violation, ...run } = simulate(seed, {
-        onWorld: checkDocuments,
-        ...(duration && { duration }),
-      });
-      if (violation !== undefined || only === 'world')
-        return { task, finding: violation && findingOf(violation), run };
-      const { violation: brokenPromise, ...applications } = await simulateApplications(seed);
-      return { task, finding: brokenPromise && findingOf(brokenPromise), run, applications };
-    }
+    case 'seed':
+      return { task, ...(await runSeed(task)) };
   }
+}
+
+async function runSeed({ seed, duration, only }: SeedTask): Promise<Omit<TaskResult, 'task' | 'elapsedMs'>> {
+  let violation: Violation | undefined;
+  const isDue = (run: SeedRun): boolean => violation === undefined && (only ?? run) === run;
+  const record = <Result extends { readonly violation: Violation | undefined }>(result: Result) => {
+    const { violation: found, ...rest } = result;
+    violation = found;
+    return rest;
+  };
+  const options = { onWorld: checkDocuments, ...(duration && { duration }) };
+  const run = isDue('world') ? record(simulate(seed, options)) : undefined;
+  const applications = isDue('applications') ? record(await simulateApplications(seed)) : undefined;
+  const recovery = isDue('recovery') ? record(await simulateRecovery(seed)) : undefined;
+  return { finding: violation && findingOf(violation), run, applications, recovery };
 }
 
 function findingOf({ property, message }: Finding): Finding {

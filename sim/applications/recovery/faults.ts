@@ -45,8 +45,12 @@ export const OUTAGES: Readonly<Record<string, Fault>> = {
   'all nodes frozen': { inflict: strikeAllNodes('node pause'), harms: [] },
   'rolling restart': { inflict: restartInTurn, harms: [] },
   'applications cut off': { inflict: isolateApplications, harms: ['expiry'] },
-  'full disk at the only node': { inflict: fillDiskOfOnlyNode, harms: ['expiry'] },
-  restore: { inflict: restoreOlderBackup, harms: ['rollback', 'expiry'], harmsInCompany: ['denial'] },
+  'stranded waiter': { inflict: fillDiskOfOnlyNode, harms: ['expiry'] },
+  'restore in place': {
+    inflict: restoreOlderBackup,
+    harms: ['rollback', 'expiry'],
+    harmsInCompany: ['denial'],
+  },
 };
 
 function waitAWhile({ run, fleet }: Scene): Promise<void> {

@@ -52,7 +52,7 @@ async function play(scene: Scene): Promise<void> {
   fleet.excuse(harms);
   const inflict = async ([name, fault]: [string, Fault]): Promise<void> => {
     await run.sleep(run.rng.below(MAX_OFFSET_MS));
-    run.count(`recovery: ${name}`, 'the fleet');
+    run.count(name, 'the fleet');
     await fault.inflict(scene);
     run.trace(`repaired: ${name}`);
   };
