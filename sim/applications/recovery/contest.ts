@@ -1,5 +1,6 @@
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import { sleep } from '../../../src/ports/clock.ts';
+import { TIME_TO_STOP } from '../../checks/recovery.ts';
 import type { Run } from '../run.ts';
 import { type Process, traceFailure } from './part.ts';
 
@@ -90,11 +91,7 @@ export class Contest {
     run.trace(details);
     const isAlone = this.#holders.size === 0 || this.mayForgetHolder;
     const others = [...this.#holders.values()].join(', ');
-    run.check(
-      'aborted work has time to stop before its lock passes on',
-      isAlone,
-      `${details} beside ${others}`,
-    );
+    run.check(TIME_TO_STOP, isAlone, `${details} beside ${others}`);
     this.#holders.set(turn, name);
     this.#served.add(name);
     const turnMs = this.#areTurnsShort ? SHORT_TURN_MS : run.rng.pick(TURNS_MS);

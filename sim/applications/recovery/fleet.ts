@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { hasCode } from '../../../client/errors.ts';
+import { MOVING_QUEUE } from '../../checks/recovery.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine } from '../machine.ts';
 import type { Run } from '../run.ts';
@@ -92,7 +93,7 @@ export class Fleet {
     const { addresses, retryDenied } = blueprint;
     const onThrow = (error: unknown): void => run.fail(name, error);
     const host = run.simulation.createHost(name, { clockRate: run.randomClockRate(), onThrow });
-    const client = host.adopt(() => this.#operator.connectApplication(addresses, {}, retryDenied));
+    const client = host.adopt(() => this.#operator.connectApplication(addresses, { retryDenied }));
     client.on('connected', ({ address }) => run.trace(`${name} uses ${address}`));
     client.on('disconnected', ({ address, reason }) => run.trace(`${name} leaves ${address}: ${reason}`));
     const process = { run, name, host, client };
@@ -151,11 +152,7 @@ export class Fleet {
       await run.sleep(CHECK_INTERVAL_MS);
       for (const { way, vacantMs } of this.#contests) {
         const isMoving = Math.min(vacantMs, run.now - startedAt) <= 2 * this.ttlMs;
-        run.check(
-          'a blocked queue moves within two TTLs',
-          isMoving || isExcused,
-          `${way}: ${Math.round(vacantMs)} ms`,
-        );
+        run.check(MOVING_QUEUE, isMoving || isExcused, `${way}: ${Math.round(vacantMs)} ms`);
       }
     }
   }

@@ -52,12 +52,9 @@ export class Operator {
   }
 
   /** A client of an application. Only the environment can name a password file. */
-  connectApplication(addresses: readonly string[], options: ClientOptions, retryDenied: boolean): Client {
+  connectApplication(addresses: readonly string[], options: ClientOptions): Client {
     const { env } = process;
-    process.env = {
-      RAFTLINE_PASSWORD_FILE: this.#passwordFile,
-      RAFTLINE_RETRY_DENIED: retryDenied ? '1' : '',
-    };
+    process.env = { RAFTLINE_PASSWORD_FILE: this.#passwordFile };
     try {
       return connect(addresses, { user: APPLICATION_LOGIN.user, tls: false, ...options });
     } finally {

@@ -3,6 +3,7 @@
  * the same options and credentials. The old application must then work like its twin, or have been told that it must
  * act. So the check needs no list of symptoms.
  */
+import { RECOVERY, TURNS } from '../../checks/recovery.ts';
 import { enableAccessControl } from '../access.ts';
 import { Cluster } from '../cluster.ts';
 import type { Run } from '../run.ts';
@@ -11,7 +12,6 @@ import { Fleet } from './fleet.ts';
 import { Operator } from './operator.ts';
 import { KEY } from './readers.ts';
 
-export const RECOVERY = 'after a repair, an application works like one that has just started';
 const RECOVERY_TIMEOUT_MS = 15_000;
 const START_TIMEOUT_MS = 20_000;
 /** Covers the election of a restored cluster, the expiry of the leases in its backup, and a round of turns. */
@@ -65,12 +65,15 @@ async function play(scene: Scene): Promise<void> {
   const repairedAt = run.now;
   await fleet.publish();
   fleet.startTwins();
-  const expectBy = (boundMs: number, unmet: () => string[]): Promise<void> =>
-    run.expectWithin(Math.ceil(repairedAt + boundMs - run.now), RECOVERY, unmet);
-  await expectBy(RECOVERY_TIMEOUT_MS, () => [...fleet.compareWithTwins(), ...fleet.registry.differences]);
+  const expectBy = (boundMs: number, promise: string, unmet: () => string[]): Promise<void> =>
+    run.expectWithin(Math.ceil(repairedAt + boundMs - run.now), promise, unmet);
+  await expectBy(RECOVERY_TIMEOUT_MS, RECOVERY, () => [
+    ...fleet.compareWithTwins(),
+    ...fleet.registry.differences,
+  ]);
   // Nobody can revoke the lease of a holder in a backup, and a lock is never taken early.
   const turnTimeoutMs = isRestored ? fleet.ttlMs + RESTORED_LEASE_MARGIN_MS : RECOVERY_TIMEOUT_MS;
-  await expectBy(turnTimeoutMs, () => fleet.withoutTurn);
+  await expectBy(turnTimeoutMs, TURNS, () => fleet.withoutTurn);
   if (run.violation !== undefined) return;
 
   await fleet.registry.withdrawAll();

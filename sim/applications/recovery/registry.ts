@@ -1,4 +1,5 @@
 import type { Client, Registration, WatchUpdate } from '../../../client/client.ts';
+import { NO_FALSE_REMOVAL } from '../../checks/recovery.ts';
 import type { Run } from '../run.ts';
 import { type Part, type Process, traceFailure } from './part.ts';
 
@@ -80,7 +81,7 @@ export class Registry {
         this.#stored.delete(id);
         this.#run.trace(`the instance ${id} is removed`);
         const isExcused = this.mayExpire || this.#members.get(id)?.registration === undefined;
-        this.#run.check('a live instance that can renew its lease is never removed', isExcused, id);
+        this.#run.check(NO_FALSE_REMOVAL, isExcused, id);
       }
     }
   }
