@@ -35,7 +35,7 @@ export const MISTAKES: Readonly<Record<string, Fault>> = {
   'login during a rotation': { inflict: reconnectDuringRotation, harms: ['denial', 'expiry'] },
   'late password': { inflict: deliverPasswordLate, harms: ['denial', 'expiry'] },
   'wrong role': { inflict: setWrongRole, harms: ['denial', 'expiry'] },
-  'removed user': { inflict: removeUser, harms: ['denial', 'expiry'] },
+  'removed user': { inflict: removeUser, harms: ['denial', 'expiry', 'orphans'] },
   quota: { inflict: setTinyQuota, harms: ['limit'] },
 };
 
@@ -48,7 +48,7 @@ export const OUTAGES: Readonly<Record<string, Fault>> = {
   'stranded waiter': { inflict: fillDiskOfOnlyNode, harms: ['expiry'] },
   'restore in place': {
     inflict: restoreOlderBackup,
-    harms: ['rollback', 'expiry'],
+    harms: ['rollback', 'expiry', 'orphans'],
     harmsInCompany: ['denial'],
   },
 };

@@ -23,7 +23,9 @@ export type Harm =
   | 'limit'
   /** They cannot renew their leases, although the cluster's time goes on. */
   | 'expiry'
-  /** The cluster forgets what has happened since a backup, and keeps the leases of that time for a TTL. */
+  /** It leaves leases that they cannot revoke: those of a backup, or of a user who was removed and created again. */
+  | 'orphans'
+  /** The cluster forgets what has happened since a backup. */
   | 'rollback';
 
 /** All that an application has in common with its twin. */

@@ -14,8 +14,8 @@ import { KEY } from './readers.ts';
 
 const RECOVERY_TIMEOUT_MS = 15_000;
 const START_TIMEOUT_MS = 20_000;
-/** Covers the election of a restored cluster, the expiry of the leases in its backup, and a round of turns. */
-const RESTORED_LEASE_MARGIN_MS = 8_000;
+/** Covers an election, a late expiry, and a round of turns. */
+const ORPHAN_MARGIN_MS = 8_000;
 /** Renewals and the client's checks are periodic, so a fault must meet them in every phase. */
 const MAX_WARM_UP_MS = 4_000;
 const MAX_OFFSET_MS = 8_000;
@@ -58,9 +58,9 @@ async function play(scene: Scene): Promise<void> {
   };
   const change = run.sleep(run.rng.below(MAX_OFFSET_MS)).then(() => fleet.changeEverything());
   await Promise.all([change, ...faults.map(inflict)]);
-  const isRestored = harms.includes('rollback');
   // As docs/guides/backup-and-restore.md says, since the backup may have a mistake, or lack its repair.
-  if (isRestored && faults.length > 1) await Promise.all([operator.setUser(), operator.repairRole()]);
+  if (harms.includes('rollback') && faults.length > 1)
+    await Promise.all([operator.setUser(), operator.repairRole()]);
 
   const repairedAt = run.now;
   await fleet.publish();
@@ -71,8 +71,8 @@ async function play(scene: Scene): Promise<void> {
     ...fleet.compareWithTwins(),
     ...fleet.registry.differences,
   ]);
-  // Nobody can revoke the lease of a holder in a backup, and a lock is never taken early.
-  const turnTimeoutMs = isRestored ? fleet.ttlMs + RESTORED_LEASE_MARGIN_MS : RECOVERY_TIMEOUT_MS;
+  // A lock is never taken early, so a lease that nobody can revoke has to expire.
+  const turnTimeoutMs = harms.includes('orphans') ? fleet.ttlMs + ORPHAN_MARGIN_MS : RECOVERY_TIMEOUT_MS;
   await expectBy(turnTimeoutMs, TURNS, () => fleet.withoutTurn);
   if (run.violation !== undefined) return;
 

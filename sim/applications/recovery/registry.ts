@@ -1,5 +1,5 @@
 import type { Client, Registration, WatchUpdate } from '../../../client/client.ts';
-import { NO_FALSE_REMOVAL } from '../../checks/recovery.ts';
+import { STEADY_REGISTRATION } from '../../checks/recovery.ts';
 import type { Run } from '../run.ts';
 import { type Part, type Process, traceFailure } from './part.ts';
 
@@ -59,8 +59,7 @@ export class Registry {
   readonly #run: Run;
   readonly #ttl: number;
   readonly #members = new Map<string, Member>();
-  /** The address under each id. */
-  readonly #stored = new Map<string, string>();
+  readonly #stored = new Map<string, { readonly address: string; readonly lease: number | undefined }>();
 
   constructor(run: Run, ttl: number) {
     this.#run = run;
@@ -76,14 +75,24 @@ export class Registry {
     if (update.type === 'reset') this.#stored.clear();
     for (const change of update.type === 'reset' ? update.entries : update.events) {
       const id = change.key.slice(PREFIX.length);
-      if ('value' in change && change.value) this.#stored.set(id, JSON.parse(change.value).address);
-      else {
+      const before = this.#stored.get(id);
+      if ('value' in change && change.value) {
+        const { address } = JSON.parse(change.value);
+        this.#stored.set(id, { address, lease: change.lease });
+        if (before?.address === address && before?.lease !== change.lease)
+          this.#checkLoss(id, 'has a new lease');
+      } else {
         this.#stored.delete(id);
-        this.#run.trace(`the instance ${id} is removed`);
-        const isExcused = this.mayExpire || this.#members.get(id)?.registration === undefined;
-        this.#run.check(NO_FALSE_REMOVAL, isExcused, id);
+        this.#checkLoss(id, 'is removed');
       }
     }
+  }
+
+  #checkLoss(id: string, loss: string): void {
+    const details = `the instance ${id} ${loss}`;
+    const isWithdrawn = this.#members.get(id)?.registration === undefined;
+    this.#run.trace(details);
+    this.#run.check(STEADY_REGISTRATION, this.mayExpire || isWithdrawn, details);
   }
 
   join(process: Process): Part {
@@ -105,7 +114,7 @@ export class Registry {
   /** Describes each id under which the store lacks the latest address, or has one that was withdrawn. */
   get differences(): string[] {
     return [...this.#members].flatMap(([id, { registration }]) => {
-      const [stored, wanted] = [this.#stored.get(id), registration?.instance.address];
+      const [stored, wanted] = [this.#stored.get(id)?.address, registration?.instance.address];
       return stored === wanted ? [] : [`the store has ${stored} for ${id}, which wants ${wanted}`];
     });
   }
