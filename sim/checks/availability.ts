@@ -1,4 +1,4 @@
-/** The promise of "Availability" in docs/design/guarantees.md, which both runs of a seed check. */
+/** The promise of "Availability" in docs/design/guarantees.md, which the first two runs of a seed check. */
 export const AVAILABILITY = 'a healthy majority serves';
 export const MAX_GAP_MS = 5_000;
 /** A run goes on for this long after service has returned. That covers a period of each recurring fault. */
