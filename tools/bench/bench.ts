@@ -55,7 +55,7 @@ const QUICK_FLEET = {
   leaseSeconds: 10,
 };
 /** For the time estimate, summed over all subjects. */
-const FLEET_SECONDS = { round: 25, application: 0.005, kill: 5, user: 1, rest: 10 };
+const FLEET_SECONDS = { round: 25, application: 0.005, kill: 5, hang: 7, user: 1, rest: 10 };
 
 const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD,…] [--etcd PATH] [--directory DIR]
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
@@ -188,7 +188,7 @@ function estimateFleetSeconds(plan: FleetPlan): number {
     ifMeasured('crowd', restSeconds) +
     ifMeasured('start', plan.rounds * roundSeconds) +
     ifMeasured('users', plan.rounds * (FLEET_SECONDS.round + userCountOf(plan) * FLEET_SECONDS.user)) +
-    ifMeasured('failover', plan.kills * FLEET_SECONDS.kill) +
+    ifMeasured('failover', plan.kills * (FLEET_SECONDS.kill + FLEET_SECONDS.hang)) +
     Math.max(idleSeconds, ifMeasured('disk', LEASE_TTL_SECONDS + plan.leaseSeconds))
   );
 }

@@ -78,9 +78,9 @@ async function change({ prefix, size }: FleetTask): Promise<string[]> {
   return errors;
 }
 
-async function failover({ prefix, size, pid }: FleetTask): Promise<string[]> {
+async function failover({ prefix, size, pid, hang }: FleetTask): Promise<string[]> {
   if (!pid) throw new Error('the leader has no process id');
-  process.kill(pid, 'SIGKILL');
+  process.kill(pid, hang ? 'SIGSTOP' : 'SIGKILL');
   return admin.set(prefix + nameOf(0), valueOfSize(size), { timeout: PATIENCE_MS }).then(
     () => [],
     (error: Error) => [error.message],

@@ -62,6 +62,7 @@ const ROWS: readonly FleetRow[] = [
     scale: 1,
     goal: timesAsFast(8),
   },
+  { name: '`kill -STOP` of the leader to the next write', quantity: 'hangFailoverMs', unit: 'ms', scale: 1 },
   { name: 'at rest, CPU of the nodes', quantity: 'restCpuShare', unit: '%', scale: 0.01 },
   { name: 'at rest, written by the nodes', quantity: 'restBytesPerMs', unit: 'kB/s', scale: 1 },
   { name: 'with registrations, CPU', quantity: 'registeredCpuShare', unit: '%', scale: 0.01 },
@@ -98,7 +99,7 @@ export function describeFleet(plan: FleetPlan): string {
   return (
     `Three nodes hold ${FLEET_DATA.keys} keys of ${FLEET_DATA.size} bytes. ${formatCount(applications)} applications ` +
     `connect at once, read the keys and watch them. With TLS, ${userCountOf(plan)} of them start, each as its own user. With the client library, ` +
-    `${Math.min(applications, MAX_LIBRARY_APPLICATIONS)} of them call \`settings\` in one process. Starts: ${rounds}. Kills: ${kills}. At rest, each application watches one key, and the library's fleet has its full size. ` +
+    `${Math.min(applications, MAX_LIBRARY_APPLICATIONS)} of them call \`settings\` in one process. Starts: ${rounds}. Failovers of each kind: ${kills}. At rest, each application watches one key, and the library's fleet has its full size. ` +
     `That is observed for ${plan.fleetRestSeconds} s after ${plan.settleSeconds} s, as is a crowd of ${formatCount(NODE_COUNT * crowdPerNode(plan))} that only listen. Idle nodes are observed for ` +
     `${idleSeconds} s after ${restSeconds} s of rest, and the renewals of a lease with a TTL of ${LEASE_TTL_SECONDS} s for ` +
     `${leaseSeconds} s. A cell has the median, the range, and how many times better that is than etcd. "!" marks a ` +

@@ -67,6 +67,7 @@ export type Quantity =
   | 'settingsStartMs'
   | 'settingsChangeMs'
   | 'failoverMs'
+  | 'hangFailoverMs'
   | `${RestingPart}${'CpuShare' | 'BytesPerMs'}`
   | 'idleCpuShare'
   | 'idleBytes'
@@ -229,13 +230,21 @@ async function measureUsers(column: FleetColumn, directory: string, plan: FleetP
   column.record('usersColdStartMs', await run('start'));
 }
 
+/** The followers of a killed leader see its connections close. Those of a leader that hangs must wait for a timeout. */
 async function measureFailovers(column: FleetColumn, trial: Trial, { kills }: FleetPlan): Promise<void> {
-  for (let kill = 0; kill < kills; kill += 1) {
-    const [leader, ...followers] = (await trial.nodes()) as [FleetNode, ...FleetNode[]];
-    await pause();
-    column.record('failoverMs', (await trial.run('failover', followers, { pid: leader.pid })).ms);
-    await leader.restart();
-  }
+  for (const hang of [false, true])
+    for (let kill = 0; kill < kills; kill += 1) {
+      const [leader, ...followers] = (await trial.nodes()) as [FleetNode, ...FleetNode[]];
+      await pause();
+      try {
+        const { ms } = await trial.run('failover', followers, { pid: leader.pid, hang });
+        column.record(hang ? 'hangFailoverMs' : 'failoverMs', ms);
+      } finally {
+        // A suspended process cannot shut down.
+        if (hang) process.kill(leader.pid, 'SIGKILL');
+      }
+      await leader.restart();
+    }
 }
 
 /** The fastest rate, per millisecond, at which the counter of any node grows during `work`. */

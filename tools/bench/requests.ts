@@ -100,8 +100,9 @@ export interface FleetTask {
   readonly library?: string | undefined;
   /** With the path of a CA certificate, each application uses TLS and logs in as a user of its own. */
   readonly caPath?: string;
-  /** The process that `failover` kills. */
+  /** The process that `failover` kills, or with `hang` suspends. */
   readonly pid?: number;
+  readonly hang?: boolean;
   /** The TTL of the lease, and for how long it is renewed, in seconds. */
   readonly ttl?: number;
   readonly seconds?: number;

@@ -34,6 +34,7 @@ type fleetTask struct {
 	Size         int      `json:"size"`
 	Applications int      `json:"applications"`
 	Pid          int      `json:"pid"`
+	Hang         bool     `json:"hang"`
 	TTL          int64    `json:"ttl"`
 	Seconds      int64    `json:"seconds"`
 	CAPath       string   `json:"caPath"`
@@ -206,7 +207,7 @@ func (t *fleetTask) change() ([]error, error) {
 	}), nil
 }
 
-// failover kills the leader, and returns when one of the other nodes has acknowledged a write. Attempts start at a fixed
+// failover kills or suspends the leader, and returns when another node has acknowledged a write. Attempts start at a fixed
 // rate, each on a new connection, and none waits for another. So no client's timeout or backoff affects the result.
 func (t *fleetTask) failover() ([]error, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -214,7 +215,11 @@ func (t *fleetTask) failover() ([]error, error) {
 	if t.Pid <= 0 {
 		return nil, errors.New("the leader has no process id")
 	}
-	if err := syscall.Kill(t.Pid, syscall.SIGKILL); err != nil {
+	signal := syscall.SIGKILL
+	if t.Hang {
+		signal = syscall.SIGSTOP
+	}
+	if err := syscall.Kill(t.Pid, signal); err != nil {
 		return nil, err
 	}
 	ticker := time.NewTicker(failoverInterval)
