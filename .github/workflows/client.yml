@@ -1,5 +1,5 @@
 # Puts the client library alone on the branch `client`, from which npm can install it. It publishes a commit of main only
-# after that commit has passed the workflow `test`.
+# after that commit has passed the workflow `test`, and only while it is the newest: runs can finish in any order.
 name: client
 
 on:
@@ -14,7 +14,10 @@ permissions:
 jobs:
   client:
     # A pull request may come from a fork whose branch is also called main, and must not run with this token.
-    if: github.event.workflow_run.conclusion == 'success' && github.event.workflow_run.event == 'push'
+    # github.sha is the newest commit of main. The job of an older one must not cancel a newer job that is waiting.
+    if: >-
+      github.event.workflow_run.conclusion == 'success' && github.event.workflow_run.event == 'push' &&
+      github.event.workflow_run.head_sha == github.sha
     concurrency: client
     runs-on: ubuntu-latest
     timeout-minutes: 15
@@ -33,4 +36,7 @@ jobs:
           git config user.name github-actions
           git config user.email github-actions@users.noreply.github.com
           npm run client -- --branch client
-      - run: git push origin client
+      - name: Publish it, unless main has moved on, as it has when an old job is run again
+        run: |
+          newest=$(git ls-remote --exit-code origin refs/heads/main)
+          if [ "${newest%%[[:space:]]*}" = "$(git rev-parse HEAD)" ]; then git push origin client; fi
