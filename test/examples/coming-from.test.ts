@@ -159,7 +159,8 @@ describe('the migration guide for users of other stores', function () {
   }
 
   long.it('the commands for users of etcd work, and all keys can be moved there and back', async function () {
-    const isInstalled = hasPrograms('etcd', 'etcdctl', 'jq', 'curl');
+    const missing = ['etcd', 'etcdctl', 'jq', 'curl'].filter(name => !hasPrograms(name));
+    const isInstalled = missing.length === 0;
     if (isInstalled) {
       const [clients = '', peers = ''] = (await freeAddresses(2)).map(address => `http://${address}`);
       const etcdFlags = ['--data-dir', join(directory, 'etcd'), '--log-level', 'error'];
@@ -177,7 +178,7 @@ describe('the migration guide for users of other stores', function () {
     await client.set('/first', '');
     const { rows, from, to } = sectionOf('etcd');
     await runBoth(rows, isInstalled);
-    if (!isInstalled) skip(this, 'the comparison needs etcd, etcdctl, jq and curl');
+    if (!isInstalled) skip(this, `the comparison needs ${missing.join(', ')}`);
     await fill(ENTRIES_WITH_BINARY);
     await run(to);
     for (const [key, bytes] of Object.entries(BINARY_VALUES)) {

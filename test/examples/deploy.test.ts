@@ -10,6 +10,7 @@ import { envVariableFor, withSettings } from '../../cli/commands/nodes/settings.
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { skip } from '../shared/skip.ts';
+import { Runbook, readProjectFile } from './runbooks/runbook.ts';
 
 const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
 const read = (file: string) => readFileSync(join(directory, file), 'utf8');
@@ -71,13 +72,25 @@ describe('the files for deploying a node', () => {
     expect(startupProbe.periodSeconds * startupProbe.failureThreshold).to.be.at.least(600);
   });
 
-  long.it('systemd accepts the unit file', function () {
+  it('the setup guide starts the Compose cluster with the commands of its file', () => {
+    const commands = [...read('deploy/compose.yaml').matchAll(/^# {3}(.+)$/gm)].map(([, command]) => command);
+    expect(commands).to.have.length(6);
+    return Runbook.follow(['cluster-setup', 'With Docker Compose'], async steps => {
+      expect(commands.map(() => steps.next())).to.deep.equal(commands);
+    });
+  });
+
+  long.it('systemd accepts the units of a node and of a wrapped command', function () {
     if (spawnSync('systemd-analyze', ['--version']).status !== 0) skip(this, 'needs systemd-analyze');
     const home = mkdtempSync(join(tmpdir(), 'raftline-unit-'));
     try {
-      const unit = join(home, 'raftline.service');
-      writeFileSync(unit, read('deploy/raftline.service'));
-      const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', unit], {
+      const [node, wrapped] = [join(home, 'raftline.service'), join(home, 'shop.service')];
+      writeFileSync(node, read('deploy/raftline.service'));
+      writeFileSync(
+        wrapped,
+        /```ini\n([^`]+)```/.exec(readProjectFile('docs/guides/command-line.md'))?.[1] ?? '',
+      );
+      const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', node, wrapped], {
         encoding: 'utf8',
       });
       expect(stderr).to.equal('');
