@@ -130,7 +130,7 @@ describe(
 
 describe('the small server on real sockets', () => {
   slow.it(
-    'serving a get executes code from at most nine source files, which total at most 800 lines',
+    'serving a get executes code from at most nine source files, with at most 700 lines besides the operations',
     async () => {
       // A worker thread has its own coverage, which the code of other tests cannot enter.
       const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [
@@ -140,14 +140,16 @@ describe('the small server on real sockets', () => {
         .filter(url => url.startsWith(DIST.href))
         .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
         .filter(file => /^(src|stages)\//.test(file));
-      const lines = files.flatMap(file =>
+      // The table grows with each operation that the owner of a clone adds.
+      const fixedFiles = files.filter(file => file !== 'src/kv/operations.ts');
+      const lines = fixedFiles.flatMap(file =>
         readFileSync(new URL(`../${file}`, DIST), 'utf8')
           .trimEnd()
           .split('\n'),
       );
       expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
       expect(files.length, files.join()).to.be.at.most(9);
-      expect(lines.length, files.join()).to.be.at.most(800);
+      expect(lines.length, files.join()).to.be.at.most(700);
     },
   );
 
