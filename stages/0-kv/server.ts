@@ -15,7 +15,7 @@ import split2 from 'split2';
 import type { NodeFields } from '../../src/kv/declaration.ts';
 import { Keyspace } from '../../src/kv/keyspace.ts';
 import { OPERATIONS, type Request } from '../../src/kv/operations.ts';
-import { failure, rejectRequest } from '../../src/wire/errors.ts';
+import { failure, RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { LIMITS } from '../../src/wire/request-limits.ts';
 import { TELNET_TIMING_MARK } from '../../src/wire/telnet.ts';
@@ -112,8 +112,14 @@ export function execute(keys: Keyspace, request: Request, node: NodeFields = {})
   // A write from a peer or the log may be newer than this code. If the node skipped it, its keys would diverge.
   if (!Object.hasOwn(OPERATIONS, request.op))
     stop(`cannot apply "${request.op}": start this node with code that has it in src/kv/operations.ts`);
-  // The compiler cannot see that the operation and the request belong together.
-  return OPERATIONS[request.op].run(keys, request as never, node);
+  try {
+    // The compiler cannot see that the operation and the request belong together.
+    return OPERATIONS[request.op].run(keys, request as never, node);
+  } catch (error) {
+    // A rejected write is in the log too. If it threw, it would stop every node, and again at each restart.
+    if (error instanceof RaftlineError) return failed(error.failure);
+    throw error;
+  }
 }
 
 if (isMain(import.meta)) {

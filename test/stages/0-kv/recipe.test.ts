@@ -30,9 +30,13 @@ const [APPEND = {}, LENGTH = {}] =
     .match(/\{.*?\}/g)
     ?.map(json => JSON.parse(json)) ?? [];
 
+const REJECTING_IMPORT = "import { rejectRequest } from '../wire/errors.ts';\n";
+const REJECTING_WRITE =
+  "refuse: operation({ kind: 'write', run: () => rejectRequest('CONFLICT', 'refused') }),";
+
 /** Writes a file of the project to the copy, with code added after a line. Returns the new text. */
-function insert(file: string, line: string, code: string): string {
-  const source = readFileSync(join(PROJECT_ROOT, file), 'utf8');
+function insert(file: string, line: string, code: string, imports = ''): string {
+  const source = imports + readFileSync(join(PROJECT_ROOT, file), 'utf8');
   expect(source).to.include(line);
   const text = source.replace(line, () => `${line}\n${code}`);
   writeFileSync(join(COPY, file), text);
@@ -51,7 +55,12 @@ long.describe('the recipe for adding an operation, followed in a copy', function
     makeVariant(COPY, ['src', 'stages'], []);
     for (const directory of ['src', 'stages'])
       cpSync(join(PROJECT_ROOT, directory), join(COPY, directory), { recursive: true });
-    const table = insert(TABLE, 'export const OPERATIONS = {', blockOf('ts'));
+    const table = insert(
+      TABLE,
+      'export const OPERATIONS = {',
+      blockOf('ts') + REJECTING_WRITE,
+      REJECTING_IMPORT,
+    );
     const compiled = join(dist, TABLE.replace('.ts', '.js'));
     rmSync(compiled); // a link to the project's own file
     writeFileSync(compiled, transformSync(table, { loader: 'ts' }).code.replaceAll('.ts";', '.js";'));
@@ -107,6 +116,15 @@ long.describe('the recipe for adding an operation, followed in a copy', function
       });
 
       if (stage === FIRST_STAGE_WITH_LOG) {
+        it('a write that its effect rejects gets that error, and stops no node', async () => {
+          const cluster = await start(1, { server });
+          const { error } = await cluster.request('n1', { op: 'refuse' });
+          expect(error).to.include({ code: 'CONFLICT', message: 'refused' });
+          await cluster.kill('n1');
+          await cluster.start('n1');
+          expect(await cluster.succeed(APPEND)).to.include({ ok: true });
+        });
+
         it('a node whose code lacks a write in its log stops, and names the write', async () => {
           const options = { server };
           const cluster = await start(1, options);
