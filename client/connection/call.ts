@@ -135,6 +135,8 @@ export class Call {
   encryption: 'unchecked' | 'claimed' | 'checked' | 'rejected' | 'rechecked' = 'unchecked';
   /** For `validate`: what the client found in the value before it encrypted it. */
   violation: Violation | undefined;
+  /** Whether it was refused although its node had accepted the login. It then gets one try at another node. */
+  hasMetStaleLogin = false;
   /** Whether the caller may abort it. */
   hasSignal = false;
   #isSettled = false;

@@ -105,7 +105,9 @@ export class LineLogin {
       if (password !== this.#sentPassword) this.#send(password, undefined);
       else if (this.#clock.now() >= this.#repeatAt) this.#send(password, this.#error ?? error);
     }
-    return this.#isPending ? { ...error, retry: true } : (this.#error ?? error);
+    if (this.#isPending) return { ...error, retry: true };
+    // The node has just accepted the login again. It may be behind, and know only a login that the leader has ended.
+    return this.#error ?? (id === undefined ? { ...error, retry: true } : { ...error, loginAccepted: true });
   }
 }
 

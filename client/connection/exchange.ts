@@ -33,6 +33,7 @@ import { Outbox } from './outbox.ts';
 import {
   canMoveToNewSession,
   decideRetry,
+  isStaleLogin,
   needsEncryption,
   needsFailover,
   needsOperator,
@@ -371,6 +372,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
       return;
     }
     call.lastError = error;
+    call.hasMetStaleLogin ||= isStaleLogin(error);
     call.notBefore = now + decision.delayMs;
     this.#monitor.reportRetry(call.op, `${link.name} answered ${error.code}`, decision.delayMs);
     if (decision.delayMs > 0) this.#outbox.pause(call);

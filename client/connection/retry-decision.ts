@@ -33,7 +33,9 @@ export function decideRetry(call: Call, error: ClientError, circumstances: Circu
   // A node that rate-limits this user says how long to wait.
   const { wait: retryAfterMs = 0 } = error.failure as { readonly wait?: number };
   const delayMs = retriesAtOnce ? 0 : Math.max(retryAfterMs, backoffMs(call.attempts, random));
-  const mayRetry = hasNewSession || (error.retry && (error.definite || call.isRepeatable));
+  const deservesOtherNode = isStaleLogin(error) && !call.hasMetStaleLogin;
+  const mayRetry =
+    hasNewSession || deservesOtherNode || (error.retry && (error.definite || call.isRepeatable));
   // Do not retry an internal request if a quota is exhausted: the caller's requests can proceed without it.
   const shouldGiveUp = !mayRetry || (call.isInternal && isQuotaExceeded(error)) || failsFast;
   return shouldGiveUp || now + delayMs >= call.deadline ? { is: 'fail' } : { is: 'retry', delayMs };
@@ -52,7 +54,17 @@ export function needsEncryption(call: Call, { failure, definite }: ClientError):
 
 /** Whether the client should leave the node that has sent this error. */
 export function needsFailover(error: ClientError): boolean {
-  return FAILOVER_CODES.has(error.code) || error.failure.leader === null || isConnectionLimit(error);
+  return (
+    FAILOVER_CODES.has(error.code) ||
+    error.failure.leader === null ||
+    isConnectionLimit(error) ||
+    isStaleLogin(error)
+  );
+}
+
+/** Whether a request was refused as unauthenticated right after its node had accepted the login. */
+export function isStaleLogin({ failure }: ClientError): boolean {
+  return failure.loginAccepted === true;
 }
 
 /** Whether only an operator can fix this error, so that retrying is pointless. */

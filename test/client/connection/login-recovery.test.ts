@@ -6,7 +6,13 @@ import { contextOfClient } from '../../../client/config/target.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
-import { failureOf } from '../../shared/scripted-server.ts';
+import {
+  failureOf,
+  rejection,
+  reply,
+  type ScriptedServer,
+  startScriptedServer,
+} from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings, collectProcessWarnings } from '../../shared/warnings.ts';
@@ -183,6 +189,36 @@ describe(
         patient: true,
         strict: false,
       });
+    });
+  }),
+);
+
+describe(
+  'a node that accepts each login, but whose leader refuses the requests',
+  simulated(() => {
+    const closeLater = closeAfterEach();
+    const startNode = async (isStale: boolean) =>
+      closeLater(
+        await startScriptedServer(({ op, id }, socket) => {
+          if (isStale && op === 'get') reply(socket, id, rejection('UNAUTHENTICATED', true, false));
+          else reply(socket, id);
+        }),
+      );
+
+    async function readAt(...nodes: readonly ScriptedServer[]): Promise<unknown> {
+      const addresses = nodes.map(({ address }) => address);
+      const client = closeLater(connect(addresses, { user: 'app', password: 'right', shuffle: false }));
+      return client.get('/a').then(({ value }) => value, codeOf);
+    }
+
+    it('is left for the next node', async () => {
+      expect(await readAt(await startNode(true), await startNode(false))).to.equal('v');
+    });
+
+    it('fails the call well before its timeout if the next node does the same', async () => {
+      const startedAt = now();
+      expect(await readAt(await startNode(true), await startNode(true))).to.equal('UNAUTHENTICATED');
+      expect(now() - startedAt).to.be.below(1_000);
     });
   }),
 );
