@@ -25,6 +25,39 @@ export function isUnauthenticated(error: unknown): error is Failure {
   return (error as Partial<Failure> | null | undefined)?.code === 'UNAUTHENTICATED';
 }
 
+/** Chooses the current password or, while the cluster refuses that, the last one that it has accepted. */
+class Passwords {
+  static readonly #byLogin = new WeakMap<Login, Passwords>();
+  readonly #login: Login;
+  #accepted: string | undefined;
+  #refused: string | undefined;
+
+  /** All links of a client share this, since it may reconnect between the two steps. */
+  static of(login: Login): Passwords {
+    const passwords = Passwords.#byLogin.get(login) ?? new Passwords(login);
+    Passwords.#byLogin.set(login, passwords);
+    return passwords;
+  }
+
+  constructor(login: Login) {
+    this.#login = login;
+  }
+
+  get next(): string {
+    const password = this.#login.password();
+    return password === this.#refused ? (this.#accepted ?? password) : password;
+  }
+
+  recordAccepted(password: string): void {
+    this.#accepted = password;
+  }
+
+  recordRefused(password: string): void {
+    if (password === this.#accepted) this.#accepted = undefined;
+    else this.#refused = password;
+  }
+}
+
 interface LoginChannel {
   send(request: SentRequest<'auth'>): void;
   idsInFlight(): Iterable<number>;
@@ -33,6 +66,7 @@ interface LoginChannel {
 /** The login of a connection with the line protocol. The node handles later requests only after it has checked it. */
 export class LineLogin {
   readonly #login: Login;
+  readonly #passwords: Passwords;
   readonly #clock: Clock;
   readonly #random: () => number;
   readonly #channel: LoginChannel;
@@ -55,6 +89,7 @@ export class LineLogin {
     channel: LoginChannel,
   ) {
     this.#login = login;
+    this.#passwords = Passwords.of(login);
     this.#clock = clock;
     this.#random = random;
     this.#channel = channel;
@@ -80,6 +115,7 @@ export class LineLogin {
   handleReply(reply: Reply): void {
     const error = reply.ok ? undefined : (reply.error as Failure | undefined);
     this.#isPending = false;
+    if (reply.ok) this.#passwords.recordAccepted(this.#sentPassword);
     this.#error = error?.retry === true ? (this.#refusal ?? error) : error;
     if (this.#error?.retry === true) {
       this.#retryTimer = this.#clock.after(BUSY_RETRY_DELAY_MS, () => this.start());
@@ -101,7 +137,8 @@ export class LineLogin {
     if (!this.#isPending && this.#error?.retry !== true) {
       const isOutdated = this.#error === undefined && id !== undefined && this.#idsBeforeLogin.has(id);
       if (isOutdated) return { ...error, retry: true };
-      const password = this.#login.password();
+      this.#passwords.recordRefused(this.#sentPassword);
+      const password = this.#passwords.next;
       if (password !== this.#sentPassword) this.#send(password, undefined);
       else if (this.#clock.now() >= this.#repeatAt) this.#send(password, this.#error ?? error);
     }
@@ -119,34 +156,17 @@ export interface CallLogin {
   handleError(error: Failure, wasAccepted: boolean): Failure;
 }
 
-/** Over gRPC, each call is a login. This chooses its password: the current one or, while that is refused, the previous one. */
-export class CallPasswords {
-  readonly #login: Login;
-  #accepted: string | undefined;
-  #refused: string | undefined;
-
-  constructor(login: Login) {
-    this.#login = login;
-  }
-
-  get #next(): string {
-    const password = this.#login.password();
-    return password === this.#refused ? (this.#accepted ?? password) : password;
-  }
-
-  forCall(): CallLogin {
-    const password = this.#next;
-    return {
-      authorization: basicAuthHeader(this.#login.user, password),
-      recordAccepted: () => {
-        this.#accepted = password;
-      },
-      handleError: (error, wasAccepted) => {
-        if (!isUnauthenticated(error)) return error;
-        if (password === this.#accepted) this.#accepted = undefined;
-        else this.#refused = password;
-        return wasAccepted || this.#next !== password ? { ...error, retry: true } : error;
-      },
-    };
-  }
+/** Over gRPC, each call is a login. */
+export function loginForCall(login: Login): CallLogin {
+  const passwords = Passwords.of(login);
+  const password = passwords.next;
+  return {
+    authorization: basicAuthHeader(login.user, password),
+    recordAccepted: () => passwords.recordAccepted(password),
+    handleError(error, wasAccepted) {
+      if (!isUnauthenticated(error)) return error;
+      passwords.recordRefused(password);
+      return wasAccepted || passwords.next !== password ? { ...error, retry: true } : error;
+    },
+  };
 }

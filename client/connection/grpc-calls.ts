@@ -23,7 +23,7 @@ import {
 } from '../../src/wire/grpc.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 import { checkRequest } from '../../src/wire/request.ts';
-import { type CallLogin, CallPasswords } from './connection-login.ts';
+import { type CallLogin, loginForCall } from './connection-login.ts';
 import type { DialledAddress } from './link.ts';
 import type { Login } from './login.ts';
 import type { ClientTls } from './tls.ts';
@@ -81,7 +81,7 @@ function channelConfigFor(address: DialledAddress, tls: ClientTls | undefined) {
 export class GrpcCalls {
   readonly #client: Client;
   readonly #owner: CallsOwner;
-  readonly #passwords: CallPasswords | undefined;
+  readonly #login: Login | undefined;
 
   /** `login`: the user for whom all calls are made, if there is one. `ip`: the host, if it is already resolved. */
   constructor(
@@ -92,7 +92,7 @@ export class GrpcCalls {
     ip: string = address.host,
   ) {
     this.#owner = owner;
-    this.#passwords = login && new CallPasswords(login);
+    this.#login = login;
     const { channel, options } = channelConfigFor(address, tls);
     this.#client = new Client(`dns:${formatAddress({ host: ip, port: address.port })}`, channel, {
       ...options,
@@ -110,7 +110,7 @@ export class GrpcCalls {
       if (error === undefined) owner.opened();
     });
     // A gRPC channel does not report why it cannot connect, so make a call, whose error gives the reason.
-    this.#callUnary(methodOf({ op: 'ping' }), {}, this.#passwords?.forCall(), error => {
+    this.#callUnary(methodOf({ op: 'ping' }), {}, this.#loginForCall(), error => {
       if (error !== null && failureOf(error) === undefined) owner.lost(withSystemCode(error));
     });
   }
@@ -125,7 +125,7 @@ export class GrpcCalls {
       onReply(failed(call.failure));
       return;
     }
-    const login = this.#passwords?.forCall();
+    const login = this.#loginForCall();
     this.#callUnary(call.method, call.message, login, (error, message) => {
       if (error === null) {
         login?.recordAccepted();
@@ -143,7 +143,7 @@ export class GrpcCalls {
       return () => {};
     }
     const { method, message } = call;
-    const login = this.#passwords?.forCall();
+    const login = this.#loginForCall();
     const stream = this.#callStream(method, message, login, {});
     let isOpen = false;
     let isFinished = false;
@@ -179,7 +179,7 @@ export class GrpcCalls {
       yield { failure: call.failure };
       return;
     }
-    const stream = this.#callStream(call.method, call.message, this.#passwords?.forCall(), {
+    const stream = this.#callStream(call.method, call.message, this.#loginForCall(), {
       deadline: deadlineOf(request),
     });
     try {
@@ -195,6 +195,10 @@ export class GrpcCalls {
 
   close(): void {
     this.#client.close();
+  }
+
+  #loginForCall(): CallLogin | undefined {
+    return this.#login && loginForCall(this.#login);
   }
 
   #callStream(

@@ -260,13 +260,15 @@ long.describe('a client whose password changes, on real sockets', () => {
         await eventually(`the settings have the size ${size}`, () => settings.size === size);
         expect(await client.get('/app/size')).to.include({ value: String(size) });
       };
-      return { settings, expectUpdate };
+      return { client, settings, expectUpdate };
     }
 
     it(`requests and views work during and after a rotation, without retryDenied, over ${transport}`, async () => {
-      const { expectUpdate } = await follow();
+      const { client, expectUpdate } = await follow();
       operator.writeFile('second');
       await expectUpdate(1);
+      contextOfClient(client).switchNode('was left between the two steps');
+      await expectUpdate(-1);
       await operator.setPassword('second');
       await expectUpdate(2);
       // Setting the same password again ends the earlier logins too.
