@@ -52,9 +52,9 @@ const SERVER_WITH_WORKER = `const { existsSync, writeFileSync } = require('node:
 const [, script, directory, name = 'server'] = process.argv;
 process.chdir(directory);
 const note = event => writeFileSync(name + '-' + event, '');
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { note(signal); if (name === 'worker') process.exit(); });
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { note(signal); if (name === 'worker') { note('answered'); process.exit(); } });
 process.on('SIGUSR2', () => note('answered'));
-setInterval(() => (name === 'server' ? existsSync('done') : !existsSync(script)) && process.exit(5), 20);
+setInterval(() => ((name === 'server' && existsSync('done')) || !existsSync(script)) && process.exit(5), 20);
 if (name === 'server') require('node:child_process').spawn(process.execPath, [script, directory, 'worker'], { stdio: 'ignore' });
 writeFileSync(name + '-pid', String(process.pid));
 note('started');`;
@@ -62,6 +62,7 @@ note('started');`;
 describe(
   'register --drain',
   simulated(() => {
+    afterEach(() => cluster.write('done', ''));
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     const notes = () => readdirSync(cluster.temporaryDirectory).filter(name => name.includes('-SIG'));
 
