@@ -4,7 +4,7 @@ import { excerpt } from '../src/wire/text.ts';
 import { localError } from './errors.ts';
 
 /**
- * The type of a field that code written for 0.2.0 reads as a narrow type, while code for 0.3.0 assigns a wider one.
+ * The type of a field that some applications read as a narrow type, while others assign a wider one.
  * Only `any` lets both compile. The nodes validate these fields.
  */
 // biome-ignore lint/suspicious/noExplicitAny: see above
@@ -201,7 +201,7 @@ type BasicField =
   | 'after';
 
 /**
- * Adds the basic fields to an operation that 0.2.0 did not have. Code written for 0.2.0 may narrow `TxnOp` by excluding
+ * Adds the basic fields to an operation beyond the basic four. An application may narrow `TxnOp` by excluding
  * three of the four basic operations and then read the fields of the fourth, which must still compile.
  */
 type WithBasicFields<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
