@@ -41,6 +41,10 @@ interface VerifierParts {
   readonly outbox: Outbox;
 }
 
+function awaitsNewLogin(reply: Reply): boolean {
+  return !reply.ok && isUnauthenticated(reply.error) && reply.error.retry;
+}
+
 /** Probes the connected node with `status`, to verify that it is alive and belongs to the client's cluster. */
 export class NodeVerifier {
   readonly #owner: VerifierOwner;
@@ -135,6 +139,8 @@ export class NodeVerifier {
   /** Sees each reply of the connected node. Returns true if it answers the probe, or is held until the verdict. */
   interceptReply(link: Link, call: Call, reply: Reply, line: string): boolean {
     this.#lastReplyDate = this.#clock.date();
+    // The link logs in again. The request must not be repeated at a node whose cluster is unknown.
+    if (this.#refusedAt !== undefined && awaitsNewLogin(reply)) this.#refusedAt = Number.NEGATIVE_INFINITY;
     if (call === this.probe) this.#checkCluster(link, reply);
     else if (reply.ok && this.#clusterCheck.isPending && isDiscardable(call))
       this.#heldReplies.push({ call, reply, line });
@@ -143,13 +149,11 @@ export class NodeVerifier {
   }
 
   #checkCluster(link: Link, status: Reply): void {
-    const refusal = !status.ok && isUnauthenticated(status.error) ? status.error : undefined;
-    if (refusal?.retry === true) {
-      // The connection is logging in again.
+    if (awaitsNewLogin(status)) {
       this.#sendProbe(link);
       return;
     }
-    this.#refusedAt = refusal && this.#clock.now();
+    this.#refusedAt = !status.ok && isUnauthenticated(status.error) ? this.#clock.now() : undefined;
     this.#owner.onStatus(status);
     const knownCluster = () => this.#cluster.current;
     this.#clusterCheck.run(link, status, knownCluster, this.#outbox.calls, conflict => {

@@ -181,6 +181,27 @@ long.describe(
       return errors;
     }
 
+    it('a write that is repeated after a new login waits until the node has named its cluster', async () => {
+      await (await connected([A])).drop();
+      const write = await send('set');
+      const link = await last().open();
+      await link.refuse('status', 'UNAUTHENTICATED');
+      await link.answer('set', { ok: false, error: { ...failure('UNAUTHENTICATED', 'no'), retry: true } });
+      await advance(100);
+      expect(link.ops).to.deep.equal(['status']);
+      await link.answer('status', REPLACED);
+      expect({ write: write.state, ops: link.ops }).to.deep.equal({ write: 'rejected', ops: [] });
+    });
+
+    it('a write that times out does not make the client leave a node that has answered a later request', async () => {
+      const link = await connected([A, B]);
+      const write = await send('set', { timeout: 1_000 });
+      await send('get');
+      await link.answer('get');
+      await advance(1_500);
+      expect({ write: write.state, events }).to.deep.equal({ write: 'rejected', events: [A] });
+    });
+
     it('reads are sent as soon as 64 are queued, and writes at the end of the iteration', async () => {
       const link = await connected([A]);
       for (let n = 0; n < 64; n += 1) submit('set');
