@@ -45,6 +45,20 @@ describe('the writes that are held for encryption', () => {
     expect(held.hold(write('/app/password'))).to.equal(false);
   });
 
+  it('a write that is being retried does not wait, since it has lost its place anyway', () => {
+    holdSecret();
+    expect(held.hold(Object.assign(write('/app/password'), { attempts: 1 }))).to.equal(false);
+  });
+
+  it('a write that has overtaken the others is no longer held, and holds up no later one', () => {
+    holdSecret();
+    holdSecret({ key: '/app/token' });
+    held.removeIf(call => call.parseFields().key === '/app/token');
+    expect(held.hold(write('/app/token'))).to.equal(false);
+    unencrypted.clear();
+    expect(releasedKeys()).to.eql(['/app/password']);
+  });
+
   it('a secret that is already encrypted waits behind an earlier one', () => {
     holdSecret();
     expect(held.hold(Object.assign(write('/app/token'), { encryption: 'checked' }))).to.equal(true);

@@ -366,6 +366,13 @@ describe(
       expect(savedRev()).to.equal(1);
     });
 
+    it('the path must be a string that is not empty', () => {
+      for (const invalid of ['', 7])
+        expect(() => new CacheFile(new ScriptedContext(), invalid as string, () => {})).to.throw(
+          'must be a string',
+        );
+    });
+
     it('a file of another cluster, login or namespace is ignored, but one address in common is enough', () => {
       open().save(viewAt(1));
       const { identity } = new ScriptedContext();

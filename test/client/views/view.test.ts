@@ -177,6 +177,25 @@ describe(
       expect([ready.state, context.ops]).to.deep.equal(['rejected', []]);
     });
 
+    it('a reader that needs another prefix is not answered before that one is loaded', async () => {
+      const { view } = await startAtRevision5();
+      const loaded = outcomeOf(view.load(entriesOf => ['/a/', '/c/'].map(prefix => entriesOf({ prefix }))));
+      await advance(1);
+      expect(loaded.state).to.equal('pending');
+      await list(5, '/c/k', 'c5');
+      await advance(1);
+      expect(loaded.state).to.equal('resolved');
+    });
+
+    it('a client that fails fast gives up if its first read gets BUSY, which is no refused watch', async () => {
+      context.failFast = true;
+      const view = new View(context, { subject: 'test' });
+      view.follow(['/a/']);
+      await context.refuse('list', 'BUSY');
+      await advance(1);
+      expect(view.failure).to.include({ code: 'BUSY' });
+    });
+
     it('a refused watch does not interrupt the first read of another prefix', async () => {
       const published = record(new View(context, { subject: 'test' }), ['/a/', '/b/']);
       await list(5, '/a/k', 'a5');
