@@ -14,8 +14,11 @@ const VIEW_OPTION_NAMES = ['cacheFile', 'keepLast', 'onInvalid', 'required', 'va
 const warnedOptions = new Set<string>();
 
 /** For the methods that have always accepted unknown options. Warns once for each method and name. */
-export function warnOfUnknownOptions(method: string, options: object | undefined): void {
-  const known = [...VIEW_OPTION_NAMES, ...Object.keys(OPTION_NAMES)];
+export function warnOfUnknownOptions(
+  method: string,
+  options: object | undefined,
+  known: readonly string[] = [...VIEW_OPTION_NAMES, ...Object.keys(OPTION_NAMES)],
+): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const problem = `${method} ignores the unknown option ${excerpt(name)}`;
     if (known.includes(name) || value === undefined || warnedOptions.has(problem)) continue;

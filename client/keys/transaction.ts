@@ -6,6 +6,7 @@ import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { onAbort } from '../connection/signals.ts';
 import { type ClientContext, interruptedError } from '../context/context.ts';
 import { anchor, anchorOf } from '../context/guards.ts';
+import { warnOfUnknownOptions } from '../context/report.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { AddOptions, CallOptions, TxnOp, WriteOptions } from '../options.ts';
 import type { Entry, TxnReply } from '../results.ts';
@@ -15,6 +16,11 @@ const MAX_RETRY_DELAY_MS = 1_000;
 /** Extra time after the deadline, so that a pending read can report why it failed. */
 const READ_GRACE_MS = 500;
 const MIN_DEADLINE_CHECK_INTERVAL_MS = 25;
+
+/** Options of the whole transaction, which a shared object may also pass to its writes. */
+const SHARED_OPTIONS = ['message', 'signal', 'timeout'];
+const SET_OPTIONS = ['lease', ...SHARED_OPTIONS];
+const ADD_OPTIONS = ['ttl', 'window', ...SHARED_OPTIONS];
 
 /** The operations available to the `work` function of a transaction. */
 export interface Transaction {
@@ -272,14 +278,18 @@ class Attempt implements Transaction {
     return this.#isSent;
   }
 
-  set(rawKey: string, value: string, { lease }: { readonly lease?: number | undefined } = {}): void {
+  set(rawKey: string, value: string, options: { readonly lease?: number | undefined } = {}): void {
+    warnOfUnknownOptions('tx.set', options, SET_OPTIONS);
+    const { lease } = options;
     const key = this.#context.canonicalKey(rawKey);
     this.#writes.set(key, [
       lease === undefined ? { op: 'set', key, value } : { op: 'set', key, value, lease },
     ]);
   }
 
-  add(rawKey: string, by = 1, { ttl, window }: Pick<AddOptions, 'ttl' | 'window'> = {}): void {
+  add(rawKey: string, by = 1, options: Pick<AddOptions, 'ttl' | 'window'> = {}): void {
+    warnOfUnknownOptions('tx.add', options, ADD_OPTIONS);
+    const { ttl, window } = options;
     const key = this.#context.canonicalKey(rawKey);
     const writes = this.#writes.get(key) ?? [];
     const last = writes.at(-1);

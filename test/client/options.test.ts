@@ -23,5 +23,20 @@ describe(
         'watchCluster ignores the unknown option "colour"; remove it',
       ]);
     });
+
+    it('warns of an option that a write in a transaction ignores, although the same method of the client has it', async () => {
+      const client = cluster.client();
+      const before = warnings.length;
+      await client.transaction(tx => {
+        tx.set('/session', 'alice', { ttl: 60, lease: undefined, timeout: 5 } as never);
+        tx.add('/hits', 1, { ttl: 60, windows: 60 } as never);
+      });
+      await advance(1);
+      expect(warnings.slice(before).map(line => line.replace(/^\w+: /, ''))).to.deep.equal([
+        'tx.set ignores the unknown option "ttl"; remove it',
+        'tx.add ignores the unknown option "windows"; did you mean "window"?',
+      ]);
+      expect(await client.get('/session')).to.include({ value: 'alice' });
+    });
   }),
 );
