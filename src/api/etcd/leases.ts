@@ -8,7 +8,6 @@ import {
   type StreamingMethod,
   type UnaryMethod,
   withNodeIdentity,
-  withoutCancellation,
   withReplyLimit,
 } from './call.ts';
 import { EtcdError, errorFromThrown, etcdErrorOf, failureCodeOf } from './errors.ts';
@@ -62,7 +61,7 @@ export function createLeaseService(node: EtcdNode): LeaseService {
     if (isForbidden(lease, call)) await requireWritableKeys(lease, call);
     if (Number(lease) <= 0 && !(await mayExist(lease)))
       return { rev: (await node.send({ op: 'ping' }, call)).rev, ttl: 0 };
-    const { rev, ttls } = await node.send({ op: 'renew', leases: [lease] }, withoutCancellation(call));
+    const { rev, ttls } = await node.send({ op: 'renew', leases: [lease] }, call);
     const ttl = ttls?.[0] ?? 0;
     // With `leases`, a lease without permission gets a TTL of 0, which the client would mistake for an expiry.
     if (ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);

@@ -33,7 +33,7 @@ type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduleReadyCycle'>;
  */
 export class RenewalBatcher {
   readonly #context: Context;
-  readonly #renewals: Pick<Renewals, 'timeLeftMs'>;
+  readonly #renewals: Pick<Renewals, 'isOpen' | 'timeLeftMs'>;
   readonly #route: (write: PendingWrite) => void;
   #held: HeldRenewal[] = [];
   /** The pipelines with a held renewal, which their later writes must not overtake. */
@@ -49,7 +49,7 @@ export class RenewalBatcher {
 
   constructor(
     context: Context,
-    renewals: Pick<Renewals, 'timeLeftMs'>,
+    renewals: Pick<Renewals, 'isOpen' | 'timeLeftMs'>,
     route: (write: PendingWrite) => void,
   ) {
     this.#context = context;
@@ -147,7 +147,10 @@ export class RenewalBatcher {
         continue;
       }
       const { login, certificateName } = renewal.responder;
-      const key = `${login} ${renewal.request.timeout} ${certificateName}`;
+      // One lease that is not open would take its whole request through the log.
+      const lease = this.#context.store.leases.get(renewal.lease);
+      const isOpen = lease !== undefined && this.#renewals.isOpen(lease);
+      const key = `${isOpen} ${login} ${renewal.request.timeout} ${certificateName}`;
       const group = groups.get(key);
       if (group === undefined) groups.set(key, [renewal]);
       else group.push(renewal);
@@ -156,9 +159,9 @@ export class RenewalBatcher {
       this.#route(group.length === 1 ? (group[0] as Renewal) : this.#merge(group));
   }
 
-  /** One request for renewals that have the same login and timeout, and one lease each. */
+  /** One request for renewals that have the same login and timeout, and one lease each. Each of them still times out on its own. */
   #merge(group: readonly HeldRenewal[]): Renewal {
-    const { responder, until } = group[0] as Renewal;
+    const { responder } = group[0] as Renewal;
     const leases = group.map(({ lease }) => lease as LeaseId);
     const reply = (outcome: Outcome): void => {
       for (const [index, renewal] of group.entries()) {
@@ -172,7 +175,7 @@ export class RenewalBatcher {
     return {
       request: { op: 'renew', leases },
       responder: ownResponder({ deadline, login, certificateName, reply }),
-      until,
+      until: Math.max(...group.map(({ until }) => until)),
     };
   }
 

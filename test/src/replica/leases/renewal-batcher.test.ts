@@ -122,6 +122,16 @@ describe(
       ]);
     });
 
+    slow.it('a new lease does not take the other renewals of its batch through the log', async () => {
+      const [first, ...fleet] = await fleetOf(undefined, undefined, undefined, undefined);
+      const { lease } = await cluster.request(follower, { op: 'grant', ttl: TTL_SECONDS });
+      await advance(100);
+      await first?.renew();
+      await Promise.all(fleet.map(({ renew }, index) => renew(index === 0 ? lease : undefined)));
+      const { out } = await cluster.run('log', '--data', cluster.node(leader).directory, '--json');
+      expect(out.trim().split('\n').at(-1)).to.include(`"lease":${lease}`);
+    });
+
     slow.it('a renewal needs no entry although other writes are in flight', async () => {
       const [own] = await fleetOf(undefined);
       for (const id of cluster.ids) cluster.delay(id, 20);
