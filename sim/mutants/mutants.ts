@@ -6,6 +6,7 @@ import { DISK_MUTANTS } from './disks.ts';
 import { IN_FLIGHT_MUTANTS } from './in-flight.ts';
 import { MEMBERSHIP_MUTANTS } from './members.ts';
 import type { Mutant } from './mutant.ts';
+import { RECOVERY_MUTANTS } from './recovery.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { STORE_MUTANTS } from './store.ts';
 import { TIMELINESS_MUTANTS } from './timeliness.ts';
@@ -23,5 +24,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...IN_FLIGHT_MUTANTS,
   ...AVAILABILITY_MUTANTS,
   ...TIMELINESS_MUTANTS,
+  ...RECOVERY_MUTANTS,
   ...WATCH_PROOF_MUTANTS,
 ];

@@ -7,8 +7,8 @@ import { createBacklog } from '../timeliness/publisher.ts';
 import type { Fleet, Harm } from './fleet.ts';
 import { type Operator, QUOTAS } from './operator.ts';
 
-/** As fractions of the TTL: too short to lose a lease, long enough to give one up, and longer than a client retries. */
-const DURATIONS_IN_TTLS = [0.25, 1.1, 2.2];
+/** As fractions of the TTL: shorter than a holder waits, about as long, longer, and longer than a client retries. */
+const DURATIONS_IN_TTLS = [0.25, 0.75, 1.1, 2.2];
 const ROTATION_GAPS_MS = [0, 300, 3_000];
 /** A node reports that it is behind after 3 s, and each waiter before the stranded one takes a turn. */
 const STRANDING_MARGIN_MS = 5_000;
