@@ -27,6 +27,17 @@ const FIND_OFF_SCREEN = `selectors => selectors.filter(selector => {
   return height === 0 || top + scrollY < 0 || bottom + scrollY > innerHeight || right > innerWidth;
 })`;
 
+/** Scrolls the logs to the bottom of the screen, and tells what is on top at each of their dots there. Runs in the page. */
+const FIND_OVER_BAR = `() => {
+  document.getElementById('logs').scrollIntoView({ block: 'end' });
+  const bar = document.querySelector('.bar');
+  return [...document.querySelectorAll('#logs [data-match]')]
+    .map(entry => entry.getBoundingClientRect())
+    .map(({ right, top, height }) => [right + 1, top + height / 2])
+    .filter(([, y]) => y > bar.getBoundingClientRect().top && y < innerHeight)
+    .map(([x, y]) => (bar.contains(document.elementFromPoint(x, y)) ? 'bar' : 'dot'));
+}`;
+
 long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`, function () {
   this.timeout(600_000).slow(20_000);
   let browser: Browser;
@@ -115,5 +126,15 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
     await page.locator('#guide .ask button').first().click();
     await page.locator('#guide .main').click();
     await page.locator('.log.down[aria-label*=" is down"] .committed').first().waitFor();
+  });
+
+  it('the marks of the logs scroll behind the bar at the bottom', async () => {
+    await page.evaluate(`location.hash = 'stage-8'`);
+    await page.locator('#prompt').waitFor();
+    await runAtFullSpeed();
+    await page.locator('#logs span[data-match]').nth(1).waitFor();
+    expect(await page.evaluate(`(${FIND_OVER_BAR})()`))
+      .to.include('bar')
+      .and.not.include('dot');
   });
 });
