@@ -239,6 +239,8 @@ export class Renewals {
     const ids = leasesOf(request);
     if (this.#open.size + this.#opening.count + this.#countUnopened(ids) > this.#maxOpenCount)
       return undefined;
+    // A conditional closing could not tell this renewal from an earlier extension that has set the same deadline.
+    if (ids.some(id => this.#open.get(id)?.loggedRenewal === now + AHEAD_MS)) return undefined;
     const isFrequent = (id: LeaseId) => now - this.#lastRenewalOf(id) <= RENEWAL_WINDOW_MS;
     return ids.some(isFrequent) ? { ahead: AHEAD_MS } : undefined;
   }

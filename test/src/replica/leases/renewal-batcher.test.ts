@@ -129,7 +129,7 @@ describe(
       await first?.renew();
       await Promise.all(fleet.map(({ renew }, index) => renew(index === 0 ? lease : undefined)));
       const { out } = await cluster.run('log', '--data', cluster.node(leader).directory, '--json');
-      expect(out.trim().split('\n').at(-1)).to.include(`"lease":${lease}`);
+      expect(out.split('\n').findLast(line => line.includes('"renew"'))).to.include(`"lease":${lease}`);
     });
 
     slow.it('a renewal needs no entry although other writes are in flight', async () => {
@@ -160,7 +160,7 @@ describe(
         const before = await commit();
         await renewFor(16);
         expect((await commit()) - before, 'new entries').to.equal(2);
-        while ((await root.request('leases', {})).leases.length > 0) await advance(50);
+        while (!(await root.leases().next()).done) await advance(50);
         expect(now() - sentAt - TTL_SECONDS * 1_000).to.be.within(0, 600);
       },
     );

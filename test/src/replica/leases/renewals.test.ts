@@ -182,6 +182,22 @@ describe('many open leases', () => {
     expect(renewAll(node), 'a renewal after the first window is served in memory').to.equal(true);
   });
 
+  it('a closing does not undo a renewal whose margin would end with that of the last extension', () => {
+    const node = new NodeWithOpenLease();
+    node.log({ op: 'renew', leases: [LEASE], ahead: 60_000, at: 1_000 });
+    node.applyAll();
+    node.runUntil(21_000);
+    const request = { op: 'renew', lease: LEASE } as const;
+    node.log({
+      ...request,
+      ...node.renewals.aheadField(request, new Call(), node.state.lastApplied + 1, 21_000),
+      at: 21_000,
+    });
+    node.logClosing();
+    node.applyAll();
+    expect(node.deadline).to.equal(21_000 + TTL_MS);
+  });
+
   it('no extension follows the revocation of a lease', () => {
     const node = leaderWithLeases();
     node.runUntil(16_000);
