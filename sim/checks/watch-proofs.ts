@@ -15,9 +15,9 @@ const TARGETS_PER_CHECK = 12;
 
 export type WatchTarget = { readonly key: string } | { readonly prefix: string };
 
-/** A key that was changed in a revision up to `lastRev`, or a prefix of it. */
-export function chooseTarget(rng: Rng, model: Model, lastRev: number): WatchTarget {
-  const changes = model.keys.changesOf(rng.between(1, lastRev));
+/** A key that was changed in one of these revisions, or a prefix of it. */
+export function chooseTarget(rng: Rng, model: Model, firstRev: number, lastRev: number): WatchTarget {
+  const changes = model.keys.changesOf(rng.between(firstRev, lastRev));
   const key = changes.length === 0 ? '/a' : rng.pick(changes).key;
   const characters = [...key];
   return rng.chance(0.5)
@@ -37,7 +37,7 @@ export function checkProofs(name: string, store: Store, model: Model, discardedR
   if (compacted === 0) return;
   const rng = new Rng(store.rev);
   for (let count = 0; count < TARGETS_PER_CHECK; count += 1) {
-    const target = chooseTarget(rng, model, store.rev);
+    const target = chooseTarget(rng, model, 1, store.rev);
     const quiet = runToCompletion(proveQuiet(store, target));
     if (quiet === undefined || quiet.firstRev > compacted) continue;
     const { firstRev, writes, nextRev } = quiet;

@@ -21,19 +21,26 @@ interface WatchMessage {
 }
 
 /**
- * Resumes watches as etcd's clients do, around the last change of their keys, however old that is. Each watch must be
+ * Resumes watches as etcd's clients do, around the last compacted change of their keys. Each watch must be
  * refused, or get every event of the whole log from its first revision on.
  */
 export function resumeIdleWatches(context: ClientContext): RequestSender {
   const { rng, model, nodes, timeline } = context;
   const attempts = new RequestSender(context);
   attempts.repeat(400 * MS, () => {
-    const target = chooseTarget(rng, model, model.rev);
-    // The client may also have missed some changes.
-    let from = rng.chance(0.7) ? model.rev : rng.between(0, model.rev);
+    const node = rng.pick(nodes);
+    const compacted = node.replica?.store.history.compacted ?? 0;
+    // Nobody may watch from before a requested compaction, so most watches aim at the revisions after it.
+    const target = chooseTarget(
+      rng,
+      model,
+      rng.chance(0.9) ? Math.min(model.compacted + 1, compacted) : 0,
+      compacted,
+    );
+    // The client may also have missed some compacted changes.
+    let from = rng.chance(0.7) ? compacted : rng.between(0, compacted);
     while (from > 0 && changesOf(model, target, from).length === 0) from -= 1;
     from = Math.max(1, from + rng.pick([-1, 0, 0, 1, 1]));
-    const node = rng.pick(nodes);
     for (let count = rng.pick([1, 1, 3]); count > 0; count -= 1) {
       const watch = new ResumedWatch(context, node, target, from);
       timeline.after(rng.exponential(500 * MS), () => watch.finish());

@@ -19,7 +19,14 @@ export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
     file: 'src/state/store.js',
     find: 'if (entry === undefined) this.deletions.recordKey(',
     replace: 'if (entry === undefined && !events[0].prev?.lease) this.deletions.recordKey(',
-    caughtBy: seedsFrom(1),
+    morePatches: [
+      {
+        file: 'src/state/store.js',
+        find: 'this.deletions.record(events,',
+        replace: 'this.deletions.record(events.filter(({ prev }) => !prev?.lease),',
+      },
+    ],
+    caughtBy: seedsFrom(2),
   },
   {
     name: 'a proof takes a snapshot without a summary for one without deletions',
