@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../client/client.ts';
 import { type ClientContext, contextsByClient } from '../../client/context/context.ts';
-import { type EntryLookup, View } from '../../client/views/view.ts';
+import type { EntryLookup } from '../../client/views/entry-lookup.ts';
+import { View } from '../../client/views/view.ts';
 import type { Application } from './application.ts';
 
 /** Each account has a prefix of its own, and so a watch of its own. Its key has its name, as in `/accounts/a/a`. */
