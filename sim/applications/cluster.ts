@@ -188,8 +188,13 @@ export class Cluster {
     this.members = members;
   }
 
-  /** Repeats an operator's request until it succeeds. */
-  async insist(administrator: Client, op: string, fields: Record<string, unknown>): Promise<void> {
+  /** Repeats an operator's request until it succeeds, or an error shows that an earlier attempt has. */
+  async insist(
+    administrator: Client,
+    op: string,
+    fields: Record<string, unknown>,
+    isDone?: (error: ClientError) => boolean,
+  ): Promise<void> {
     const run = this.#run;
     const deadline = run.now + MEMBERSHIP_TIMEOUT_MS;
     while (run.violation === undefined) {
@@ -198,8 +203,9 @@ export class Cluster {
         return;
       } catch (error) {
         if (!(error instanceof ClientError)) throw error;
+        if (isDone?.(error)) return;
         run.trace(`${op} fails: ${error.message}`);
-        run.check('a membership change completes', run.now < deadline, `${op}: ${error.message}`);
+        run.check("an operator's request completes", run.now < deadline, `${op}: ${error.message}`);
         await run.sleep(RETRY_INTERVAL_MS);
       }
     }

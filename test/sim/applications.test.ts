@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
-import { simulateApplications } from '../../sim/applications/simulate.ts';
+import { simulateApplications, simulateRecovery } from '../../sim/applications/simulate.ts';
 import { DIST_DIR, makeVariant } from '../../sim/mutants/variants.ts';
 import { full, long, slow } from '../shared/long.ts';
 
@@ -31,6 +31,18 @@ describe('simulated applications', () => {
     for (let seed = 1; seed <= 30 && !trace.includes('is repaired'); seed += 1)
       trace = await traceOf(seed, { duration: 2_000 });
     expect(trace).to.include('is repaired');
+  });
+
+  long.it('applications recover from a late password, with the same trace each time', async () => {
+    const traces: string[][] = [[], []];
+    for (const lines of traces) {
+      const { violation, counts } = await simulateRecovery(2, { trace: line => lines.push(line) });
+      expect({ violation, faults: counts.get('late password') }).to.deep.equal({
+        violation: undefined,
+        faults: 1,
+      });
+    }
+    expect(traces[1]).to.deep.equal(traces[0]);
   });
 
   full.it('a view that mixes revisions is caught', async function () {

@@ -1,4 +1,3 @@
-import { APPLICATION_LOGIN } from '../access.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine, NodeFault } from '../machine.ts';
 import { restoreInPlace } from '../restore.ts';
@@ -92,7 +91,7 @@ async function setWrongRole(scene: Scene): Promise<void> {
 
 async function removeUser(scene: Scene): Promise<void> {
   const { operator } = scene;
-  await operator.request('remove-user', { user: APPLICATION_LOGIN.user });
+  await operator.removeUser();
   await waitAWhile(scene);
   await operator.setUser();
 }

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, type ClientOptions, connect } from '../../../client/client.ts';
+import { type Client, type ClientError, type ClientOptions, connect } from '../../../client/client.ts';
 import { APPLICATION_LOGIN } from '../access.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Run } from '../run.ts';
@@ -49,6 +49,11 @@ export class Operator {
       password: this.#password,
       roles: ['app'],
     });
+  }
+
+  removeUser(): Promise<void> {
+    const isUnknown = ({ failure }: ClientError): boolean => failure.field === 'user';
+    return this.#cluster.insist(this.client, 'remove-user', { user: APPLICATION_LOGIN.user }, isUnknown);
   }
 
   /** A client of an application. Only the environment can name a password file. */
