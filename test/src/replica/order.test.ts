@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { encodeProposal } from '../../../src/disk/record.ts';
-import type { Client } from '../../../src/ports/requests.ts';
+import { type Client, NATIVE_WATCH_TERMS } from '../../../src/ports/requests.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { initialConfiguration } from '../../../src/raft/configuration.ts';
 import { withDefaultChapters } from '../../../src/raft/core.ts';
@@ -41,7 +41,7 @@ describe('stage 4: requests that a node answers from its own store', () => {
       random: () => 0.5,
     });
     const outcomes: string[] = [];
-    const client = { setListener: () => {} } as unknown as Client;
+    const client = { watchTerms: NATIVE_WATCH_TERMS, setListener: () => {} } as unknown as Client;
     const responderFor = (op: string) =>
       responderOf({ client, deadline: 1_000, reply: () => void outcomes.push(op) });
     requests.route({ op: 'watch', prefix: '/' }, responderFor('watch'));
