@@ -241,6 +241,10 @@ export class RootContext implements UntypedContext {
     this.#exchange.switchNode(reason, minServedMs);
   }
 
+  disconnectIfUnused(): void {
+    this.#exchange.disconnectIfUnused();
+  }
+
   endOnClose(end: () => Promise<void>, expiresBy?: () => number): () => void {
     // A view makes all its requests in the background.
     this.#noteUse();

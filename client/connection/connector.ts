@@ -289,6 +289,13 @@ export class Connector implements LinkOwner {
     this.closeIfUnused(link);
   }
 
+  /** Also closes the slow links, which would keep the process alive while they wait for a node that hangs. */
+  disconnect(): void {
+    const reason = 'is no longer needed';
+    this.switchNode(reason, 0);
+    for (const link of this.links) link.destroy(reason);
+  }
+
   /**
    * The node may be hung, or the link half-open. Tries the next address, which may be the same one. A late reply on this
    * link is still accepted.

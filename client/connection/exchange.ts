@@ -206,6 +206,19 @@ export class Exchange implements ConnectorListener, SessionOwner {
     this.#connector.switchNode(reason, minServedMs);
   }
 
+  /** Closes all links, unless a caller still waits for a reply. The next request dials again. */
+  disconnectIfUnused(): void {
+    const inFlight = this.#connector.links.flatMap(link => [...link.inFlight.values()]);
+    const { calls, pausedCalls } = this.#outbox;
+    const all = [...inFlight, ...calls, ...pausedCalls, ...(this.#session?.waitingCalls ?? [])];
+    if (all.some(call => !call.isSettled && !call.isInternal)) return;
+    // Any call that is left would dial again.
+    this.#outbox.takeAll();
+    for (const link of this.#connector.links) link.inFlight.clear();
+    for (const call of all) if (!call.isSettled) call.fail(this.#unreachableError(call));
+    this.#connector.disconnect();
+  }
+
   unwatch(link: Link, watch: number): void {
     if (link.isOpen && !this.#connector.isClosed)
       link.write(`{"id":${this.#outbox.nextInternalId()},"op":"unwatch","watch":${watch}}\n`);

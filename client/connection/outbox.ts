@@ -57,6 +57,10 @@ export class Outbox {
     return this.#queue;
   }
 
+  get pausedCalls(): Iterable<Call> {
+    return this.#paused;
+  }
+
   push(call: Call): void {
     this.#queue.push(call);
   }

@@ -1,4 +1,4 @@
-import type { Clock } from '../../src/ports/clock.ts';
+import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../../src/wire/limits.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import type { StreamListener } from '../connection/link.ts';
@@ -17,7 +17,7 @@ export interface PursuitHost {
   readonly clock: Clock;
   readonly random: () => number;
   readonly closing: AbortSignal;
-  switchNode(reason: string): void;
+  disconnectIfUnused(): void;
 }
 
 export interface PursuitOptions {
@@ -30,14 +30,17 @@ export interface PursuitOptions {
  * Repeats requests that nobody waits for, until they succeed, fail for good, or the client closes.
  *
  * A job that fails in an outage may never close its client, and must still exit. So the pauses keep no process alive.
- * Attempts and connections do, so while the application uses no connection, attempts are rare and short, and close the
- * connection that they have opened.
+ * Attempts and connections do, so while the application uses no connection, attempts are rare and short, and leave no
+ * connection open. All pursuits then share one pause, or the attempts of some would fill the pauses of the others.
  */
 export class Pursuits {
   readonly #host: PursuitHost;
   /** Whether the current connection has served a request of the application or its recipes. */
   #isConnectionInUse = false;
-  readonly #idlePauseEnders = new Set<() => void>();
+  /** Ends the present idle pause for all who wait in it. */
+  #idlePause = new AbortController();
+  #idleTimer: Timer | undefined;
+  #idleWaiters = 0;
 
   constructor(host: PursuitHost) {
     this.#host = host;
@@ -47,7 +50,7 @@ export class Pursuits {
   recordUse(): void {
     if (this.#isConnectionInUse) return;
     this.#isConnectionInUse = true;
-    for (const end of this.#idlePauseEnders) end();
+    if (this.#idleWaiters > 0) this.#endIdlePause();
   }
 
   /** Wraps the listener of a stream, which uses the connection once a node has accepted it. */
@@ -72,7 +75,7 @@ export class Pursuits {
     return withAnySignal([signal, this.#host.closing], async stopSignal => {
       await this.#pause(delayMs, stopSignal);
       for (let attempts = 1; !stopSignal.aborted; attempts += 1) {
-        if (!this.#isConnectionInUse) await this.#pause(IDLE_PAUSE_MS, stopSignal, this.#idlePauseEnders);
+        if (!this.#isConnectionInUse) await this.#joinIdlePause(stopSignal);
         const error = stopSignal.aborted ? undefined : await this.#attempt(send);
         if (!(error instanceof ClientError)) return;
         if (isDenial(error)) await this.#pause(DENIED_PAUSE_MS, stopSignal);
@@ -91,24 +94,40 @@ export class Pursuits {
     } catch (error) {
       return error;
     } finally {
-      if (!this.#isConnectionInUse) this.#host.switchNode('is no longer needed');
+      if (!this.#isConnectionInUse) this.#host.disconnectIfUnused();
     }
   }
 
-  /** Like `sleep`, but lets the process exit. Meanwhile, `enders` has a function that ends the pause. */
-  #pause(milliseconds: number, signal: AbortSignal, enders?: Set<() => void>): Promise<void> {
+  /** The pause starts anew whenever a pursuit joins it. */
+  async #joinIdlePause(signal: AbortSignal): Promise<void> {
+    this.#idleTimer?.stop();
+    this.#idleTimer = this.#host.clock.after(IDLE_PAUSE_MS, () => this.#endIdlePause());
+    this.#idleTimer.unref?.();
+    this.#idleWaiters += 1;
+    await withAnySignal([signal, this.#idlePause.signal], async ended => {
+      if (!ended.aborted) await new Promise<void>(resolve => onAbort(ended, resolve));
+    });
+    this.#idleWaiters -= 1;
+    if (this.#idleWaiters === 0) this.#idleTimer.stop();
+  }
+
+  #endIdlePause(): void {
+    this.#idlePause.abort();
+    this.#idlePause = new AbortController();
+  }
+
+  /** Like `sleep`, but lets the process exit. */
+  #pause(milliseconds: number, signal: AbortSignal): Promise<void> {
     if (signal.aborted) return Promise.resolve();
     return new Promise(resolve => {
       const end = (): void => {
         timer.stop();
         stopListening();
-        enders?.delete(end);
         resolve();
       };
       const timer = this.#host.clock.after(milliseconds, end);
       timer.unref?.();
       const stopListening = onAbort(signal, end);
-      enders?.add(end);
     });
   }
 }

@@ -181,6 +181,8 @@ export class ScriptedContext implements ClientContext {
     if (this.servedMs >= minServedMs) this.switchReasons.push(reason);
   }
 
+  disconnectIfUnused(): void {}
+
   endOnClose(end: () => Promise<void>, until?: () => number): () => void {
     this.handles.set(end, until);
     return () => this.handles.delete(end);

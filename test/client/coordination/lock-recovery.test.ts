@@ -63,6 +63,24 @@ describe(
         expect({ queue: await queue(), states }).to.deep.equal({ queue: [], states: [true, false, true] });
       });
 
+      slow.it('lets its process exit while the nodes hang, even if several are lost', async () => {
+        const client = cluster.client();
+        const releases: Promise<void>[] = [];
+        for (let index = 0; index < 8; index += 1) {
+          const lock = await client.lock(`job/${index}`, { ttl: 10 + index });
+          releases.push(once(lock.lost, 'abort').then(() => lock.release()));
+        }
+        for (const node of cluster.nodes) node.pause();
+        await Promise.all(releases);
+        await advance(12_000);
+        // A process exits at the first moment without a socket.
+        let idleSeconds = 0;
+        for (let second = 0; second < 30; second += 1, await advance(1_000))
+          if (socketsOf(client).every(socket => socket.destroyed)) idleSeconds += 1;
+        for (const node of cluster.nodes) node.resume();
+        expect(idleSeconds).to.be.above(18);
+      });
+
       slow.it('lasts until it expires while its holder still works', async () => {
         const { client, lock } = await lostInOutage();
         cluster.heal();
