@@ -23,6 +23,9 @@ import { DEFAULT_TTL_SECONDS } from './lock.ts';
 /** Errors after which a new attempt can succeed: the lease has expired, or belonged to another cluster. */
 const RETRYABLE_CODES: ReadonlySet<string> = new Set(['LEASE_NOT_FOUND', 'CLUSTER_MISMATCH']);
 
+/** An exceeded quota is reported from this failure on, which comes after about 5 s. It may pass by itself before. */
+const QUOTA_FAILURES_BEFORE_REPORT = 15;
+
 /** The last known state of an instance's key. */
 interface KeyState {
   readonly mod: number;
@@ -391,8 +394,10 @@ export class Registration {
   async #waitAfterError(activity: 'write' | 'watch', error: unknown, failures: number): Promise<void> {
     if (this.#isStopped) return;
     const isRejection = !isTemporary(error);
-    if (isRejection) this.#rejections[activity] = error as Error;
-    if (isRejection || activity === 'write') this.#notifyIfChanged();
+    const isLastingQuota =
+      error instanceof ClientError && isQuotaExceeded(error) && failures >= QUOTA_FAILURES_BEFORE_REPORT;
+    if (isRejection || isLastingQuota) this.#rejections[activity] = error as Error;
+    if (isRejection || isLastingQuota || activity === 'write') this.#notifyIfChanged();
     const { clock, random } = this.#context;
     const delayMs = isRejection
       ? refusalBackoffMs(failures, MAX_REJECTION_BACKOFF_MS, random)

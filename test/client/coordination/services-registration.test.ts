@@ -113,6 +113,22 @@ long.describe(
       expect([states, registration.failure]).to.deep.equal([[false, true], undefined]);
     });
 
+    it('an exceeded quota that lasts is reported in `failure` and one warning until the write succeeds', async () => {
+      const { states } = await register();
+      await context.stream.push(6, REMOVED);
+      for (let attempt = 1; attempt <= 20; attempt += 1) {
+        await context.refuse('set', 'LIMIT_REACHED');
+        await advance(1_000);
+      }
+      await context.answer('set', { mod: 8 });
+      await advance(1);
+      expect(states).to.deep.equal([false, 'LIMIT_REACHED it is', true]);
+      expect(warnings).to.deep.equal([
+        'RaftlineWarning: the registration of "web/a" is rejected, and keeps retrying: LIMIT_REACHED it is',
+        'RaftlineWarning: the registration of "web/a" is accepted again',
+      ]);
+    });
+
     it('a denied write is retried, and is reported in `failure` and one warning until it succeeds', async () => {
       const { states } = await register();
       await context.stream.push(6, REMOVED);
