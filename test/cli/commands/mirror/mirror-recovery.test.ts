@@ -80,11 +80,12 @@ describe(
       const env = { RAFTLINE_USER: 'ann', RAFTLINE_PASSWORD: PASSWORD, RAFTLINE_RETRY_DENIED: '1' };
       expect(await (await startMirror('n3', env)).program.finish()).to.include({ status: 4 });
       await allow(['/app/']);
-      await startMirror('n3', env);
+      const { program } = await startMirror('n3', env);
       await allow(['/other/']);
       await source.set('n1', '/app/flag', 'on');
       await advance(10_000);
       expect(await copy()).to.equal(null);
+      expect(program.errors).to.match(/not receiving changes, because .* the user is denied/);
       await allow(['/app/']);
       await advance(5_000);
       expect(await copy()).to.equal('on');
