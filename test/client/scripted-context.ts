@@ -118,14 +118,16 @@ export class ScriptedContext implements ClientContext {
           return flush();
         },
         fail: error => {
+          signal?.removeEventListener('abort', interrupt);
           reject(error);
           return flush();
         },
       };
-      signal?.addEventListener('abort', () => {
+      const interrupt = (): void => {
         if (this.pending.includes(request)) this.pending.splice(this.pending.indexOf(request), 1);
-        reject(interruptedError(op, signal));
-      });
+        reject(interruptedError(op, signal as AbortSignal));
+      };
+      signal?.addEventListener('abort', interrupt);
       this.pending.push(request);
     });
   }
