@@ -1,19 +1,28 @@
 import type { Cached, Client, WatchOptions, WatchUpdate } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
+import { type DenialOptions, ON_DENIAL } from '../../client/views/denials.ts';
 import { printError } from '../program/output.ts';
 
 const POLL_INTERVAL_MS = 500;
 /** The number of consecutive stale polls before a warning. An ordinary failover finishes sooner. */
 const MAX_STALE_POLLS = 3;
 
+/** A denial that is being outlasted is the `failure` of a cache, and the `denial` of a view. */
+interface Watched extends Pick<Cached, 'isCurrent' | 'stale' | 'ended'> {
+  readonly failure?: Error | undefined;
+  readonly denial?: Error | undefined;
+}
+
 /**
  * Prints a warning each time a cache stops receiving changes for a while. The client retries such a watch forever, so
  * the command would otherwise look healthy. `subject` is the prefix of the message.
  */
-export function warnWhenStale(cache: Pick<Cached, 'isCurrent' | 'stale' | 'ended'>, subject: string): void {
+export function warnWhenStale(cache: Watched, subject: string): void {
   // If the view started from a cache file, it has already warned that it is stale.
   let stalePolls = cache.stale?.isFromFile ? MAX_STALE_POLLS : 0;
   const timer = currentPlatform().clock.every(POLL_INTERVAL_MS, () => {
+    // The client itself warns of a denial and of its end.
+    if ((cache.denial ?? cache.failure) !== undefined) return;
     if (cache.isCurrent && stalePolls >= MAX_STALE_POLLS) printError(`${subject}: receiving changes again`);
     stalePolls = cache.isCurrent ? 0 : stalePolls + 1;
     if (stalePolls === MAX_STALE_POLLS)
@@ -36,13 +45,18 @@ export async function* watchAndWarn(
   const ended = new Promise<void>(resolve => {
     onEnded = resolve;
   });
-  const watch = { isCurrent: true, stale: undefined, ended };
+  const watch = { isCurrent: true, stale: undefined, ended, denial: undefined as Error | undefined };
   warnWhenStale(watch, subject);
   const onCurrent = (isCurrent: boolean): void => {
     watch.isCurrent = isCurrent;
   };
+  const denialOptions: DenialOptions = {
+    [ON_DENIAL]: denial => {
+      watch.denial = denial;
+    },
+  };
   try {
-    yield* client.watch(prefix, { ...options, onCurrent });
+    yield* client.watch(prefix, { ...options, ...denialOptions, onCurrent });
   } finally {
     onEnded();
   }

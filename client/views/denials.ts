@@ -4,6 +4,13 @@ import { contextsByClient } from '../context/context.ts';
 export const RETRY_DENIED_HINT =
   'to keep trying after a denial, give the option retryDenied, or set RAFTLINE_RETRY_DENIED=1';
 
+/** The key of an internal option of `client.watch`: a listener for each denial that it outlasts, and for their end. */
+export const ON_DENIAL = Symbol('onDenial');
+
+export interface DenialOptions {
+  readonly [ON_DENIAL]?: (denial: Error | undefined) => void;
+}
+
 /** Whether a `Client` has `retryDenied`, for a command that retries more than its watches. */
 export function retriesDenied(client: object): boolean {
   return contextsByClient.get(client)?.retryDenied === true;

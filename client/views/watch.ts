@@ -19,7 +19,7 @@ import type {
   WatchEvent,
   WatchUpdate,
 } from '../results.ts';
-import { DenialWarning } from './denials.ts';
+import { type DenialOptions, DenialWarning, ON_DENIAL } from './denials.ts';
 
 /** The backlog allowed for a slow reader. Beyond it, the stream is closed and resumed later. */
 const MAX_BUFFERED_CHARS = 4_194_304;
@@ -58,7 +58,16 @@ export interface WatchHooks {
 export async function* watch(
   context: ClientContext,
   target: WatchTarget,
-  { from, initial = false, prev, who, progress, signal, onCurrent: listener }: WatchOptions = {},
+  {
+    from,
+    initial = false,
+    prev,
+    who,
+    progress,
+    signal,
+    onCurrent: listener,
+    [ON_DENIAL]: denialListener,
+  }: WatchOptions & DenialOptions = {},
   hooks: WatchHooks = {},
 ): AsyncGenerator<WatchUpdate, void, void> {
   const isEnding = () => signal?.aborted === true || context.closing.aborted;
@@ -70,7 +79,12 @@ export async function* watch(
   let nextRev = from;
   let mustReset = initial;
   let { clusterReplaced } = context;
-  const retries = new WatchRetries(context, excerpt('key' in target ? target.key : target.prefix), hooks);
+  const retries = new WatchRetries(
+    context,
+    excerpt('key' in target ? target.key : target.prefix),
+    hooks,
+    denialListener,
+  );
   const resetFilter = new ResetFilter();
   for (;;) {
     try {
@@ -251,13 +265,22 @@ class WatchRetries {
   /** When nodes started to reply with FUTURE_REV. */
   #futureRevSince: number | undefined;
 
-  constructor(context: ClientContext, subject: string, hooks: WatchHooks) {
+  constructor(
+    context: ClientContext,
+    subject: string,
+    hooks: WatchHooks,
+    denialListener?: WatchHooks['onDenial'],
+  ) {
     this.#context = context;
     this.#hooks = hooks;
     this.#hasStarted = hooks.onRetry !== undefined;
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
     const denialWarning = new DenialWarning(`the watch of ${subject}`, warn);
-    this.#onDenial = hooks.onDenial ?? (denial => denialWarning.update(denial));
+    const report = hooks.onDenial ?? (denial => denialWarning.update(denial));
+    this.#onDenial = denial => {
+      report(denial);
+      denialListener?.(denial);
+    };
   }
 
   recordStart(): void {

@@ -355,7 +355,8 @@ async function printInstanceChanges(
   warnWhenStale(serviceList, `services ${quoteIfNeeded(serviceList.service)}`);
   await Promise.race([serviceList.ended, whenAborted(stopSignal)]);
   await printQueue;
-  if (serviceList.failure !== undefined) throw serviceList.failure;
+  // With RAFTLINE_RETRY_DENIED, a list that goes on may have a failure too.
+  if (serviceList.failure !== undefined && !stopSignal.aborted) throw serviceList.failure;
   return 0;
 }
 

@@ -1,0 +1,62 @@
+import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
+import { InProcessProgram } from '../../shared/program.ts';
+import { advance, simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../shared/warnings.ts';
+import { addUsers, asRoot, PASSWORD } from '../../src/api/etcd/etcd-cluster.ts';
+
+describe(
+  'a watching command that is denied',
+  simulated(() => {
+    const programs: InProcessProgram[] = [];
+    afterEach(() => Promise.all(programs.splice(0).map(program => program.end())));
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const warnings = collectProcessWarnings(/denied/i);
+    const allow = (prefix: string) => asRoot(cluster, { op: 'set-role', role: 'ann', read: [prefix] });
+
+    async function startAndDeny(args: string[], env: Record<string, string>): Promise<InProcessProgram> {
+      warnings.length = 0;
+      await cluster.set('n1', '/app/flag', 'on');
+      await addUsers(cluster);
+      await asRoot(cluster, { op: 'access', on: true });
+      await allow('/');
+      const login = { RAFTLINE_USER: 'ann', RAFTLINE_PASSWORD: PASSWORD };
+      const program = new InProcessProgram(args, {
+        RAFTLINE_ADDRESS: cluster.address('n1'),
+        ...login,
+        ...env,
+      });
+      programs.push(program);
+      await advance(2_000);
+      await allow('/other/');
+      await advance(5_000);
+      return program;
+    }
+
+    const template = () => cluster.write('app.liquid', `{{ '/app/flag' | key }}`);
+    const COMMANDS: Record<string, () => string[]> = {
+      'services --watch': () => ['services', 'web', '--watch'],
+      watch: () => ['watch', '/app/'],
+      'render --watch': () => ['render', template(), '--out', cluster.path('app.conf'), '--watch'],
+    };
+    for (const [name, args] of Object.entries(COMMANDS)) {
+      slow.it(
+        `${name} with RAFTLINE_RETRY_DENIED names only the denial, and exits with 0 on Ctrl-C`,
+        async () => {
+          const program = await startAndDeny(args(), { RAFTLINE_RETRY_DENIED: '1' });
+          program.kill('SIGINT');
+          const { status, err } = await program.finish();
+          expect(status, err).to.equal(0);
+          expect([...warnings, err].join())
+            .to.include('is denied, and keeps trying')
+            .and.not.to.include('not receiving changes');
+        },
+      );
+
+      slow.it(`${name} exits with 4 by default`, async () => {
+        expect(await (await startAndDeny(args(), {})).finish()).to.include({ status: 4 });
+      });
+    }
+  }),
+);
