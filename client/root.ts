@@ -93,6 +93,7 @@ export class RootContext implements UntypedContext {
       shuffle,
       monitor: this.#monitor,
       encrypter: this.#encrypter,
+      isOnlyPursuing: () => this.#pursuits.isSoleUser,
       session: session === true ? {} : session === false ? undefined : session,
     });
   }
@@ -199,6 +200,7 @@ export class RootContext implements UntypedContext {
       const request = { op, fields, timeout: timeout ?? DEFAULT_REQUEST_TIMEOUT_MS, sentTimeout, wantsLine };
       try {
         const call = new Call(this.awakeClock, request, succeed, fail);
+        call.isPursued = isPursued;
         inBackground(() => this.#exchange.submit(call, signal));
       } catch (error) {
         endWithError(endTrace, error);

@@ -57,6 +57,8 @@ export class AwakeClock implements Clock {
         timer.stop();
         this.#expect(timer, undefined);
       },
+      unref: () => timer.unref?.(),
+      ref: () => timer.ref?.(),
     };
   }
 

@@ -139,6 +139,8 @@ export class Call {
   hasMetStaleLogin = false;
   /** Whether the caller may abort it. */
   hasSignal = false;
+  /** Whether it is an attempt of a pursuit, which nobody waits for. */
+  isPursued = false;
   #isSettled = false;
   #onSettled: (() => void) | undefined;
 

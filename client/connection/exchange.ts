@@ -71,6 +71,12 @@ export interface ExchangeOptions {
   readonly shuffle?: boolean;
   readonly monitor?: ConnectionMonitor;
   readonly encrypter?: EncryptionGate;
+  /** Whether a pursuit is making an attempt over a connection that the application does not use. */
+  readonly isOnlyPursuing?: () => boolean;
+}
+
+function isAwaited(call: Call): boolean {
+  return !call.isSettled && !call.isInternal && !call.isPursued;
 }
 
 /**
@@ -90,10 +96,12 @@ export class Exchange implements ConnectorListener, SessionOwner {
   readonly #monitor: ConnectionMonitor;
   readonly #encrypter: EncryptionGate | undefined;
   readonly #encryption: EncryptionQueue | undefined;
+  readonly #isOnlyPursuing: (() => boolean) | undefined;
   readonly #cluster = new ClusterIdentity();
   readonly #outbox = new Outbox();
   #closed: Promise<void> | undefined;
   #isFlushScheduled = false;
+  #keepsProcessAlive = true;
   #sweepTimer: Timer | undefined;
 
   constructor(configured: readonly Address[], options: ExchangeOptions) {
@@ -105,6 +113,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
     this.#addresses = addresses;
     this.#failFast = options.failFast;
     this.#monitor = monitor;
+    this.#isOnlyPursuing = options.isOnlyPursuing;
     this.#connector = new Connector(this, { platform, addresses, dial, cluster, outbox, monitor });
     this.#liveness = new LivenessCheck(
       platform,
@@ -160,6 +169,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
       call.hasSignal = signal !== undefined;
       if (signal) call.onSettled(onAbort(signal, () => this.#abortCall(call, signal)));
       this.#sweepTimer ??= this.#clock.every(SWEEP_INTERVAL_MS, () => this.#sweep());
+      if (isAwaited(call)) this.#keepProcessAlive(true);
       this.#enqueue(call);
     }
   }
@@ -208,15 +218,29 @@ export class Exchange implements ConnectorListener, SessionOwner {
 
   /** Closes all links, unless a caller still waits for a reply. The next request dials again. */
   disconnectIfUnused(): void {
-    const inFlight = this.#connector.links.flatMap(link => [...link.inFlight.values()]);
-    const { calls, pausedCalls } = this.#outbox;
-    const all = [...inFlight, ...calls, ...pausedCalls, ...(this.#session?.waitingCalls ?? [])];
+    const all = this.#allCalls;
     if (all.some(call => !call.isSettled && !call.isInternal)) return;
     // Any call that is left would dial again.
     this.#outbox.takeAll();
     for (const link of this.#connector.links) link.inFlight.clear();
     for (const call of all) if (!call.isSettled) call.fail(this.#unreachableError(call));
     this.#connector.disconnect();
+  }
+
+  get #allCalls(): Call[] {
+    const inFlight = this.#connector.links.flatMap(link => [...link.inFlight.values()]);
+    const { calls, pausedCalls } = this.#outbox;
+    return [...inFlight, ...calls, ...pausedCalls, ...(this.#session?.waitingCalls ?? [])];
+  }
+
+  /** A new link or timer starts out referenced, so each sweep repeats `false`. */
+  #keepProcessAlive(isNeeded: boolean): void {
+    if (isNeeded && this.#keepsProcessAlive) return;
+    this.#keepsProcessAlive = isNeeded;
+    for (const handle of [this.#sweepTimer, ...this.#connector.links]) {
+      if (isNeeded) handle?.ref?.();
+      else handle?.unref?.();
+    }
   }
 
   unwatch(link: Link, watch: number): void {
@@ -450,6 +474,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
     this.#session?.advance();
     this.#connector.pollFeatureLevel(now);
     this.flush();
+    this.#keepProcessAlive(!this.#isOnlyPursuing?.() || this.#allCalls.some(isAwaited));
     if (this.#outbox.isIdle && this.#session?.isIdle !== false && this.#connector.isAtRest) {
       this.#sweepTimer?.stop();
       this.#sweepTimer = undefined;

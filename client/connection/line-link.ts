@@ -110,6 +110,14 @@ export class LineLink implements Link {
     this.#destroy({ summary });
   }
 
+  unref(): void {
+    this.#socket.unref();
+  }
+
+  ref(): void {
+    this.#socket.ref();
+  }
+
   #destroy(reason: CloseReason): void {
     this.#closeReason ??= reason;
     this.#isDestroyed = true;

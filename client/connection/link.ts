@@ -30,6 +30,10 @@ export interface Link {
   write(text: string): void;
   /** Closes the connection. `summary` becomes that of the `CloseReason`. */
   destroy(summary: string): void;
+  /** Lets the process exit while the connection is open, if the protocol can. */
+  unref?(): void;
+  /** Undoes `unref`. */
+  ref?(): void;
 }
 
 export interface LinkOwner {

@@ -8,7 +8,7 @@ import type { CallOptions } from '../options.ts';
 
 /** The pause before an attempt that needs a connection of its own. The client's last requests time out within it. */
 const IDLE_PAUSE_MS = DEFAULT_REQUEST_TIMEOUT_MS + 1_000;
-/** The timeout of such an attempt, which is the longest that it delays the exit of the process. */
+/** The timeout of such an attempt, which is the longest that it can delay the exit of the process. */
 const IDLE_TIMEOUT_MS = 2_000;
 /** A wrong password or role lasts until an operator repairs it. */
 const DENIED_PAUSE_MS = 2_000;
@@ -29,9 +29,10 @@ export interface PursuitOptions {
 /**
  * Repeats requests that nobody waits for, until they succeed, fail for good, or the client closes.
  *
- * A job that fails in an outage may never close its client, and must still exit. So the pauses keep no process alive.
- * Attempts and connections do, so while the application uses no connection, attempts are rare and short, and leave no
- * connection open. All pursuits then share one pause, or the attempts of some would fill the pauses of the others.
+ * A job that fails in an outage may never close its client, and must still exit. So the pauses keep no process alive, and
+ * `Exchange` unreferences its links and its timer while `isSoleUser`. A name lookup, a TCP handshake and a gRPC call cannot
+ * be unreferenced, so while the application uses no connection, attempts are rare and short, and leave no connection
+ * open. All pursuits then share one pause, or the attempts of some would fill the pauses of the others.
  */
 export class Pursuits {
   readonly #host: PursuitHost;
@@ -41,9 +42,15 @@ export class Pursuits {
   #idlePause = new AbortController();
   #idleTimer: Timer | undefined;
   #idleWaiters = 0;
+  #pendingAttempts = 0;
 
   constructor(host: PursuitHost) {
     this.#host = host;
+  }
+
+  /** Whether an attempt is under way, over a connection that the application does not use. */
+  get isSoleUser(): boolean {
+    return this.#pendingAttempts > 0 && !this.#isConnectionInUse;
   }
 
   /** A request other than a pursued one has succeeded. */
@@ -88,12 +95,14 @@ export class Pursuits {
 
   /** Resolves with the error, if there is one. */
   async #attempt(send: (options: CallOptions) => Promise<unknown>): Promise<unknown> {
+    this.#pendingAttempts += 1;
     try {
       await send(this.#isConnectionInUse ? {} : { timeout: IDLE_TIMEOUT_MS });
       return undefined;
     } catch (error) {
       return error;
     } finally {
+      this.#pendingAttempts -= 1;
       if (!this.#isConnectionInUse) this.#host.disconnectIfUnused();
     }
   }

@@ -9,6 +9,8 @@ export interface Timer {
   stop(): void;
   /** Lets the process exit before the timer fires. Only the timers of a real clock keep a process alive. */
   unref?(): void;
+  /** Undoes `unref`. */
+  ref?(): void;
 }
 
 /** Time and timers. Nodes and clients have no other source of either, so that a simulation can control both. */

@@ -25,7 +25,7 @@ const SHARED_INTERVAL_MS = 50;
 function createSystemClock(keepsProcessAlive: boolean): Clock {
   const toTimer = (timeout: NodeJS.Timeout): Timer => {
     if (!keepsProcessAlive) timeout.unref();
-    return { stop: () => clearTimeout(timeout), unref: () => timeout.unref() };
+    return { stop: () => clearTimeout(timeout), unref: () => timeout.unref(), ref: () => timeout.ref() };
   };
   return {
     date,
