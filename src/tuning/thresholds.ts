@@ -41,6 +41,8 @@ export const DEFAULT_THRESHOLDS = {
   /** How long a node collects the renewals of a fleet, and the most that it collects. They must fit into one `renew`. */
   renewalBatchMs: 50,
   renewalsPerBatch: 1_000,
+  /** A renewal waits only if this many other connections have renewed within that time. Fewer would save little. */
+  fleetConnections: 4,
   /** How many leases one heartbeat reports as renewed, and one entry closes or extends. */
   leasesPerMessage: 1_000,
   /** How long the leader collects the leases whose window is about to end, before it extends them with one fsync. */

@@ -28,8 +28,8 @@ type Context = Pick<ReplicaContext, 'store' | 'clock' | 'scheduleReadyCycle'>;
  * batch travels to the leader in one write, and shares one confirmation of its leadership, or one fsync. Within a batch,
  * the renewals of one login also share a request.
  *
- * Waiting pays only in a fleet, in which each connection renews rarely. So a batch leaves at the end of this event-loop
- * iteration if it has a renewal of a lone caller, or of a connection that has just had a reply.
+ * Waiting pays only in a fleet, in which many connections each renew rarely. So a batch leaves at the end of this
+ * event-loop iteration if few connections are renewing, or if one of them has only just had a reply.
  */
 export class RenewalBatcher {
   readonly #context: Context;
@@ -42,10 +42,11 @@ export class RenewalBatcher {
   #isDue = false;
   /** When each connection last got the reply to a renewal. */
   readonly #repliedAt = new WeakMap<object, { time: number }>();
-  /** The latest renewal, and when the latest one of any other connection arrived. */
+  /** The connection of the latest renewal, and when that arrived. */
   #last: { time: number } | undefined;
   #lastAt = Number.NEGATIVE_INFINITY;
-  #otherAt = Number.NEGATIVE_INFINITY;
+  /** When the last few connections before that one renewed, oldest first. */
+  readonly #earlierAt: number[] = [];
 
   constructor(
     context: Context,
@@ -100,7 +101,8 @@ export class RenewalBatcher {
       lease: mayShare ? ids[0] : undefined,
     });
     const windowMs = THRESHOLDS.renewalBatchMs;
-    const isInFleet = now - this.#otherAt < windowMs && now - replied.time >= windowMs;
+    const crowdedSince = this.#earlierAt.at(-THRESHOLDS.fleetConnections) ?? Number.NEGATIVE_INFINITY;
+    const isInFleet = now - crowdedSince < windowMs && now - replied.time >= windowMs;
     if (count >= THRESHOLDS.renewalsPerBatch) this.#release();
     else if (isInFleet && Math.min(leaseLeftMs, deadline - now) > MIN_SPARE_MS)
       this.#timer ??= clock.after(windowMs, () => this.#release());
@@ -117,7 +119,8 @@ export class RenewalBatcher {
       replied = { time: Number.NEGATIVE_INFINITY };
       this.#repliedAt.set(connection, replied);
     }
-    if (replied !== this.#last) this.#otherAt = this.#lastAt;
+    if (replied !== this.#last) this.#earlierAt.push(this.#lastAt);
+    if (this.#earlierAt.length > THRESHOLDS.fleetConnections) this.#earlierAt.shift();
     this.#last = replied;
     this.#lastAt = now;
     return replied;

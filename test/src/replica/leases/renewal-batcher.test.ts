@@ -4,6 +4,7 @@ import { logIn, PASSWORD } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { advance, now, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { withThresholds } from '../../../shared/thresholds.ts';
 
 const TTL_SECONDS = 10;
 /** A renewal that takes less than this has not waited for others. */
@@ -12,6 +13,7 @@ const PROMPT_MS = 10;
 describe(
   'the renewals of a fleet',
   simulated(() => {
+    withThresholds({ fleetConnections: 1 });
     const cluster = TestCluster.forEachTest({ stage: 8 });
     const connections: LineClient[] = [];
     let leader: string;
