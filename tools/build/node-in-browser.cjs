@@ -90,7 +90,7 @@ module.exports = {
   'node:module': { createRequire: () => (/** @type {keyof typeof LIBRARIES} */ name) => LIBRARIES[name]() },
   'node:net': { isIP: (/** @type {string} */ text) => (/^[\d.]+$/.test(text) ? 4 : 0) },
   'node:path': { join, dirname },
-  'node:perf_hooks': {},
+  'node:perf_hooks': { performance },
   'node:stream': { Transform: class {} },
   'node:timers': {},
   'node:url': { fileURLToPath: () => '/raftline/dist/simulator.js' },
