@@ -141,19 +141,31 @@ describe(
     );
 
     slow.it('a stream of renewals is slowed down rather than ended', async () => {
-      const { lease } = await cluster.request('n1', { op: 'grant', ttl: 60 });
       const client = connectEtcd();
       for (let count = 0; count < 300; count += 1) client.stream('Watch').on('error', () => {});
       const stream = client.stream('LeaseKeepAlive');
       let replyCount = 0;
       stream.on('data', () => (replyCount += 1));
-      await advance(100);
-      leaveRoom(NONE);
-      for (let count = 0; count < 100; count += 1) stream.write({ ID: lease });
-      await advance(200);
-      expect(replyCount).to.be.within(1, 99);
-      await advance(5_000);
-      expect(replyCount).to.equal(100);
+
+      /** The first renewal of a lease is logged, and those that are pending together share an entry. */
+      async function renewNewLeases(roomBytes: number) {
+        resetRoom();
+        const granter = cluster.client();
+        const leases = await Promise.all(Array.from({ length: 100 }, () => granter.grant(600)));
+        const before = (await cluster.status('n1')).commit;
+        replyCount = 0;
+        leaveRoom(roomBytes);
+        for (const { lease } of leases) stream.write({ ID: lease });
+        await advance(2_000);
+        resetRoom();
+        return { replyCount, entries: (await cluster.status('n1')).commit - before };
+      }
+
+      const [ample, none] = [await renewNewLeases(AMPLE), await renewNewLeases(NONE)];
+      expect({ ample: ample.replyCount, none: none.replyCount }).to.eql({ ample: 100, none: 100 });
+      expect(ample.entries, 'the entries with ample room').to.be.below(10);
+      // A shortage is noticed within 32 requests.
+      expect(none.entries, 'the entries without room').to.be.at.least(100 - 32);
     });
 
     slow.it('a waiter can still leave its queue, and a holder release its lock', async () => {
