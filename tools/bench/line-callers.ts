@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { parseAddress } from '../../src/wire/address.ts';
 import type { Histogram } from './histogram.ts';
-import { type Callers, requestLines, type Task } from './requests.ts';
+import { type Callers, deletionLines, requestLines, type Task } from './requests.ts';
 
 const NEWLINE = 0x0a;
 const FIRST_REPLY_TIMEOUT_MS = 10_000;
@@ -14,7 +14,7 @@ const FIRST_REPLY_TIMEOUT_MS = 10_000;
  */
 export async function openLineCallers(task: Task, latencies: Histogram): Promise<Callers> {
   const { address, op, size, keyCount, callers, depth } = task;
-  const lines = requestLines(op, size, keyCount);
+  const lines = task.deletes ? deletionLines(size) : requestLines(op, size, keyCount);
   const text = lines.map(line => `${line}\n`).join('');
   const ring = Buffer.from(text + text);
   const addresses = address.split(',');

@@ -58,7 +58,7 @@ export async function measureTable(
   await using generators = new LoadGenerators();
   const subjectOf = (row: Row) => running.get(row.subject.name) as RunningSubject;
   const taskFor = (row: Row, { callers, depth }: Load): Task => {
-    const { clientKind, op, size } = row;
+    const { clientKind, op, size, deletes } = row;
     const duration = Math.max(
       timeScale * plan.duration,
       size < LARGE_VALUE_CHARS ? 0 : MIN_LARGE_VALUE_DURATION_MS,
@@ -68,6 +68,7 @@ export async function measureTable(
       clientKind,
       op,
       size,
+      deletes,
       callers,
       depth,
       warmUp: timeScale * plan.warmUp,

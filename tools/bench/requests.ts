@@ -1,3 +1,5 @@
+import { createHash } from 'node:crypto';
+
 /** The operation that a caller repeats, cycling through the keys. */
 export type Operation = 'get' | 'set';
 
@@ -20,6 +22,18 @@ export function requestLines(op: Operation, size: number, keyCount?: number): st
     const fields = op === 'set' ? { op, key, value: valueOfSize(size) } : { op, key };
     return JSON.stringify({ id: 1_000_000 + n, ...fields });
   });
+}
+
+/** More than a node's summary of deletions holds, so that it has to merge them. */
+const DELETED_KEY_COUNT = 8_192;
+
+/** Request lines of equal length, in pairs that create a key and delete it. The names are in no order, like those of locks. */
+export function deletionLines(size: number): string[] {
+  return Array.from({ length: DELETED_KEY_COUNT }, (_, n) => {
+    const key = `/bench/deleted/${createHash('sha256').update(String(n)).digest('hex').slice(0, 16)}`;
+    const set = JSON.stringify({ op: 'set', key, value: valueOfSize(size) });
+    return [set, JSON.stringify({ op: 'remove', key }).padEnd(set.length)];
+  }).flat();
 }
 
 /**
@@ -45,6 +59,8 @@ export interface Task {
   readonly size: number;
   /** For callers of the kind `lines`. */
   readonly keyCount?: number;
+  /** For callers of the kind `lines`: every other request deletes the key that the one before it wrote. */
+  readonly deletes?: boolean | undefined;
   readonly callers: number;
   /** Pending requests of each caller. */
   readonly depth: number;

@@ -31,6 +31,8 @@ export interface Row {
   readonly op: Operation;
   /** The length of a value in characters. */
   readonly size: number;
+  /** Each written key is then deleted. */
+  readonly deletes?: boolean;
   /** The row that this row's throughput is compared with, round by round. */
   readonly baseline?: string;
   /** In an open loop, the row whose rate is used. The default is this row itself. */
@@ -69,6 +71,11 @@ export function rowsOf(subject: Subject, clientKind: ClientKind, size = DEFAULT_
     op,
     size,
   }));
+}
+
+function deletionRow(subject: Subject): Row {
+  const name = `create and delete, ${subject.name}`;
+  return { name, subject, clientKind: 'lines', op: 'set', size: DEFAULT_VALUE_CHARS, deletes: true };
 }
 
 /** Sets each row's baseline to the row of subject `other` that has the same operation. */
@@ -228,7 +235,13 @@ export function comparisonTables(program: string): Table[] {
       rows: [1, 3].flatMap(size => {
         const other = otherVersion(size);
         const raftline = comparedWith(other.name, rowsOf(cluster(size), 'lines'));
-        return [...rowsOf(other, 'lines'), ...withGoals({ set: goals, get: goals }, raftline)];
+        const deletions = deletionRow(other);
+        return [
+          ...rowsOf(other, 'lines'),
+          ...withGoals({ set: goals, get: goals }, raftline),
+          deletions,
+          { ...deletionRow(cluster(size)), baseline: deletions.name, goals },
+        ];
       }),
     },
     {
