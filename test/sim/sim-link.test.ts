@@ -45,7 +45,7 @@ describe('a simulated link', () => {
     expect(handshakeTimesUs.length).to.be.within(10, 20);
   });
 
-  describe('that has been given more than its queue holds', () => {
+  describe('after more messages than its queue holds', () => {
     const MESSAGE: NodeMessage = {
       type: 'install',
       term: 1,

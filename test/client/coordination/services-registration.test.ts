@@ -267,7 +267,7 @@ long.describe(
       expect(registration.isThere).to.equal(true);
     });
 
-    it('of two concurrent calls the later one wins, even if it is answered first', async () => {
+    it('the later of two concurrent calls wins, even if it is answered first', async () => {
       const first = Registration.register(context, 'web', { id: 'a', address: 'old' });
       const second = Registration.register(context, 'web', INSTANCE);
       await context.answer('grant', { lease: 7, ttl: 10 });
