@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
-import { parseRequestLine } from '../../src/wire/request-line.ts';
 import { deletionLines } from '../../tools/bench/requests.ts';
 
 describe('the requests of the benchmark for deletions', () => {
@@ -14,7 +13,7 @@ describe('the requests of the benchmark for deletions', () => {
     const present = new Set();
     const deleted = new Set();
     for (const line of lines) {
-      const { op, key } = parseRequestLine(line, 8).request;
+      const { op, key } = JSON.parse(line);
       if (op === 'set') present.add(key);
       else if (op === 'remove' && present.delete(key)) deleted.add(key);
     }
