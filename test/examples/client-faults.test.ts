@@ -83,7 +83,7 @@ long.describe('the single-file clients under faults', function () {
     });
     async function finish(): Promise<unknown[][]> {
       await eventually('the program ends', () => run.isClosed);
-      expect(child.exitCode, run.errors).to.equal(0);
+      expect(child.signalCode ?? child.exitCode, run.errors).to.equal(0);
       return run.said;
     }
     function waitUntil(label: string, condition: () => unknown): Promise<void> {

@@ -67,6 +67,7 @@ def history():
             finally:
                 if is_interrupted:
                     alarm["is_armed"] = False
+                    signal.setitimer(signal.ITIMER_REAL, 0)  # a signal that came while Python exits would kill the process
             result = {"kind": "ok", "value": reply.get("value"), "mod": reply.get("mod")}
         except RaftlineError as error:
             result = {"kind": "failed" if error.definite else "unknown"}
