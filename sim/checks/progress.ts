@@ -25,14 +25,17 @@ export function checkFailover(world: World, timeoutMs: number): void {
 }
 
 /**
- * Stops the clients, and waits for a condition that needs a quiet cluster. The time limit counts from the last write of
- * their backlog: on slow disks, a pipeline of writes may take long although the cluster commits all the time.
+ * Stops the clients, and waits for a condition that needs a quiet cluster. The time limit counts from the last step of
+ * their backlog, since on slow disks the log may be busy until then. A pipeline of writes takes a round for each, and
+ * while leases are about to expire, the leader logs the time every second.
  */
 export function settleAfterBacklog(world: World, isSettled: () => boolean, timeoutMs: number): boolean {
   world.stopClients();
+  const leaseCount = () => world.ledger.model.leases.size;
   while (!isSettled()) {
-    const { orderedWrites } = world;
-    if (!world.runUntil(() => isSettled() || world.orderedWrites > orderedWrites, timeoutMs)) return false;
+    const [writes, leases] = [world.orderedWrites, leaseCount()];
+    const hasAdvanced = () => world.orderedWrites > writes || leaseCount() !== leases;
+    if (!world.runUntil(() => isSettled() || hasAdvanced(), timeoutMs)) return false;
   }
   return true;
 }

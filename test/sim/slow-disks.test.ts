@@ -139,6 +139,16 @@ slow.describe('the wait for convergence at the end of a seed', () => {
     });
   });
 
+  it('counts from the end of the leases that are about to expire, for which the leader logs the time without a pause', () => {
+    playWithDisks([1_300, 1_300, 1_300], driver => {
+      const { world } = driver;
+      for (const ttl of [4, 8, 12, 16]) driver.request(driver.node(1), { op: 'grant', ttl });
+      driver.elapse(3_000);
+      const isQuiet = () => world.isConverged && world.ledger.model.leases.size === 0;
+      expect(settleAfterBacklog(world, isQuiet, 7_000)).to.equal(true);
+    });
+  });
+
   it('fails if a node does not catch up', () => {
     expect(settle(driver => driver.world.kill(driver.node(3)))).to.include({ isSettled: false });
   });
