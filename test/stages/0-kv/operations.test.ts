@@ -100,6 +100,7 @@ describe('the imports of the small servers', () => {
       entryPoints: stages.map(stage => `stages/${serverDirectoryOf(stage)}/server.ts`),
       absWorkingDir: ROOT,
       bundle: true,
+      preserveSymlinks: true, // `npm run mutate` runs the tests among links to the sources
       packages: 'external',
       format: 'esm',
       outdir: 'unused',
