@@ -107,6 +107,7 @@ export async function* watch(
       let requestProgress: (() => void) | undefined;
       let isReopening = false;
       let isBehind = false;
+      let streamRev = 0;
       for await (const push of streamWatch(context, { ...target, from: nextRev, prev, who }, signal)) {
         if (push.isReply) {
           retries.recordStart();
@@ -117,7 +118,9 @@ export async function* watch(
               isReopening = true;
             });
         }
-        if (push.isReply || push.progress) isBehind = push.behind === true;
+        // Requested progress is that of the connection's slowest watch, and says nothing about one that is further.
+        if (push.isReply || (push.progress && push.rev >= streamRev)) isBehind = push.behind === true;
+        if (!push.isReply) streamRev = Math.max(streamRev, push.rev);
         // Before the update, which the reader would otherwise take for a confirmation of its values.
         if (isBehind) onCurrent?.(false);
         nextRev ??= push.rev + 1;

@@ -90,6 +90,16 @@ describe(
       expect(b.progressRequests).to.have.length(2);
     });
 
+    it('a watch that has caught up stays current when progress reports a slower watch of its connection', async () => {
+      const { view, a, b } = await startAtRevision5();
+      await a.push(9);
+      await b.push(9);
+      await b.push(7, undefined, { behind: true });
+      expect(view.isCurrent).to.equal(true);
+      await b.push(9, undefined, { behind: true });
+      expect(view.isCurrent).to.equal(false);
+    });
+
     it('pages of different revisions are published only when the watch has replayed the difference', async () => {
       const published = record(new View(context, { subject: 'test' }), ['/a/']);
       await list(5, '/a/1', 'old', '/a/1');
