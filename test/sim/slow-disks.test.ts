@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { checkFailover, settleAfterBacklog } from '../../sim/checks/progress.ts';
 import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
 import { MS } from '../../sim/world/event-loop.ts';
+import { ServiceProbes } from '../../sim/world/service-probes.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
 import { slow } from '../shared/long.ts';
 import { withThresholds } from '../shared/thresholds.ts';
@@ -151,5 +152,25 @@ slow.describe('the wait for convergence at the end of a seed', () => {
 
   it('fails if a node does not catch up', () => {
     expect(settle(driver => driver.world.kill(driver.node(3)))).to.include({ isSettled: false });
+  });
+});
+
+slow.describe('the probes of a healthy majority', () => {
+  withThresholds({ forwardWindowBytes: 1 });
+
+  function probe(fsyncMs: number): void {
+    playWithDisks([fsyncMs, fsyncMs, fsyncMs], driver => {
+      const { world } = driver;
+      const end = world.seconds + 30;
+      new ServiceProbes(world, [driver.node(2)], 5_000).runUntil(() => world.seconds > end);
+    });
+  }
+
+  it('do not time out behind each other if a node serves writes more slowly than they arrive', () => {
+    expect(() => probe(500)).not.to.throw();
+  });
+
+  it('fail if no write succeeds', () => {
+    expect(() => probe(60_000)).to.throw('no set for 5000 ms');
   });
 });
