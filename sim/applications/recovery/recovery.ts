@@ -64,6 +64,8 @@ async function play(scene: Scene): Promise<void> {
 
   const repairedAt = run.now;
   await fleet.publish();
+  // A node that still catches up may accept a login that has ended. That fails a twin's first call, as it may.
+  if (harms.includes('denial') && faults.length > 1) await waitForAllNodes(scene);
   fleet.startTwins();
   const expectBy = (boundMs: number, promise: string, unmet: () => string[]): Promise<void> =>
     run.expectWithin(Math.ceil(repairedAt + boundMs - run.now), promise, unmet);
@@ -79,6 +81,14 @@ async function play(scene: Scene): Promise<void> {
   await fleet.registry.withdrawAll();
   await run.sleep(WITHDRAWAL_MS);
   await run.expectWithin(0, 'a withdrawn instance stays withdrawn', () => fleet.registry.differences);
+}
+
+/** A linearizable read returns once its node has applied the repair. */
+async function waitForAllNodes({ run, cluster }: Scene): Promise<void> {
+  for (const address of cluster.addresses) {
+    await using client = run.connect([address], { timeout: RECOVERY_TIMEOUT_MS });
+    await client.get(KEY);
+  }
 }
 
 /** Consecutive seeds take the faults in turn, and half of the seeds add one of the other kind. */
