@@ -346,6 +346,8 @@ export class Registration {
     this.#rejections.watch = undefined;
     this.#resetIfClusterReplaced();
     if (update.type === 'reset') {
+      // A read can be answered before the client has verified a restore. The watch then reads the key again.
+      if (this.#rev > 0 && isRestored({ mod: this.#rev }, update.rev)) return;
       const [entry] = update.entries;
       const keyState = entry && { mod: entry.mod, lease: entry.lease, value: entry.value ?? '' };
       this.#setKeyState(keyState, update.rev);
@@ -430,7 +432,7 @@ function isTemporary(error: unknown): boolean {
 }
 
 /** Whether a key was written before the latest restore, which raises the revision by a multiple of the offset. */
-function isRestored({ mod }: KeyState, rev: number): boolean {
+function isRestored({ mod }: Pick<KeyState, 'mod'>, rev: number): boolean {
   return Math.floor(mod / NEW_CLUSTER_OFFSET) < Math.floor(rev / NEW_CLUSTER_OFFSET);
 }
 

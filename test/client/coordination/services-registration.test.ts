@@ -220,6 +220,18 @@ long.describe(
         expect({ isThere: registration.isThere, ops: context.ops }).to.deep.equal({ isThere: true, ops: [] });
       });
 
+      it('an older key is no successor if it is read before the client has noticed the restore', async () => {
+        const { registration, states } = await register();
+        await context.stream.end('COMPACTED');
+        await context.answer('get', { rev: REV, ...entry(KEY, OTHER, 4, { lease: 3 }) });
+        await context.stream.accept(REV);
+        await restoreWith(OTHER, 4);
+        await context.answer('grant', { lease: 8, ttl: 900 });
+        await context.answer('set', { mod: REV + 1 }, { lease: 8, if: { mod: 4 } });
+        expect(registration.isThere).to.equal(true);
+        expect(states).not.to.include('there');
+      });
+
       for (const [title, mod] of [
         ['a key that was written since is left alone', REV],
         ['a successor that only the backup has seen is left alone', 6],
