@@ -112,7 +112,9 @@ long.describe('the guide to service discovery', function () {
   const cluster = new TestCluster();
   const processes: Process[] = [];
   const instances = new Map<string, { readonly address: string; readonly process: Process }>();
-  const addresses = () => [...instances.values()].map(({ address }) => address);
+  /** In the order of the store. The instances start concurrently, so that of the map varies. */
+  const sorted = () => [...instances].sort(([a], [b]) => a.localeCompare(b));
+  const addresses = () => sorted().map(([, { address }]) => address);
   const read = (name: string) =>
     existsSync(cluster.path(name)) ? readFileSync(cluster.path(name), 'utf8') : '';
   /** The instances reach the cluster through this, so that they alone can be cut off. */
@@ -269,7 +271,7 @@ long.describe('the guide to service discovery', function () {
     startCommand(command);
     await eventually('the file is written', () => read('web.json'));
     expect(JSON.parse(read('web.json'))).to.deep.equal(
-      [...instances].map(([instance, { address }]) => ({ targets: [address], labels: { instance } })),
+      sorted().map(([instance, { address }]) => ({ targets: [address], labels: { instance } })),
     );
   });
 });
