@@ -13,7 +13,7 @@ const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
   ],
   [
     'RAFTLINE_RETRY_DENIED',
-    'If 1, a command that follows keys keeps trying after it has lost its login or permission.',
+    'If 1, a command that follows keys, or register --check, keeps trying after it has lost its login or permission.',
   ],
   ['RAFTLINE_IDENTITY', 'The age identity file, unless --identity is given.'],
   ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'Options of serve.'],

@@ -1,6 +1,7 @@
 import type { Client, Instance, Registration, Services } from '../../../client/client.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import { ClientError, isDenial } from '../../../client/errors.ts';
+import { retriesDenied } from '../../../client/views/denials.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
@@ -73,7 +74,8 @@ interval starts at 1 s and doubles, up to --every. A check times out after 10 s,
 
 The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
 it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
-the other one is gone.
+the other one is gone. A denial when it registers after a failed check ends raftline with status 4, unless RAFTLINE_RETRY_DENIED=1
+and the instance was registered before.
 
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
@@ -224,8 +226,8 @@ class ManagedRegistration {
   }
 
   /**
-   * Registers the instance. If no node is reachable, or an instance that was registered before is denied, the command
-   * keeps running and the next check retries.
+   * Registers the instance. If no node is reachable, the command keeps running and the next check retries. With
+   * `retryDenied`, so it does if an instance that was registered before is denied.
    */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
@@ -235,7 +237,8 @@ class ManagedRegistration {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ClientError)) throw error;
-      if (!error.retry && !(this.#hasRegistered && isDenial(error))) throw error;
+      const outlastsDenial = this.#hasRegistered && retriesDenied(this.#client);
+      if (!error.retry && !(outlastsDenial && isDenial(error))) throw error;
       this.#reportProblem(`is not registered yet: ${error.message}`);
     }
   }

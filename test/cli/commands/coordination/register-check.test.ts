@@ -72,7 +72,7 @@ describe(
       expect(outcome).to.deep.equal({ isListed: true, isAlive: true });
     });
 
-    slow.it('a denial ends the command only if the instance has never been registered', async () => {
+    slow.it('a denial ends the command, unless it retries denials and has been registered', async () => {
       for (const request of [
         { op: 'set-role', role: 'web', write: ['/services/'] },
         { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
@@ -82,6 +82,9 @@ describe(
         await cluster.request('n1', request);
       const root = cluster.client(['n1'], { user: 'root', password: 'root' });
       cluster.env = { RAFTLINE_USER: 'web', RAFTLINE_PASSWORD: 'web' };
+      const byDefault = register(['--every', '1s']);
+      await advance(100);
+      cluster.env = { ...cluster.env, RAFTLINE_RETRY_DENIED: '1' };
       const program = register(['--every', '1s']);
       await advance(500);
       cluster.write('broken', '');
@@ -90,6 +93,7 @@ describe(
       rmSync(cluster.path('broken'));
       expect(await register([]).exit).to.include({ status: 4 });
       await advance(2_000);
+      expect(await byDefault.exit).to.include({ status: 4 });
       expect(program.errors).to.include('is not registered yet: web may not write');
       await root.request('set-role', { role: 'web', write: ['/services/'] });
       await advance(1_500);
