@@ -61,8 +61,8 @@ export class Journal implements Storage<Store> {
   /** The commit index as of the last written batch, and the highest commit index that the log file holds. */
   #commitIndex: number;
   #recordedCommitIndex: number;
-  /** The queued batch whose vote has already been persisted, so that it is not written again. */
-  #batchWithVote: Batch | undefined;
+  /** The queued batch whose vote is already durable. That vote supersedes those of the batches before it. */
+  #batchWithStoredVote: Batch | undefined;
   /** What the head of the queue is blocked on, until `#unblock` is called. */
   #blockedBy: 'vote' | 'segment' | 'space' | undefined;
 
@@ -160,6 +160,7 @@ export class Journal implements Storage<Store> {
         const batch = this.#queue[0];
         if (batch === undefined || !this.#prepare(batch) || !this.#append(batch)) break;
         this.#queue.shift();
+        if (batch === this.#batchWithStoredVote) this.#batchWithStoredVote = undefined;
         this.#writtenMark = batch.mark;
       }
       this.#sync();
@@ -170,13 +171,8 @@ export class Journal implements Storage<Store> {
 
   /** Whether a batch can be written now. If not, starts the vote write or segment rotation that it waits for. */
   #prepare(batch: Batch): boolean {
-    if (batch.vote !== undefined && this.#batchWithVote !== batch) {
-      this.#blockedBy = 'vote';
-      const hasStarted = this.#components.voteFile.store(batch.vote, error => {
-        this.#batchWithVote = batch;
-        this.#unblock(error);
-      });
-      if (!hasStarted) this.#waitForSpace();
+    if (batch.vote !== undefined && this.#batchWithStoredVote === undefined) {
+      this.#storeLatestVote();
       return false;
     }
     if (batch.entries.length === 0 || !this.#log.isSegmentFull) return true;
@@ -185,6 +181,20 @@ export class Journal implements Storage<Store> {
     this.#blockedBy = 'segment';
     if (!this.#log.startSegment(error => this.#unblock(error))) this.#waitForSpace();
     return false;
+  }
+
+  /**
+   * Votes share a sync too. With one sync for each, a slow disk would fall further behind with every election. Skipping
+   * a vote is safe: a later one either includes it, or has a later term, and a node never votes in an earlier term.
+   */
+  #storeLatestVote(): void {
+    const latest = this.#queue.findLast(({ vote }) => vote !== undefined) as Batch & { vote: Vote };
+    this.#blockedBy = 'vote';
+    const hasStarted = this.#components.voteFile.store(latest.vote, error => {
+      this.#batchWithStoredVote = latest;
+      this.#unblock(error);
+    });
+    if (!hasStarted) this.#waitForSpace();
   }
 
   /** Writes the entries and the commit index of a batch; false when the disk is full. */

@@ -100,6 +100,24 @@ describe(
       await release(disk);
     });
 
+    it('the votes that queue during a sync share the next one, which stores only the latest', async () => {
+      const { disk, bench, path } = await openWithHeldSyncs();
+      const marks = [2, 3, 4, 5].map(term => bench.write({ vote: { term, votedFor: 'n2' } }));
+      disk.finishSync();
+      await flushCallbacks();
+      expect(bench.durableMarks).to.deep.equal(marks.slice(0, 1));
+      const lateMark = bench.write({ vote: { term: 6, votedFor: null } });
+      disk.finishSync();
+      await flushCallbacks();
+      expect(bench.durableMarks.at(-1), 'a vote that came during the second sync waits').to.equal(
+        marks.at(-1),
+      );
+      await release(disk);
+      await bench.durable(lateMark);
+      const terms = readFileSync(join(path, 'vote.ndjson'), 'utf8').match(/(?<="term":)\d+/g);
+      expect(terms).to.deep.equal(['1', '2', '5', '6']);
+    });
+
     it('a vote is reported durable only together with everything written before it', async () => {
       const { disk, bench } = await openWithHeldSyncs();
       const first = bench.write({ entries: entries(1, 1) });
