@@ -22,6 +22,8 @@ export interface Handshake {
   readonly priority?: number;
   /** As the leader, the caller can inherit any number of open leases (see `Renewals`). Absent before 0.13.0. */
   readonly manyLeases?: true;
+  /** A random id that changes when the caller restarts. The reply has that of the called node. Absent before 0.13.0. */
+  readonly incarnation?: string;
   /** Set on the caller's second connection, which carries only control traffic (see `Link`). */
   readonly control?: true;
   /** Before stage 8: the called node's data-directory id, as the caller recorded it at bootstrap. */

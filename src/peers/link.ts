@@ -125,6 +125,8 @@ class Link<Encoded> implements PeerLink {
   /** Whether this attempt uses plaintext, because the peer may not have enabled TLS yet. */
   #isPlaintext = false;
   #isUp = false;
+  /** From the peer's last handshake reply. */
+  #peerIncarnation: unknown;
   failure: LinkFailure | undefined;
   acceptsPasswords = false;
   /** Whether `send` queues frames while the link is down: in the first attempt, and after the peer dials this node. */
@@ -175,7 +177,9 @@ class Link<Encoded> implements PeerLink {
     };
   }
 
-  redial(): void {
+  redial(incarnation?: unknown): void {
+    // A machine that loses power closes no connection. An idle link would find out only in the next election.
+    if (this.#isUp && incarnation !== this.#peerIncarnation) this.#onBroken('the peer has restarted');
     if (this.#isUp || this.#isClosed) return;
     this.#queuesWhileConnecting = true;
     // Never interrupt a handshake, or two nodes that dial each other could livelock.
@@ -277,6 +281,7 @@ class Link<Encoded> implements PeerLink {
     this.failure = undefined;
     this.#backoff.onSuccess();
     this.#outbox.open(write);
+    this.#peerIncarnation = welcome.incarnation;
     this.acceptsPasswords = welcome.passwords === true;
     if (welcome.control === true) this.#openControlLink();
     this.#events.onUp();

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { getOwn } from '../collections/get-own.ts';
 import { type Account, Ledger } from '../memory/ledger.ts';
 import type { HandshakeResult, PeerConnection, PeerSession, RawFields } from '../net/security.ts';
@@ -56,10 +57,11 @@ export interface PeerLink extends PasswordLink {
   /** Sends a frame. Returns false if it is known to have been dropped. */
   send(frame: Frame): boolean;
   /**
-   * Skips the backoff if the link is down. Called when the peer has just connected to this node, and so is reachable.
-   * Frames are queued meanwhile, since they may be the replies to its first messages.
+   * Skips the backoff if the link is down, or leads to another incarnation of the peer. Called when the peer has just
+   * connected to this node, and so is reachable. Frames are queued meanwhile, since they may be the replies to its first
+   * messages.
    */
-  redial(): void;
+  redial(incarnation?: unknown): void;
   /** Closes the connection, and opens a new one. */
   reset(): void;
   close(): void;
@@ -158,6 +160,7 @@ export class Peers<Message> implements Transport<Message> {
   readonly #account: Account;
   readonly #codec: Codec<Message>;
   readonly #listener: TransportListener<Message>;
+  readonly #incarnation = randomBytes(8).toString('hex');
   readonly #links = new Map<string, OutboundLink>();
   readonly #inbound = new Map<string, InboundConnection>();
   /** They outlast the connections, and so does a stall. */
@@ -291,6 +294,7 @@ export class Peers<Message> implements Transport<Message> {
     const base: Handshake = {
       ...fields,
       manyLeases: true,
+      incarnation: this.#incarnation,
       ...(founder !== undefined && { founder }),
       ...(priority > 0 && { priority }),
     };
@@ -446,7 +450,7 @@ export class Peers<Message> implements Transport<Message> {
     this.#stallDetectors.get(from)?.onReconnected();
     this.#closeStaleConnections(from);
     this.#dialIfMissing(from);
-    this.#links.get(from)?.link.redial();
+    this.#links.get(from)?.link.redial(handshake.incarnation);
     const onClosed = () => {
       const inbound = this.#inbound.get(from);
       if (inbound?.connection !== connection) return;
@@ -457,7 +461,12 @@ export class Peers<Message> implements Transport<Message> {
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
     const { level, passwords } = this.#options;
-    const welcome = { ...outcome, ...(level && { control: true }), ...(passwords && { passwords: true }) };
+    const welcome = {
+      ...outcome,
+      incarnation: this.#incarnation,
+      ...(level && { control: true }),
+      ...(passwords && { passwords: true }),
+    };
     const accepts = () => {
       main.frameCount += 1;
       return true;

@@ -158,6 +158,23 @@ describe(
       expect(sockets).to.have.length(2);
     });
 
+    for (const [before, after, isReplaced] of [
+      ['first', 'second', true],
+      [undefined, 'first', true],
+      ['first', 'first', false],
+      [undefined, undefined, false],
+    ] as const)
+      it(`a link to incarnation ${before} is ${isReplaced ? 'replaced' : 'kept'} when incarnation ${after} connects`, async () => {
+        await waitForHandshake();
+        sockets[0]?.write(`${JSON.stringify({ ok: true, incarnation: before })}\n`);
+        await eventually('it is up', () => upCount === 1);
+        link?.redial(after);
+        await advance(5);
+        expect({ downCount, connections: sockets.length }).to.deep.equal(
+          isReplaced ? { downCount: 1, connections: 2 } : { downCount: 0, connections: 1 },
+        );
+      });
+
     it('a link reconnects when its messages get no acknowledgement for four seconds', async () => {
       await waitForHandshake();
       sockets[0]?.write('{"ok":true,"receipts":true}\n');
