@@ -89,8 +89,18 @@ export class LeaseExpiryChecker implements CommandObserver {
       for (const lease of this.#model.leases.values())
         if (lease.renewedAt > this.#model.time) this.#restart(lease);
     }
+    if (command.op === 'time') return () => this.#onExpiry();
     const isRenewal = command.op === 'renew' && command.ahead !== EXTENSION_AHEAD_MS;
     return isRenewal ? () => this.onRequest(command) : undefined;
+  }
+
+  /** The leases that did not fit into an entry wait for the next one, which takes a round of replication. */
+  #onExpiry(): void {
+    if (this.#model.expired.length === 0) return;
+    for (const [, lease] of this.#model.dueLeases) {
+      const countdown = this.#countdowns.get(lease);
+      if (countdown !== undefined) countdown.extensionMs += MAX_COMMIT_CHECKS * EXPIRY_CHECK_INTERVAL_MS;
+    }
   }
 
   onStart({ id }: SimNode): void {

@@ -409,18 +409,21 @@ export class Model {
   }
 
   /** Expires leases in deadline order, then sessions. Each lease costs 1 of `budget`, plus 1 per key. */
+  /** The leases whose time is up, in the order in which they expire. One entry may expire only some of them. */
+  get dueLeases(): [LeaseId, Expiring][] {
+    const due = [...this.leases].filter(([, lease]) => deadlineOf(lease) <= this.time);
+    return due.sort(([idA, a], [idB, b]) => deadlineOf(a) - deadlineOf(b) || compareLeaseIds(idA, idB));
+  }
+
   #expire(budget = Number.POSITIVE_INFINITY): void {
-    const deadline = ({ renewedAt, ttl }: Expiring): number => renewedAt + ttl * 1_000 + EXPIRY_GRACE_MS;
-    const due = [...this.leases].filter(([, lease]) => deadline(lease) <= this.time);
-    due.sort(([idA, a], [idB, b]) => deadline(a) - deadline(b) || compareLeaseIds(idA, idB));
     let cost = 0;
-    for (const [id, lease] of due) {
+    for (const [id, lease] of this.dueLeases) {
       if (cost >= budget) return;
       cost += 1 + this.#revoke(id);
       this.expired.push({ name: `lease ${id}`, ...lease });
     }
     for (const [id, session] of this.sessions) {
-      if (deadline(session) > this.time) continue;
+      if (deadlineOf(session) > this.time) continue;
       this.sessions.delete(id);
       this.expired.push({ name: `session ${id}`, ...session });
     }
@@ -451,4 +454,8 @@ export class Model {
 
 function countOwned(items: ReadonlyMap<unknown, Expiring>, user: number | undefined): number {
   return [...items.values()].filter(({ owner, isImplicit }) => owner === user && !isImplicit).length;
+}
+
+function deadlineOf({ renewedAt, ttl }: Expiring): number {
+  return renewedAt + ttl * 1_000 + EXPIRY_GRACE_MS;
 }

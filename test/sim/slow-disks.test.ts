@@ -174,3 +174,33 @@ slow.describe('the probes of a healthy majority', () => {
     expect(() => probe(60_000)).to.throw('no set for 5000 ms');
   });
 });
+
+slow.describe('the check for late expiry', () => {
+  const LEASE_COUNT = 40;
+  withThresholds({ expiriesPerEntry: 1 });
+
+  function expireTogether(disturb: (driver: ScenarioDriver) => void): void {
+    playWithDisks([600, 600, 600], driver => {
+      const { leases } = driver.world.ledger.model;
+      driver.world.checkLeaseExpiry();
+      for (let count = 0; count < LEASE_COUNT; count += 1)
+        driver.request(driver.node(1), { op: 'grant', ttl: 2 });
+      driver.waitUntil(() => leases.size === LEASE_COUNT, 'the leases are granted');
+      driver.waitUntil(() => leases.size < LEASE_COUNT, 'the first lease expires');
+      disturb(driver);
+      driver.waitUntil(() => leases.size === 0, 'all leases expire', 60_000);
+    });
+  }
+
+  it('allows a round of replication for each full entry that a lease waits for', () => {
+    expect(() => expireTogether(() => {})).not.to.throw();
+  });
+
+  it('fails if the leader stops before the last of them', () => {
+    const stopExpiry = (driver: ScenarioDriver) => {
+      const leases = driver.node(1).replica?.store.leases;
+      Object.defineProperty(leases, 'nextExpiry', { value: undefined });
+    };
+    expect(() => expireTogether(stopExpiry)).to.throw('no lease expires late');
+  });
+});
