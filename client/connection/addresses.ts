@@ -135,6 +135,8 @@ export class AddressList {
   readonly #hasHostNames: boolean;
   /** Whether host names must be resolved again, since their addresses may have changed. */
   #needsLookup: boolean;
+  /** The addresses whose last lookup has not ended. */
+  readonly #unanswered = new Set<Address>();
   #targets: readonly DialTarget[];
   #currentIndex = 0;
   /** The leader's address from a redirect, if it is not in the list. It is dialled next. */
@@ -188,10 +190,21 @@ export class AddressList {
    * the connection error reports the DNS failure.
    */
   async #resolveTargets(configured: Address): Promise<readonly DialTarget[]> {
-    const resolved = await resolveAddress(configured, this.#lookup, this.#platform);
+    const resolved = await this.#resolve(configured);
     const ordered = this.#shuffle ? shuffleWithinIpFamilies(resolved, this.#platform.random) : resolved;
     if (ordered.length > 0) return ordered.map(address => toDialTarget(address, configured));
     return this.#targets.filter(target => target.configuredName === formatAddress(configured));
+  }
+
+  /** The system's resolver has one lookup in flight per name, so asking it again would repeat the wait for that lookup. */
+  async #resolve(configured: Address): Promise<readonly Address[]> {
+    if (this.#lookup === undefined && this.#unanswered.has(configured)) return [];
+    this.#unanswered.add(configured);
+    const lookup = lookUp(configured, this.#lookup, this.#platform);
+    return withinLookupTimeout(
+      lookup.finally(() => this.#unanswered.delete(configured)),
+      this.#platform,
+    );
   }
 
   get next(): DialledAddress {
@@ -355,6 +368,14 @@ export async function resolveAddress(
   find?: Lookup,
   platform: Platform = currentPlatform(),
 ): Promise<readonly Address[]> {
+  return withinLookupTimeout(lookUp(address, find, platform), platform);
+}
+
+async function lookUp(
+  address: Address,
+  find: Lookup | undefined,
+  platform: Platform,
+): Promise<readonly Address[]> {
   const { host, port } = address;
   if (isIP(host) !== 0) return [address];
   const lookup =
@@ -362,11 +383,16 @@ export async function resolveAddress(
     Resolver.of(platform)
       .resolve(host)
       .then(found => found.map(({ address: ip }) => ip));
-  const timerController = new AbortController();
-  const timedOut = sleep(platform.clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);
-  const resolved = await Promise.race([lookup.catch(() => []), timedOut]);
-  timerController.abort();
-  const hosts = [...new Set(resolved)];
+  const hosts = [...new Set(await lookup.catch(() => []))];
   // Keep the host name if it has only one address, since the name reads better in messages.
   return hosts.length === 1 && find === undefined ? [address] : hosts.map(ip => ({ host: ip, port }));
+}
+
+async function withinLookupTimeout(
+  lookup: Promise<readonly Address[]>,
+  { clock }: Platform,
+): Promise<readonly Address[]> {
+  const timerController = new AbortController();
+  const timedOut = sleep(clock, LOOKUP_TIMEOUT_MS, timerController.signal).then(() => []);
+  return Promise.race([lookup, timedOut]).finally(() => timerController.abort());
 }

@@ -3,7 +3,7 @@ import { type ClientError, type ClientOptions, connect } from '../../../client/c
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
-import { simulated, simulation } from '../../shared/simulated.ts';
+import { advance, now, simulated, simulation } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { closeAfterEach } from '../closing.ts';
 
@@ -74,6 +74,27 @@ describe(
       await closeLater(connect(`failing.test:${port}`)).set('/a', '1');
       lookupFaults.set('failing.test', { delayMs: 1_500, fails: true });
       expect(await closeLater(connect(`failing.test:${port}`)).get('/a')).to.include({ value: '1' });
+    });
+
+    it('a name whose lookup hangs holds up the other addresses only once, and is used after it has an answer', async () => {
+      const [first, second] = [await nodeAt(FIRST_HOST), await nodeAt(SECOND_HOST)];
+      await nodeAt(THIRD_HOST);
+      const { names, lookupFaults } = simulation().network;
+      names.set('hanging.test', [FIRST_HOST, THIRD_HOST]);
+      lookupFaults.set('hanging.test', { delayMs: 10_000, fails: true });
+      const addresses = [FIRST_HOST, SECOND_HOST, 'hanging.test'].map(host => `${host}:${port}`);
+      const client = closeLater(connect(addresses, { shuffle: false }));
+      await client.get('/a');
+      await first.close();
+      const startedAt = now();
+      await client.get('/a');
+      expect(now() - startedAt, 'the failover').to.be.below(500);
+
+      lookupFaults.delete('hanging.test');
+      await advance(10_000);
+      await second.close();
+      await client.get('/a');
+      expect(client.address).to.equal(`${THIRD_HOST}:${port}`);
     });
 
     it('the host name is resolved again on each retry round, and the error lists all its addresses', async () => {
