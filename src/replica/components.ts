@@ -57,7 +57,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   const stallPoll = new StallPoll(context, health, timing, random);
   const featureLevel = new ClusterFeatureLevel(context);
   const preference = new LeaderPreference(context, health, timing);
-  const transfers = new LeadershipTransfers(context, preference);
+  const transfers = new LeadershipTransfers(context, preference, timing);
   const origin = new ClusterOrigin(context, random);
   const admission = { cluster, queryStatus, directoryIdOf };
   const membership = new MembershipChanges(context, origin, clusterStatus, admission);

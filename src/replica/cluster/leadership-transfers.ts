@@ -1,15 +1,19 @@
 import { getOwn } from '../../collections/get-own.ts';
 import type { Responder } from '../../ports/requests.ts';
+import type { Timing } from '../../raft/core.ts';
 import { bestSuccessor } from '../../raft/progress.ts';
 import { failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { LeaderPreference } from './leader-preference.ts';
-import { leaderOf, leaderWaitDeadline, notLeader } from './leadership.ts';
+import { electionTimeoutOf, leaderOf, leaderWaitDeadline, notLeader } from './leadership.ts';
 
-/** How often a leader whose disk or memory is full retries a transfer. */
-const RESIGN_INTERVAL_MS = 5_000;
+/**
+ * How often a leader whose disk or memory is full retries a transfer. An attempt holds up writes for one election timeout,
+ * and two failed attempts must leave time to keep the promise of availability.
+ */
+const RESIGN_INTERVAL_ELECTION_TIMEOUTS = 3;
 
 type Context = Pick<
   ReplicaContext,
@@ -31,10 +35,14 @@ interface PendingTransfer {
 export class LeadershipTransfers {
   readonly #context: Context;
   readonly #preference: LeaderPreference;
+  readonly #resignIntervalMs: number;
   #pending: PendingTransfer | undefined;
   #nextAttemptAt = 0;
+  /** The voters that this leader has asked to take over since it became full. */
+  readonly #triedSuccessors = new Set<string>();
 
-  constructor(context: Context, preference: LeaderPreference) {
+  constructor(context: Context, preference: LeaderPreference, timing: Timing) {
+    this.#resignIntervalMs = RESIGN_INTERVAL_ELECTION_TIMEOUTS * electionTimeoutOf(timing);
     this.#preference = preference;
     this.#context = context;
   }
@@ -134,16 +142,28 @@ export class LeadershipTransfers {
     return failed(failure('TIMEOUT', message));
   }
 
-  /** A leader whose disk or memory is full hands over to a node that has the whole log, which shows it has space. */
+  /**
+   * A leader whose disk or memory is full hands over to a node that has the whole log, which shows it has space. It tries
+   * such nodes in turn, since the best one may be unable to take over.
+   */
   #resignIfFull(): void {
     const { state, storage, clock } = this.#context;
-    const { isFull, transfer, log, progress } = state;
-    const now = clock.now();
-    if (!(isFull || storage.isFull) || transfer !== undefined || now < this.#nextAttemptAt) return;
+    const { role, isFull, transfer, log, progress } = state;
+    const [now, tried] = [clock.now(), this.#triedSuccessors];
+    if (role !== 'leader' || !(isFull || storage.isFull)) {
+      tried.clear();
+      return;
+    }
+    if (transfer !== undefined || now < this.#nextAttemptAt) return;
     const hasCapacity = (id: string) => {
       const peer = progress.get(id);
       return peer?.matchIndex === log.last.index && !peer.isFull;
     };
-    if (this.resign(hasCapacity)) this.#nextAttemptAt = now + RESIGN_INTERVAL_MS;
+    if (!this.resign(id => hasCapacity(id) && !tried.has(id))) {
+      if (!this.resign(hasCapacity)) return;
+      tried.clear();
+    }
+    if (state.transfer !== undefined) tried.add(state.transfer.to);
+    this.#nextAttemptAt = now + this.#resignIntervalMs;
   }
 }

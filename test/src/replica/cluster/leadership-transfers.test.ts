@@ -12,7 +12,7 @@ describe('leadership transfers of a replica', () => {
   beforeEach(() => {
     node = new FakeNode();
     const preference = new LeaderPreference(node.context, new Health(node.context), DEFAULT_TIMING);
-    transfers = new LeadershipTransfers(node.context, preference);
+    transfers = new LeadershipTransfers(node.context, preference, DEFAULT_TIMING);
   });
 
   function transfer(to?: string): Call {
@@ -88,11 +88,24 @@ describe('leadership transfers of a replica', () => {
     expect([transfers.resign(), node.transfers]).to.deep.equal([false, ['n3']]);
   });
 
+  it('a full leader asks the voters in turn, and starts with the best one again once it has had space', () => {
+    const attempt = () => {
+      node.state.transfer = undefined;
+      node.clock.time += 1_500;
+      transfers.sweep();
+    };
+    for (const isFull of [true, true, true, false, true]) {
+      node.state.isFull = isFull;
+      attempt();
+    }
+    expect(node.transfers).to.deep.equal(['n2', 'n3', 'n2', 'n2']);
+  });
+
   for (const [resource, owner] of [
     ['memory', 'state'],
     ['disk', 'storage'],
   ] as const)
-    it(`a leader whose ${resource} is full resigns every five seconds for a node with space and the whole log`, () => {
+    it(`a leader whose ${resource} is full resigns every three election timeouts for a node with space and the whole log`, () => {
       const sweepAt = (time: number) => {
         node.clock.time = time;
         transfers.sweep();
@@ -106,7 +119,7 @@ describe('leadership transfers of a replica', () => {
       node.setProgress('n3', { matchIndex: 10 });
       expect(sweepAt(100)).to.equal(1);
       node.state.transfer = undefined;
-      expect([sweepAt(5_099), sweepAt(5_100), sweepAt(20_000)]).to.deep.equal([1, 2, 2]);
+      expect([sweepAt(1_599), sweepAt(1_600), sweepAt(20_000)]).to.deep.equal([1, 2, 2]);
       expect(node.transfers).to.deep.equal(['n3', 'n3']);
     });
 });
