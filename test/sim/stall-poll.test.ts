@@ -87,6 +87,25 @@ slow.describe('a healthy majority', () => {
     });
   });
 
+  it('elects a voter that is behind in terms, since a broken node has raised only the term of the other', () => {
+    play(3, driver => {
+      const { world } = driver;
+      const { raft } = driver.node(2);
+      driver.dropMessages((_from, to, { type }) => to === 'n2' && type === 'append');
+      driver.elapse(300);
+      // Only polls are left, as when the election timers have backed off.
+      driver.clearFilters();
+      driver.dropMessages(
+        (_from, _to, message) => message.type === 'request-vote' && message.pre && !('awaits' in message),
+      );
+      world.kill(driver.node(1));
+      raft?.election.checkTerm('n1', { type: 'vote', term: raft.state.term + 3, pre: true, granted: false });
+      expectCommitWithin(driver, 4_000);
+      expect(world.leader?.id).to.equal('n3');
+      driver.clearFilters();
+    });
+  });
+
   it('does not elect a learner, even if no voter gets to ask', () => {
     play(3, driver => {
       const { world } = driver;

@@ -15,8 +15,8 @@ interface Wait {
   readonly term: number;
   readonly commitIndex: number;
   ticks: number;
-  /** The voters that have answered the latest poll, and so said that they are waiting too. */
-  readonly supporters: Set<string>;
+  /** The voters that have answered the latest poll, and so are waiting too, each with the first term in which it can vote. */
+  readonly supporters: Map<string, number>;
 }
 
 /**
@@ -74,7 +74,7 @@ export class StallPoll {
     const standstill = this.#standstill;
     this.#wait =
       this.#ongoingWait ??
-      (standstill && { for: standstill, term, commitIndex, ticks: 0, supporters: new Set() });
+      (standstill && { for: standstill, term, commitIndex, ticks: 0, supporters: new Map() });
     if (this.#wait !== undefined) this.#wait.ticks += 1;
     const overdue = this.#overdue;
     // The stages with a fixed leader have no election timer.
@@ -117,17 +117,29 @@ export class StallPoll {
       state.leader === null
         ? awaits === 'commit' || this.#standstill !== undefined
         : this.#overdue !== undefined;
-    if (!isWaiting || !core.election.isUpToDate(request) || term <= state.term) return;
-    const vote: ExtendedVote = { type: 'vote', term, pre: true, granted: true, waiting: true };
+    if (!isWaiting || !core.election.isUpToDate(request)) return;
+    // A broken node may keep raising the term of only some voters. The answer lets the others skip those terms.
+    if (term <= state.term && this.#standstill !== 'election') return;
+    const vote: ExtendedVote = {
+      type: 'vote',
+      term: Math.max(term, state.term + 1),
+      pre: true,
+      granted: true,
+      waiting: true,
+    };
     transport.send(from, vote);
   }
 
   #onAgreement(from: string, term: number): void {
     const { state, core, scheduleReadyCycle } = this.#context;
     const wait = this.#wait;
-    if (wait === undefined || this.#overdue === undefined || term !== state.term + 1) return;
-    wait.supporters.add(from);
+    if (wait === undefined || this.#overdue === undefined || term <= state.term) return;
+    wait.supporters.set(from, term);
     if (!state.quorum.hasMajority(voter => voter === state.id || wait.supporters.has(voter))) return;
+    // The election takes the term after the latest one that a supporter has entered.
+    const latestTerm = Math.max(...wait.supporters.values()) - 1;
+    if (latestTerm > state.term)
+      core.step(from, { type: 'vote', term: latestTerm, pre: true, granted: false });
     core.election.campaignNow();
     scheduleReadyCycle();
   }
