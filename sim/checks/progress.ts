@@ -26,15 +26,15 @@ export function checkFailover(world: World, timeoutMs: number): void {
 
 /**
  * Stops the clients, and waits for a condition that needs a quiet cluster. The time limit counts from the last step of
- * their backlog, since on slow disks the log may be busy until then. A pipeline of writes takes a round for each, and
+ * their backlog, since on slow disks the log may be busy until then. A tiny window passes one write in each round, and
  * while leases are about to expire, the leader logs the time every second.
  */
 export function settleAfterBacklog(world: World, isSettled: () => boolean, timeoutMs: number): boolean {
   world.stopClients();
   const leaseCount = () => world.ledger.model.leases.size;
   while (!isSettled()) {
-    const [writes, leases] = [world.orderedWrites, leaseCount()];
-    const hasAdvanced = () => world.orderedWrites > writes || leaseCount() !== leases;
+    const [writes, leases] = [world.acknowledgedWrites, leaseCount()];
+    const hasAdvanced = () => world.acknowledgedWrites > writes || leaseCount() !== leases;
     if (!world.runUntil(() => isSettled() || hasAdvanced(), timeoutMs)) return false;
   }
   return true;

@@ -363,9 +363,12 @@ export class World {
     for (const watcher of this.watchers) watcher.restrictTo(() => this.members);
   }
 
-  /** How many writes the ordered clients have had acknowledged. Their backlog still drains after `stopClients`. */
-  get orderedWrites(): number {
-    return this.#orderedClients.reduce((sum, { acknowledgedWrites }) => sum + acknowledgedWrites, 0);
+  /** How many writes the clients and probes have had acknowledged. Their backlog still drains after `stopClients`. */
+  get acknowledgedWrites(): number {
+    return [...this.nodes, ...this.#orderedClients].reduce(
+      (sum, { acknowledgedWrites }) => sum + acknowledgedWrites,
+      0,
+    );
   }
 
   stopClients(): void {

@@ -140,6 +140,17 @@ slow.describe('the wait for convergence at the end of a seed', () => {
     });
   });
 
+  it('counts from the end of the writes that are pending outside a pipeline, as those of the probes are', () => {
+    playWithDisks([600, 600, 600], driver => {
+      const { world } = driver;
+      for (let count = 0; count < BACKLOG_WRITES; count += 1)
+        driver.request(driver.node(2), { op: 'set', key: '/a', value: `${count}`, timeout: 60_000 });
+      driver.elapse(100);
+      const isDrained = () => world.isConverged && world.ledger.model.rev === BACKLOG_WRITES;
+      expect(settleAfterBacklog(world, isDrained, TIMEOUT_MS)).to.equal(true);
+    });
+  });
+
   it('counts from the end of the leases that are about to expire, for which the leader logs the time without a pause', () => {
     playWithDisks([1_300, 1_300, 1_300], driver => {
       const { world } = driver;
