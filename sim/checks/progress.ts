@@ -26,16 +26,33 @@ export function checkFailover(world: World, timeoutMs: number): void {
 
 /**
  * Stops the clients, and waits for a condition that needs a quiet cluster. The time limit counts from the last step of
- * their backlog, since on slow disks the log may be busy until then. A tiny window passes one write in each round, and
- * while leases are about to expire, the leader logs the time every second.
+ * their backlog, which slow disks and tiny thresholds can stretch beyond any fixed limit.
  */
 export function settleAfterBacklog(world: World, isSettled: () => boolean, timeoutMs: number): boolean {
   world.stopClients();
-  const leaseCount = () => world.ledger.model.leases.size;
   while (!isSettled()) {
-    const [writes, leases] = [world.acknowledgedWrites, leaseCount()];
-    const hasAdvanced = () => world.acknowledgedWrites > writes || leaseCount() !== leases;
+    const hasAdvanced = watchBacklog(world);
     if (!world.runUntil(() => isSettled() || hasAdvanced(), timeoutMs)) return false;
   }
   return true;
+}
+
+/**
+ * Returns a function that tells whether the backlog has advanced since now. It has three parts:
+ * - Pending writes. A tiny window passes one in each round.
+ * - Leases. While they are about to expire, the leader logs the time every second.
+ * - Entries that wait for a member's disk. Each tiny segment takes two fsyncs. A member that waits for the leader does not count.
+ */
+function watchBacklog(world: World): () => boolean {
+  const leaseCount = () => world.ledger.model.leases.size;
+  const [writes, leases] = [world.acknowledgedWrites, leaseCount()];
+  const disks = world.members.flatMap(({ raft }) =>
+    raft ? { state: raft.state, stored: raft.state.durableIndex } : [],
+  );
+  return () =>
+    world.acknowledgedWrites > writes ||
+    leaseCount() !== leases ||
+    disks.some(
+      ({ state, stored }) => stored < state.durableIndex && state.durableIndex < state.log.last.index,
+    );
 }

@@ -161,6 +161,28 @@ slow.describe('the wait for convergence at the end of a seed', () => {
     });
   });
 
+  /** Returns whether n3 catches up with entries that fill many segments. Each new segment costs it two fsyncs. */
+  function catchUp(disturb: (driver: ScenarioDriver) => void): boolean {
+    let isSettled = false;
+    const violation = runScenario(new ScenarioDriver({ size: 3, segmentBytes: 500 }), driver => {
+      const { world } = driver;
+      const [leader] = driver.startWithLeader();
+      disturb(driver);
+      for (let count = 0; count < 30; count += 1) driver.expectOk(driver.set(leader, '/a', ''), 'a write');
+      const isStored = () => driver.node(3).raft?.state.durableIndex === world.ledger.lastIndex;
+      isSettled = settleAfterBacklog(world, isStored, TIMEOUT_MS);
+      driver.node(3).repairDisk();
+    });
+    if (violation !== undefined) throw violation;
+    return isSettled;
+  }
+
+  it('counts from the end of the entries that a slow disk is storing, but not if that disk hangs', () => {
+    const slowly = catchUp(driver => Object.assign(driver.node(3).disk, { throttleUs: 600 * MS }));
+    const never = catchUp(driver => Object.assign(driver.node(3).disk, { stalls: () => true }));
+    expect({ slowly, never }).to.deep.equal({ slowly: true, never: false });
+  });
+
   it('fails if a node does not catch up', () => {
     expect(settle(driver => driver.world.kill(driver.node(3)))).to.include({ isSettled: false });
   });
