@@ -22,10 +22,6 @@ export class GapMeter {
     this.#firstServedAt = Math.min(this.#firstServedAt, this.#servedAt);
   }
 
-  hasSucceededWithin(durationMs: number): boolean {
-    return Number.isFinite(this.#firstServedAt) && this.#now() - this.#servedAt <= durationMs;
-  }
-
   /** Whether service has returned, and was still there some seconds later. */
   get isSteady(): boolean {
     return this.#servedAt - this.#firstServedAt >= STEADY_AFTER_MS;

@@ -3,26 +3,15 @@ import { AVAILABILITY, GapMeter } from '../checks/availability.ts';
 import { Violation } from '../checks/violation.ts';
 import { MS } from './event-loop.ts';
 import type { SimNode } from './sim-node.ts';
+import { widenWindows } from './tuning.ts';
 import type { World } from './world.ts';
 
 const PROBE_INTERVAL_MS = 250;
-/** The probes at a node are a backlog once they were sent over this share of their timeout. */
-const BACKLOG_SHARE = 1 / 4;
 const PROBE_KEY = '/probe';
 const REQUESTS: readonly Request[] = [
   { op: 'set', key: PROBE_KEY, value: '' },
   { op: 'get', key: PROBE_KEY },
 ];
-
-/** On slow disks, a tiny forwarding window passes fewer writes than the probes send, so those may outlast their phase. */
-export function hasPendingProbes({ members }: World): boolean {
-  return members.some(node => countPendingWrites(node) > 0);
-}
-
-function countPendingWrites({ process }: SimNode): number {
-  const pending = [...(process?.pending ?? [])];
-  return pending.filter(({ request }) => request.op === 'set' && request.key === PROBE_KEY).length;
-}
 
 /** Checks that writes and reads each succeed at one of the given nodes, without too long a gap. */
 export class ServiceProbes {
@@ -49,27 +38,18 @@ export class ServiceProbes {
   /** Lets time pass until the condition holds, or something is violated. */
   runUntil(condition: () => boolean): void {
     const [world, timeout] = [this.#world, this.#maxGapMs];
+    const restoreWindows = widenWindows();
     while (world.violation === undefined && !condition()) {
       for (const { request, meter } of this.#probes)
-        for (const node of this.#nodes) {
-          if (request.op === 'set' && this.#isDraining(node, meter)) continue;
+        for (const node of this.#nodes)
           world.request(node, { ...request, timeout }, ({ ok }) => {
             if (ok) meter.recordSuccess();
           });
-        }
       world.run(PROBE_INTERVAL_MS);
       const op = this.#probes.find(({ meter }) => meter.longestMs > timeout)?.request.op;
       if (op !== undefined)
         world.fail(new Violation(AVAILABILITY, `no ${op} for ${timeout} ms, ${world.description}`));
     }
-  }
-
-  /**
-   * Whether writes succeed, but more slowly than the probes send them, as through a tiny window. Further ones would
-   * lengthen the queue until all of them time out. Without a recent success, the probes never hold back.
-   */
-  #isDraining(node: SimNode, meter: GapMeter): boolean {
-    const backlogMs = BACKLOG_SHARE * this.#maxGapMs;
-    return meter.hasSucceededWithin(backlogMs) && countPendingWrites(node) * PROBE_INTERVAL_MS > backlogMs;
+    restoreWindows();
   }
 }

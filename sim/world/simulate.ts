@@ -13,7 +13,6 @@ import { chooseSlowHardware, replicationRoundMs } from './hardware.ts';
 import { MajorityPhase } from './majority-phase.ts';
 import { Operator, type OperatorAction } from './operator.ts';
 import { checkPreferredLeader, choosePriorities } from './priorities.ts';
-import { hasPendingProbes } from './service-probes.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
 import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
 import { World } from './world.ts';
@@ -235,7 +234,6 @@ function recover(world: World, faultSchedule: FaultSchedule, timeoutMs: number):
   world.run(500);
   world.finishClients();
   world.runFinalChecks();
-  world.runUntil(() => !hasPendingProbes(world), timeoutMs);
   checkNothingIsLeft(world, timeoutMs);
 }
 

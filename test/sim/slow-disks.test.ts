@@ -4,6 +4,7 @@ import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver
 import { MS } from '../../sim/world/event-loop.ts';
 import { ServiceProbes } from '../../sim/world/service-probes.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
+import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
 import { slow } from '../shared/long.ts';
 import { withThresholds } from '../shared/thresholds.ts';
 
@@ -189,18 +190,29 @@ slow.describe('the wait for convergence at the end of a seed', () => {
 });
 
 slow.describe('the probes of a healthy majority', () => {
-  withThresholds({ forwardWindowBytes: 1 });
+  const TINY_WINDOWS = { forwardWindowBytes: 1, minProposalWindowBytes: 1 };
+  withThresholds(TINY_WINDOWS);
 
-  function probe(fsyncMs: number): void {
+  function probe(fsyncMs: number, disturb = (_: ScenarioDriver) => {}): void {
     playWithDisks([fsyncMs, fsyncMs, fsyncMs], driver => {
       const { world } = driver;
+      disturb(driver);
       const end = world.seconds + 30;
       new ServiceProbes(world, [driver.node(2)], 5_000).runUntil(() => world.seconds > end);
     });
   }
 
-  it('do not time out behind each other if a node serves writes more slowly than they arrive', () => {
+  it('do not time out behind each other in the tiny windows of a seed', () => {
     expect(() => probe(500)).not.to.throw();
+  });
+
+  it('do not time out behind other clients either', () => {
+    expect(() => probe(600, keepWriting)).not.to.throw();
+  });
+
+  it('leave the tiny windows to the rest of the seed', () => {
+    probe(0);
+    expect(THRESHOLDS).to.include(TINY_WINDOWS);
   });
 
   it('fail if no write succeeds', () => {

@@ -1,5 +1,5 @@
 import type { Client } from '../../../client/client.ts';
-import { DEFAULT_THRESHOLDS, setThresholds } from '../../../src/tuning/thresholds.ts';
+import { widenWindows } from '../../world/tuning.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine, NodeFault } from '../machine.ts';
 import type { Run } from '../run.ts';
@@ -92,16 +92,14 @@ async function stutterCutOff(scene: Scene, end: Promise<void>): Promise<void> {
   network.heal();
 }
 
-/** A tiny window would pass one write for each fsync, which is fewer than the publisher's client sends as retries. */
 async function slowDownAllDisks({ run, healthy, victims }: Scene, end: Promise<void>): Promise<void> {
   const delayMs = run.rng.pick(SLOW_FSYNCS_MS);
   run.trace(`every fsync takes ${delayMs} ms`);
-  const { minProposalWindowBytes, forwardWindowBytes } = DEFAULT_THRESHOLDS;
-  setThresholds({ ...run.tuning.thresholds, minProposalWindowBytes, forwardWindowBytes });
+  const restoreWindows = widenWindows();
   for (const machine of [...healthy, ...victims]) machine.slowDownDisk(delayMs);
   await end;
   for (const machine of [...healthy, ...victims]) machine.slowDownDisk(0);
-  setThresholds(run.tuning.thresholds);
+  restoreWindows();
   await run.sleep(delayMs);
 }
 
