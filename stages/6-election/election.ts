@@ -46,8 +46,9 @@ export class Election {
   /** Ticks since this node last heard from a leader, granted a vote, or campaigned. */
   #electionElapsed = 0;
   #electionTimeout = 0;
-  /** How many terms this node has entered since it last knew a leader. */
+  /** How many terms this node has entered since it last heard from a leader, or lasted as one. */
   #termsWithoutLeader: number;
+  #ticksAsLeader = 0;
   /** The responses in the current campaign. */
   readonly #votes = new Map<string, boolean>();
 
@@ -166,6 +167,7 @@ export class Election {
   /** A follower or a candidate starts an election when its timer runs out. PreVote comes first, and then `#campaign`. */
   tick(): void {
     if (this.#state.role === 'leader') {
+      this.#tickBackoff();
       this.#tickTransfer();
       return;
     }
@@ -238,7 +240,7 @@ export class Election {
     this.#state.leader = this.#state.id;
     this.#state.transfer = undefined;
     this.#electionElapsed = 0;
-    this.#termsWithoutLeader = 0;
+    this.#ticksAsLeader = 0;
     this.#onElected();
   }
 
@@ -309,6 +311,15 @@ export class Election {
     if (this.#state.role === 'pre-candidate') return 1;
     const failedElections = Math.max(0, this.#termsWithoutLeader - 1);
     return Math.min(2 ** failedElections, MAX_BACKOFF_FACTOR);
+  }
+
+  /**
+   * A leader's backoff ends once it has led for as long as its timeout. If winning were enough, a node whose link keeps
+   * breaking would win every election with a short timeout, and lose its quorum before slow disks have stored a write.
+   */
+  #tickBackoff(): void {
+    this.#ticksAsLeader += 1;
+    if (this.#ticksAsLeader >= this.#effectiveTimeout) this.#termsWithoutLeader = 0;
   }
 
   /** The election timeout, as the extensions lengthen or shorten it. */

@@ -63,6 +63,25 @@ slow.describe('a cluster with slow disks', () => {
       });
     });
 
+  for (const periodMs of [700, 1_000])
+    it(`serves writes with fsyncs of 2 s, while a fast node is cut off and back every ${periodMs} ms`, () => {
+      playWithDisks([0, 2_000, 2_000], driver => {
+        const { world } = driver;
+        const healthy = driver.nodes.slice(1);
+        const paths = healthy.flatMap(({ id }) => [world.path(id, 'n1'), world.path('n1', id)]);
+        const flap = (): void => {
+          for (const path of paths)
+            if (path.isCut) path.heal();
+            else path.cut(true);
+          world.timeline.after(periodMs * MS, flap);
+        };
+        driver.setLatency(60);
+        flap();
+        const end = world.seconds + 60;
+        new ServiceProbes(world, healthy, 55_000).runUntil(() => world.seconds > end);
+      });
+    });
+
   it('names the slow disk in the status of its node until a leader is elected', () => {
     playWithDisks([0, 0, 1_300], driver => {
       const notices = () => driver.nodes.flatMap(({ process }) => process?.node.status.notices ?? []);

@@ -171,7 +171,7 @@ const ELECTION: ChapterExercise = {
     {
       method: '#becomeLeader',
       rule: 'update the role and the leader in `this.#state`, and then call `#onElected`.',
-      before: ['.transfer', '#electionElapsed', '#termsWithoutLeader'],
+      before: ['.transfer', '#electionElapsed', '#ticksAsLeader'],
     },
   ],
   tests: testsIn('6-election', 'reactions', 'paper', 'stale-terms', 'election'),

@@ -44,6 +44,15 @@ function failElections(node: Node, count: number): number[] {
   });
 }
 
+/** Lets a pre-candidate win, lead for some ticks, and step down. */
+function lead(node: Node, ticks: number): void {
+  grantPreVote(node);
+  node.runReady();
+  node.receive('n2', { type: 'vote', pre: false, granted: true });
+  for (let tick = 0; tick < ticks; tick += 1) node.raft.election.tick();
+  node.raft.election.stepDown();
+}
+
 describe(ourChoice('stage 6: backoff'), () => {
   it('a candidate doubles its timeout after each failed election, up to a limit', () => {
     expect(failElections(start(), 6)).to.deep.equal([1, 2, 4, 8, 16, 16]);
@@ -76,13 +85,24 @@ describe(ourChoice('stage 6: backoff'), () => {
     expect(failElections(node, 2)).to.deep.equal([1, 2]);
   });
 
-  it('the backoff ends when a node becomes the leader', () => {
+  it('the backoff of a leader ends once it has led for as long as its timeout', () => {
+    const timeoutTicks = 8 * DEFAULT_TIMING.electionTicks;
+    const timeouts = [timeoutTicks - 1, timeoutTicks].map(ticks => {
+      const node = start();
+      failElections(node, 3);
+      lead(node, ticks);
+      return waitForPreVote(node);
+    });
+    expect(timeouts).to.deep.equal([8, 1]);
+  });
+
+  it('brief leaderships do not add up to a long one', () => {
     const node = start();
-    failElections(node, 3);
-    grantPreVote(node);
-    node.runReady();
-    node.receive('n2', { type: 'vote', pre: false, granted: true });
-    node.raft.election.stepDown();
-    expect(waitForPreVote(node)).to.equal(1);
+    failElections(node, 4);
+    const timeouts = [1, 2].map(() => {
+      lead(node, 15 * DEFAULT_TIMING.electionTicks);
+      return waitForPreVote(node);
+    });
+    expect(timeouts).to.deep.equal([16, 16]);
   });
 });
