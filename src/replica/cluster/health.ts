@@ -133,11 +133,6 @@ export class Health {
     return this.#diskTimer.latencyMs <= this.#slowFsyncMs;
   }
 
-  /** Whether a pending fsync has taken longer than an election timeout. Unlike a slow disk, this ends with that fsync. */
-  get isFsyncOverdue(): boolean {
-    return this.#diskTimer.waitedMs > 2 * this.#slowFsyncMs;
-  }
-
   onHeartbeat(heartbeat: ExtendedHeartbeat): void {
     if (heartbeat.term === this.#context.state.term) this.#heartbeat = heartbeat;
   }

@@ -138,9 +138,7 @@ export class LeaderPreference {
     const { state, storage, transport, priorityOf } = this.#context;
     if (priorityOf(state.id) === 0) return response;
     const couldWin = state.quorum.hasMajority(voter => voter === state.id || transport.isUp(voter));
-    // With such a disk, the handover would leave a working cluster without a leader for several fsyncs.
-    const hasBadDisk = storage.isFull || this.#health.isFsyncOverdue;
-    const unfit = this.isStopping || hasBadDisk || this.#health.stalls !== undefined || !couldWin;
+    const unfit = this.isStopping || storage.isFull || this.#health.stalls !== undefined || !couldWin;
     if (unfit) return { ...response, unfit };
     const { unreached } = this.reach;
     return unreached.length === 0 ? response : { ...response, unreached: unreached.join(',') };

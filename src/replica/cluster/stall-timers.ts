@@ -29,11 +29,6 @@ export class LatencyTimer {
     return Math.max(this.#latencyMs, this.#waitedMs);
   }
 
-  /** How long the current item has waited. */
-  get waitedMs(): number {
-    return this.#waitedMs;
-  }
-
   /** The item that has exceeded the timeout and is not done yet, if there is one. */
   get overdue(): number | undefined {
     return this.#waitedMs >= this.#timeoutMs ? this.#awaitedItem : undefined;

@@ -41,16 +41,6 @@ describe('the preference for a leader', () => {
       expect(node.transfers).to.deep.equal(['n3']);
     });
 
-  it('a follower says that it is unfit while an fsync takes longer than an election timeout', () => {
-    const isUnfitAfterSample = (durableMark: number) => {
-      node.clock.advance(250);
-      health.sample(durableMark, 1);
-      return preference.annotate(RESPONSE).unfit === true;
-    };
-    node.follow('n2');
-    expect([0, 0, 0, 0, 1].map(isUnfitAfterSample)).to.deep.equal([false, false, false, true, false]);
-  });
-
   const PROBLEMS = {
     'its disk is full': () => Object.assign(node.storage, { isFull: true }),
     'it is connected to no majority': () => node.disconnected.add('n2').add('n3'),
