@@ -19,7 +19,8 @@ import { expectSharedRecords } from './shared-records.ts';
 const LAYERS = 'layers:\n  /app/: { file: app.yaml }\n';
 /** A release has a `manifest` if it has `apply`. */
 const RELEASES = [
-  { version: '0.12.0', commit: 'cfaccbca', tier: long, manifest: `name: shop\n${LAYERS}` },
+  { version: '0.13.0', commit: '6a1d4ee9', tier: long, manifest: `name: shop\n${LAYERS}` },
+  { version: '0.12.0', commit: 'cfaccbca', tier: full, manifest: `name: shop\n${LAYERS}` },
   { version: '0.11.0', commit: '146a93e0', tier: full, manifest: `name: shop\n${LAYERS}` },
   { version: '0.10.0', commit: 'ec68e823', tier: full, manifest: `name: shop\n${LAYERS}` },
   { version: '0.9.0', commit: 'e1c7f40b', tier: full, manifest: LAYERS },
