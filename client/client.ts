@@ -712,7 +712,8 @@ export class Client implements StoreMethods {
   }
 
   /** The registered instances of a service, as a list that is kept up to date. Await `ready` before the first read. */
-  services(service: string, options?: ServicesOptions): Services {
+  // biome-ignore lint/complexity/noBannedTypes: `Object` admits the index of `names.map(client.services, client)`. An overload would reject a test double with two parameters.
+  services(service: string, options?: ServicesOptions & Object): Services {
     warnOfUnknownOptions('services', options);
     return new Services(this.#context, service, this.#root.hasExplicitTimeout, options);
   }

@@ -19,6 +19,8 @@ export function warnOfUnknownOptions(
   options: object | undefined,
   known: readonly string[] = [...VIEW_OPTION_NAMES, ...Object.keys(OPTION_NAMES)],
 ): void {
+  // A method that is the callback of `map` or `forEach` gets an index or a key in this place.
+  if (typeof options !== 'object') return;
   for (const [name, value] of Object.entries(options ?? {})) {
     const problem = `${method} ignores the unknown option ${excerpt(name)}`;
     if (known.includes(name) || value === undefined || warnedOptions.has(problem)) continue;

@@ -147,6 +147,20 @@ describe(
       expect(await client.get(first.key)).to.include({ mod: before.mod });
     });
 
+    it('services can be the callback of map or forEach, and be replaced by a test double', async () => {
+      const client = cluster.client();
+      const double: Pick<typeof client, 'services'> = {
+        services: (name, options) => client.services(name, { keepLast: options?.keepLast }),
+      };
+      const names = ['mapped', 'unused'];
+      await client.register('mapped', { id: 'a', address: 'a' });
+      new Set(names).forEach(client.services, client);
+      const lists = [...names.map(client.services, client), double.services('mapped', { keepLast: true })];
+      await Promise.all(lists.map(list => list.ready));
+      const counts = lists.map(list => list.list().length);
+      expect({ counts, warnings }).to.deep.equal({ counts: [1, 0, 1], warnings: [] });
+    });
+
     slow.it('keepLast lists the instances that left in the last 15 s, until one registers', async () => {
       const client = cluster.client();
       const [kept, plain] = [client.services('last', { keepLast: true }), client.services('last')];
