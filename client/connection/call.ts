@@ -104,7 +104,7 @@ export class Call {
   readonly #traits: OpTraits;
   readonly needsSessionStamp: boolean;
   /** The caller manages its own session, and has set `session` and `seq`. */
-  readonly #hasCallerSession: boolean;
+  readonly hasCallerSession: boolean;
   /** These two are times of the monotonic clock. */
   readonly madeAt: number;
   deadline: number;
@@ -124,8 +124,7 @@ export class Call {
   /** The last retryable error. It is reported if the deadline passes. */
   lastError: ClientError | undefined;
   sessionStamp: SessionStamp | undefined;
-  /** The last node that was sent the request and did not reply. If set, a write may have been applied. */
-  unansweredBy: string | undefined;
+  #unansweredBy: string | undefined;
   /** Whether a second attempt does no harm even without a `sessionStamp`. */
   isIdempotent: boolean;
   /**
@@ -159,8 +158,8 @@ export class Call {
     this.#traits = traitsOf(op);
     const isNumbered = fields.session !== undefined || fields.seq !== undefined;
     this.needsSessionStamp = !isNumbered && this.#traits.takesSeq;
-    this.#hasCallerSession = fields.session !== undefined && fields.seq !== undefined;
-    this.isIdempotent = this.#traits.isSafe || this.#hasCallerSession;
+    this.hasCallerSession = fields.session !== undefined && fields.seq !== undefined;
+    this.isIdempotent = this.#traits.isSafe || this.hasCallerSession;
     this.timeout = timeout;
     this.madeAt = clock.now();
     this.deadline = this.madeAt + timeout;
@@ -209,12 +208,26 @@ export class Call {
    * them, so the request must not be sent to another cluster.
    */
   get isClusterBound(): boolean {
-    return this.#traits.isClusterBound || this.sessionStamp !== undefined || this.#hasCallerSession;
+    return this.#traits.isClusterBound || this.sessionStamp !== undefined || this.hasCallerSession;
+  }
+
+  /** The last node that was sent this write and gave no definite reply. */
+  get unansweredBy(): string | undefined {
+    return this.#unansweredBy;
+  }
+
+  get mayBeApplied(): boolean {
+    return this.#unansweredBy !== undefined;
+  }
+
+  /** Notes that a node got an attempt and gave no definite reply, so that a write may have been applied. */
+  noteUnanswered(address: string): void {
+    if (!this.isSafe) this.#unansweredBy = address;
   }
 
   resetSession(): void {
     this.sessionStamp = undefined;
-    this.unansweredBy = undefined;
+    this.#unansweredBy = undefined;
   }
 
   onSettled(callback: () => void): void {

@@ -31,12 +31,12 @@ import { ConnectionMonitor } from './monitor.ts';
 import { NodeSearch } from './node-search.ts';
 import { Outbox } from './outbox.ts';
 import {
-  canMoveToNewSession,
+  type Cause,
   decideRetry,
   isStaleLogin,
-  needsEncryption,
   needsFailover,
   needsOperator,
+  type Retry,
 } from './retry-decision.ts';
 import { Session, type SessionOwner } from './session.ts';
 import { onAbort } from './signals.ts';
@@ -307,7 +307,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
     const details = { addresses: [link.name, otherAddress] };
     for (const call of [...this.#takeWaitingCalls(), ...link.inFlight.values()]) {
       if (call.isSettled) continue;
-      if (!call.isSafe && link.inFlight.get(call.id) === call) call.unansweredBy = link.name;
+      if (link.inFlight.get(call.id) === call) call.noteUnanswered(link.name);
       const error = localError('CLUSTER_MISMATCH', message, { op: call.op, address: link.name }, details);
       call.fail(withUncertainOutcome(call, error));
     }
@@ -343,7 +343,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
     for (const other of this.#connector.links) {
       if (other === link) continue;
       for (const call of other.inFlight.values()) {
-        if (!call.isSafe) call.unansweredBy = other.name;
+        call.noteUnanswered(other.name);
         pending.push(call);
       }
       other.inFlight.clear();
@@ -355,10 +355,9 @@ export class Exchange implements ConnectorListener, SessionOwner {
       if (call.isClusterBound && !call.isSettled) call.fail(staleClusterError(call, link.name));
     for (const call of pending) {
       if (call.isSettled) continue;
-      // A `grant` does not depend on the old cluster, so it is retried in a new session.
-      if (call.op === 'grant') call.resetSession();
-      if (call.isClusterBound || !(call.isSafe || call.unansweredBy === undefined))
-        call.fail(staleClusterError(call, link.name));
+      const retry = this.#decideRetry(call, { kind: 'cluster-replaced' });
+      if (retry?.needs === 'new-session') call.resetSession();
+      if (retry === undefined) call.fail(staleClusterError(call, link.name));
       else this.#enqueue(call);
     }
     this.#cluster.markReplaced(clusterReplacedError('status', link.name));
@@ -388,32 +387,31 @@ export class Exchange implements ConnectorListener, SessionOwner {
   }
 
   #handleErrorReply(link: Link, call: Call, error: ClientError): void {
-    if (this.#encrypter !== undefined && needsEncryption(call, error)) {
+    if (needsFailover(error)) this.#connector.failOver(link, error);
+    if (!error.definite) call.noteUnanswered(link.name);
+    const retry = this.#decideRetry(call, { kind: 'error', error, failsFast: this.needsOperator(error) });
+    if (error.code === 'SESSION_EXPIRED' && call.sessionStamp)
+      this.#session?.handleExpired(call.sessionStamp.session);
+    if (retry === undefined) {
+      call.fail(withUncertainOutcome(call, error));
+      return;
+    }
+    if (retry.needs === 'encryption') {
       call.encryption = 'rejected';
       this.dispatch(call);
       return;
     }
-    if (needsFailover(error)) this.#connector.failOver(link, error);
-    if (!error.definite && !call.isSafe) call.unansweredBy = link.name;
-    const now = this.#clock.now();
-    const decision = decideRetry(call, error, {
-      now,
-      random: this.#random,
-      failsFast: this.needsOperator(error),
-    });
-    if (error.code === 'SESSION_EXPIRED' && call.sessionStamp)
-      this.#session?.handleExpired(call.sessionStamp.session);
-    if (canMoveToNewSession(call, error)) call.resetSession();
-    if (decision.is === 'fail') {
-      call.fail(call.unansweredBy === undefined ? error : withUncertainOutcome(call, error));
-      return;
-    }
+    if (retry.needs === 'new-session') call.resetSession();
     call.lastError = error;
     call.hasMetStaleLogin ||= isStaleLogin(error);
-    call.notBefore = now + decision.delayMs;
-    this.#monitor.reportRetry(call.op, `${link.name} answered ${error.code}`, decision.delayMs);
-    if (decision.delayMs > 0) this.#outbox.pause(call);
+    call.notBefore = this.#clock.now() + retry.delayMs;
+    this.#monitor.reportRetry(call.op, `${link.name} answered ${error.code}`, retry.delayMs);
+    if (retry.delayMs > 0) this.#outbox.pause(call);
     else this.#enqueue(call);
+  }
+
+  #decideRetry(call: Call, cause: Cause, now = this.#clock.now()): Retry | undefined {
+    return decideRetry(call, cause, { now, random: this.#random, canEncrypt: this.#encrypter !== undefined });
   }
 
   /** Whether to report an error now instead of retrying until the deadline. */
@@ -436,8 +434,8 @@ export class Exchange implements ConnectorListener, SessionOwner {
     if (unanswered.length > 0)
       this.#monitor.reportRetry('all retryable requests', `${link.name} has not replied`);
     for (const call of unanswered) {
-      if (!call.isSafe) call.unansweredBy = link.name;
-      if (call.isRepeatable) this.#outbox.push(call);
+      call.noteUnanswered(link.name);
+      if (this.#decideRetry(call, { kind: 'link-lost' }) !== undefined) this.#outbox.push(call);
       else call.fail(outcomeUnknownError(call, link.name, reason));
     }
     this.#streams.endStreamsOn(link, reason);
@@ -487,7 +485,8 @@ export class Exchange implements ConnectorListener, SessionOwner {
       // Replies to other requests show that the node is alive, so measure the silence from the last data received.
       const silentMs = now - Math.max(call.sentAt, link.lastReceivedAt);
       const silenceTimeoutMs = this.#silenceTimeoutFor(call);
-      const shouldResend = call.isRepeatable && silentMs > silenceTimeoutMs && now < call.deadline;
+      const shouldResend =
+        silentMs > silenceTimeoutMs && this.#decideRetry(call, { kind: 'silence' }, now) !== undefined;
       if (!isOverdue && !shouldResend) continue;
       // A call that was sent just before its deadline says nothing about the node.
       const wasIgnored =
@@ -504,7 +503,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
       const isObsolete = isOverdue || (call.isAboutNode && admission === undefined);
       if (isObsolete || call.op === 'watch') link.inFlight.delete(id);
       else link.inFlight.markResent(id, call);
-      if (!call.isSafe) call.unansweredBy = link.name;
+      call.noteUnanswered(link.name);
       this.#connector.handleUnanswered(link, call);
       if (isOverdue) call.fail(timeoutError(call, link.name));
       else this.#outbox.push(call);
@@ -562,6 +561,6 @@ export class Exchange implements ConnectorListener, SessionOwner {
       this.#connector.closeIfUnused(link);
       return;
     }
-    call.fail(abortError(call, signal, call.unansweredBy !== undefined, call.unansweredBy));
+    call.fail(abortError(call, signal, call.mayBeApplied, call.unansweredBy));
   }
 }

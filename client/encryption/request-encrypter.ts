@@ -67,7 +67,7 @@ export class RequestEncrypter implements EncryptionGate {
   holds(call: Call): boolean {
     if (call.encryption === 'claimed' || call.encryption === 'rejected' || this.isInBatch(call)) return true;
     // A write that may have been applied must be repeated exactly.
-    if (call.encryption !== 'unchecked' || call.unansweredBy !== undefined) return false;
+    if (call.encryption !== 'unchecked' || call.mayBeApplied) return false;
     if (this.prefixes.coversNothing) return false;
     const { read, forward }: Fields = this.prefixes.knowledge === 'unknown' ? call.parseFields() : {};
     return valueKeysOf(call).some(key => this.prefixes.covers(key, read === 'stale' || forward === false));
