@@ -1,28 +1,26 @@
 /** The result types that the client exports: the replies of the protocol, and what its methods make of them. */
 import type { RoleLimits } from '../src/wire/fields.ts';
+import type { Entry, PageReply, RangeReply, RemoveReply, SetReply } from '../src/wire/key-replies.ts';
 import type { Notice } from '../src/wire/notice.ts';
-import type {
-  Attribution,
-  Entry,
-  HistoryEvent,
-  PageReply,
-  RangeReply,
-  RemoveReply,
-  SetReply,
-  TxnReply,
-  WatchEvent,
-} from '../src/wire/replies.ts';
+import type { Attribution, HistoryEvent, TxnReply, WatchEvent } from '../src/wire/replies.ts';
 import type { MemberStatus, Role } from '../src/wire/status.ts';
 import type { Txn } from './options.ts';
 
+export type {
+  Entry,
+  GetReply,
+  PageReply,
+  Previous,
+  RangeReply,
+  RemoveReply,
+  SetReply,
+} from '../src/wire/key-replies.ts';
 export type {
   AccessEvent,
   Attribution,
   Change,
   ChangesReply,
   ConnectedClient,
-  Entry,
-  GetReply,
   HelloReply,
   HelpReply,
   HistoryEvent,
@@ -31,16 +29,11 @@ export type {
   LeaseStatus,
   LeasesReply,
   MembersReply,
-  PageReply,
   PingReply,
-  Previous,
-  RangeReply,
   RemoveEvent,
-  RemoveReply,
   RevisionTime,
   RoleStatus,
   SetEvent,
-  SetReply,
   SnapshotReply,
   StatusReply,
   TransferReply,

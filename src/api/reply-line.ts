@@ -2,8 +2,9 @@ import { bytesOfLine } from '../memory/off-heap-text.ts';
 import { type SharedReply, sharedReplyOf } from '../memory/shared-reply.ts';
 import type { SplitLine } from '../net/output.ts';
 import { quoteJson } from '../wire/json.ts';
-import type { OpName, RequestId } from '../wire/ops.ts';
+import type { OpName } from '../wire/ops.ts';
 import type { ReplyOf } from '../wire/replies.ts';
+import type { RequestId } from '../wire/reply.ts';
 import { encodeReply, type Outcome, type Success, startOfReply } from '../wire/reply.ts';
 
 export type ReplyLine = string | SplitLine;

@@ -1,15 +1,26 @@
 import { hasPrefix, stemOfPrefix } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf, LONG_STRING_LENGTH } from '../wire/json.ts';
 import { byCodePoint, prefixEnd } from '../wire/key-order.ts';
-import type { RequestOf } from '../wire/ops.ts';
-import type { ReplyOf } from '../wire/replies.ts';
+import type { PageReply } from '../wire/key-replies.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 import { LIMITS, MAX_KEYS_LISTED_BY_AGE } from '../wire/request-limits.ts';
 import type { Entry, KeyReader } from './keyspace.ts';
 import { ABSENT_ENTRY } from './replies.ts';
 
-type ListQuery = Partial<RequestOf<'list'>>;
+/** The fields of a `list` request. */
+interface ListQuery {
+  readonly prefix?: string;
+  readonly after?: string;
+  readonly depth?: number;
+  readonly limit?: number;
+  readonly values?: boolean;
+  readonly since?: number;
+  readonly before?: number;
+}
+
+type Page = PageReply<LeaseId>;
 
 /** The size limit of a page. It leaves room within the protocol's line limit for `id`, `rev`, `next` and brackets. */
 export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
@@ -17,16 +28,12 @@ export const MAX_PAGE_BYTES = LIMITS.line - 16_384;
 const ENTRY_OVERHEAD_BYTES = 128;
 
 /** One page of the keys with a prefix: in key order, or by age if the query has `since` or `before`. */
-export function list(
-  store: KeyReader,
-  query: ListQuery,
-  maxBytes = MAX_PAGE_BYTES,
-): Outcome<ReplyOf<'list'>> {
+export function list(store: KeyReader, query: ListQuery, maxBytes = MAX_PAGE_BYTES): Outcome<Page> {
   const isByAge = query.since !== undefined || query.before !== undefined;
   return isByAge ? listByAge(store, query) : listByKey(store, query, maxBytes);
 }
 
-export function listByKey(store: KeyReader, query: ListQuery, maxBytes = MAX_PAGE_BYTES): ReplyOf<'list'> {
+export function listByKey(store: KeyReader, query: ListQuery, maxBytes = MAX_PAGE_BYTES): Page {
   return pageOf(store, query, listNames(store, query), maxBytes);
 }
 
@@ -34,7 +41,7 @@ export function listByKey(store: KeyReader, query: ListQuery, maxBytes = MAX_PAG
  * Lists the keys created before a revision, newest first, or since a revision, oldest first. A lock or election client
  * thus finds its neighbour in the queue without reading the whole queue.
  */
-function listByAge(store: KeyReader, query: ListQuery): Outcome<ReplyOf<'list'>> {
+function listByAge(store: KeyReader, query: ListQuery): Outcome<Page> {
   const { since = 0, before = Number.POSITIVE_INFINITY } = query;
   const matches: [string, Entry][] = [];
   let count = 0;
@@ -56,7 +63,7 @@ function pageOf(
   { limit = LIMITS.listDefault, values = false }: ListQuery,
   candidates: Iterable<[string, Entry | undefined]>,
   maxBytes: number,
-): ReplyOf<'list'> {
+): Page {
   const items: unknown[] = [];
   let next: string | null = null;
   let lastName = '';

@@ -33,6 +33,7 @@ import {
 import { type KeyOp, keyOps, operationsOf, SINGLE_OPS, txnConditions } from './key-ops.ts';
 import type { KeyOpRow, Op, OpKind } from './op-traits.ts';
 import { POLICY_OPS } from './policy-ops.ts';
+import type { RequestId } from './reply.ts';
 
 /** Fields that any request may carry, beside `op` and `id`. `timeout` is in milliseconds. */
 export const COMMON_FIELDS = { timeout: positive, forward: flag };
@@ -562,9 +563,6 @@ export function opsOfStage(stage: number): OpName[] {
 }
 
 type CommonFields = { readonly [K in keyof typeof COMMON_FIELDS]?: FieldValue<(typeof COMMON_FIELDS)[K]> };
-
-/** A client-chosen id that is echoed in the reply. */
-export type RequestId = string | number;
 
 /** A checked request of one operation. */
 export type RequestOf<Name extends OpName> = { readonly op: Name; readonly id?: RequestId } & CommonFields &

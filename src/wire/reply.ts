@@ -1,6 +1,8 @@
 import { type Failure, failure, RaftlineError } from './errors.ts';
 import { appendFields, quoteJson } from './json.ts';
-import type { RequestId } from './ops.ts';
+
+/** A client-chosen id that is echoed in the reply. */
+export type RequestId = string | number;
 
 /** The result of a request. `rev` is the revision of the store. */
 export type Outcome<Reply extends Success = Success> =

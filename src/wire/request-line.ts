@@ -5,7 +5,8 @@ import { type Failure, failure, RaftlineError, rejectRequest } from './errors.ts
 import { rejectField } from './fields.ts';
 import { isObject } from './json.ts';
 import { LARGE_LIMITS, LARGE_MARKER_BYTES, LIMITS } from './limits.ts';
-import { OP_ALIASES, OPS, type OpName, type Request, type RequestId } from './ops.ts';
+import { OP_ALIASES, OPS, type OpName, type Request } from './ops.ts';
+import type { RequestId } from './reply.ts';
 import { checkRequest } from './request.ts';
 import { excerpt, isLongerThan } from './text.ts';
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { findImportCycles, findViolations } from './layers.ts';
+import { findImportCycles, findImportPath, findViolations } from './layers.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 
@@ -17,6 +17,13 @@ describe('the import rules of the source directories', () => {
 
   it('there are no import cycles between files', () => {
     expect(findImportCycles(root).join('\n')).to.equal('');
+  });
+
+  it("no import leads from the first two stages to production's table of operations, not even one of a type", () => {
+    const pathFrom = (file: string) => findImportPath(root, file, 'src/wire/ops.ts').join(' → ');
+    expect(pathFrom('stages/0-kv/server.ts')).to.equal('');
+    expect(pathFrom('stages/1-client/client.ts')).to.equal('');
+    expect(pathFrom('client/client.ts')).to.equal('client/client.ts → src/wire/ops.ts');
   });
 
   describe('the import rule checker', () => {

@@ -145,6 +145,18 @@ export function findImportCycles(root: string): string[] {
   return found;
 }
 
+/** A shortest chain of imports, including those of types, from one file to another. Empty if there is none. */
+export function findImportPath(root: string, from: string, to: string): string[] {
+  const paths = new Map([[from, [from]]]);
+  for (const [file, path] of paths) {
+    for (const { specifier } of importsOf(readFileSync(join(root, file), 'utf8'))) {
+      const next = targetOf(root, file, specifier);
+      if (next.endsWith('.ts') && !paths.has(next)) paths.set(next, [...path, next]);
+    }
+  }
+  return paths.get(to) ?? [];
+}
+
 function targetOf(root: string, file: string, specifier: string): string {
   return relative(root, resolve(root, dirname(file), specifier))
     .split(sep)

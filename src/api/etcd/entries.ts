@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
 import { isBinaryKey, keyFromBytes, keyToBytes } from '../../wire/binary-key.ts';
 import { decodeBinaryValue } from '../../wire/binary-value.ts';
+import type { Entry as ReplyEntry } from '../../wire/key-replies.ts';
 import { LIMITS } from '../../wire/limits.ts';
-import type { Entry as ReplyEntry } from '../../wire/replies.ts';
 import type { Bytes, Int64, KeyValue } from './schema.ts';
 
 /** A key with its value and metadata, in the format of the line protocol. */

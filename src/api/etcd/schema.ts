@@ -3,7 +3,7 @@
  * A decoded request has every field: an absent scalar has its default value, and an absent message is null. Replies may
  * omit such fields.
  */
-import type { Entry } from '../../wire/replies.ts';
+import type { Entry } from '../../wire/key-replies.ts';
 
 /** Beyond 2^53, a 64-bit integer is a decimal string, as in the line protocol. */
 export type Int64 = number | string;

@@ -20,7 +20,8 @@ import {
   MAX_PENDING_REQUESTS,
   STALLED_CLIENT_TIMEOUT_MS,
 } from '../../wire/limits.ts';
-import type { Request, RequestId } from '../../wire/ops.ts';
+import type { Request } from '../../wire/ops.ts';
+import type { RequestId } from '../../wire/reply.ts';
 import { encodeReply, failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import {
   isBlank,
