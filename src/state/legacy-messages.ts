@@ -7,19 +7,31 @@
  */
 import { failure } from '../wire/errors.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
-import type { Rejection, RejectionMessages, RejectionReason } from '../wire/rejection.ts';
+import type { Rejection, RejectionMessages } from '../wire/rejection.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
 
-/** The reasons that a session can retain at those levels. The others are temporary, or were added later. */
-type LegacyReason = Exclude<
-  RejectionReason,
-  | 'clusterFull'
-  | 'tooManyKeysScanned'
-  | 'tooMuchValueWork'
-  | 'unknownPolicy'
-  | 'schemaViolation'
-  | 'noRecipients'
->;
+/** The reasons that a session can retain at those levels. A new reason needs a higher level, and does not belong here. */
+type LegacyReason =
+  | 'comparisonFailed'
+  | 'valueMismatch'
+  | 'keyExists'
+  | 'keyAbsent'
+  | 'nothingToKeep'
+  | 'notAnInteger'
+  | 'integerOverflow'
+  | 'removedKeysTooLarge'
+  | 'rangeTooLarge'
+  | 'resultsTooLarge'
+  | 'tooManyKeysInRanges'
+  | 'tooManyKeysToSort'
+  | 'leaseExists'
+  | 'leaseNotFound'
+  | 'futureRevision'
+  | 'accessChanged'
+  | 'unknownAccount'
+  | 'noAdministrator'
+  | 'quotaExceeded'
+  | 'resultEvicted';
 
 const FIELD_PHRASES = {
   mod: 'is at',
