@@ -17,7 +17,7 @@ describe('listing keys', () => {
     const entry: Entry = { value: '', create: 1, mod: 1, version: 1 };
     const listOf = (count: number) => {
       const keys = { rev: 1, entries: () => Array(count).fill(['/a', entry]) };
-      return list(keys as unknown as KeyReader, { op: 'list', since: 2 });
+      return list(keys as unknown as KeyReader, { since: 2 });
     };
     expect(listOf(65_536)).to.include({ ok: true });
     expect(listOf(65_537)).to.nested.include({ 'error.code': 'TOO_LARGE', 'error.limit': 65_536 });

@@ -92,7 +92,7 @@ describe('keys of any bytes', () => {
         const withPrefix = keysWhere(bytes => startsWith(bytes, from));
         const read = (isReversed: boolean) => [...keys.entriesInRange(range, isReversed)].map(([key]) => key);
         expect([read(false), read(true).reverse()]).to.deep.equal([inRange, inRange]);
-        expect(listByKey(keys, { op: 'list', prefix: range.from }).keys).to.deep.equal(withPrefix);
+        expect(listByKey(keys, { prefix: range.from }).keys).to.deep.equal(withPrefix);
         expect(keys.clone().deleteRange(range)).to.equal(inRange.length);
         expect(keys.deleteRange(rangeOf({ prefix: range.from }))).to.equal(withPrefix.length);
       }
@@ -111,7 +111,7 @@ describe('keys of any bytes', () => {
   it('list finds the directories below a prefix that ends inside a character', () => {
     const keys = new Keyspace();
     for (const key of ['€/a/b', '€/c']) keys.put(key, '');
-    expect(listByKey(keys, { op: 'list', prefix: '\udce2\udc82', depth: 1 }).keys).to.deep.equal(['€/']);
+    expect(listByKey(keys, { prefix: '\udce2\udc82', depth: 1 }).keys).to.deep.equal(['€/']);
   });
 
   it('a request accepts only the canonical spelling, and its limit counts bytes', () => {
