@@ -24,7 +24,12 @@ import {
 } from './config/promote-and-rollback.ts';
 import type { Fields, ReplyTo } from './connection/call.ts';
 import type { ClientEvents } from './connection/monitor.ts';
-import { contextsByClient, type UntypedContext } from './context/context.ts';
+import {
+  contextsByClient,
+  type OnlyCallOptions,
+  type UntypedContext,
+  type WithEvery,
+} from './context/context.ts';
 import { NAMESPACE, Namespace } from './context/namespace.ts';
 import { warnOfUnknownOptions } from './context/report.ts';
 import type { Instance } from './coordination/instance.ts';
@@ -214,7 +219,7 @@ export class Client implements StoreMethods {
   /** Reads one key. For a key that does not exist `value` is null and `mod` is 0. */
   get(key: string, options: ReadOptions = {}): Promise<GetReply> {
     const { read, ...rest } = options;
-    return this.#send('get', { key, read }, rest);
+    return this.#send('get', { key, read } satisfies WithEvery<ReadOptions>, rest);
   }
 
   /**
@@ -236,7 +241,9 @@ export class Client implements StoreMethods {
    */
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, message, ...rest } = options;
-    const fields = { key, value, if: conditions, prev, lease, keep, message };
+    const fields = { key, value, if: conditions, prev, lease, keep, message } satisfies WithEvery<
+      Omit<SetOptions, 'ttl'>
+    >;
     if (ttl !== undefined) return this.#decrypt(setWithTtl(this.#context, fields, ttl, rest), key);
     return this.#send('set', fields, rest);
   }
@@ -266,7 +273,8 @@ export class Client implements StoreMethods {
    */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
     const { if: conditions, prev, ttl, window, message, ...rest } = options;
-    const reply = await this.#send('add', { key, by, if: conditions, prev, ttl, window, message }, rest);
+    const fields = { key, by, if: conditions, prev, ttl, window, message } satisfies WithEvery<AddOptions>;
+    const reply = await this.#send('add', fields, rest);
     return { ...reply, value: Number(reply.value) };
   }
 
@@ -281,7 +289,8 @@ export class Client implements StoreMethods {
     const { if: conditions, prev, message, ...rest } = options;
     const { key, prefix, to }: FieldsOf<'remove'> =
       typeof keyOrPrefix === 'string' ? { key: keyOrPrefix } : keyOrPrefix;
-    return this.#send('remove', { key, prefix, to, if: conditions, prev, message }, rest);
+    const fields = { key, prefix, to, if: conditions, prev, message } satisfies WithEvery<RemoveOptions>;
+    return this.#send('remove', fields, rest);
   }
 
   /**
@@ -336,7 +345,8 @@ export class Client implements StoreMethods {
   // that the parameters of such a function are still inferred.
   txn<const TxnRequest extends Txn>(transaction: TxnRequest, options?: WriteOptions): Promise<TxnReply>;
   txn(transaction: Txn, { message, ...options }: WriteOptions = {}): Promise<TxnReply> {
-    return this.#send('txn', { ...transaction, ...(message !== undefined && { message }) }, options);
+    const fields = { message } satisfies WithEvery<WriteOptions>;
+    return this.#send('txn', { ...transaction, ...(message !== undefined && fields) }, options);
   }
 
   /**
@@ -590,7 +600,7 @@ export class Client implements StoreMethods {
    * The `lease` option chooses the id. If that lease already exists, this rejects with LEASE_EXISTS.
    */
   grant(ttl: number, { lease, ...options }: GrantOptions = {}): Promise<LeaseReply> {
-    return this.#send('grant', { ttl, lease }, options);
+    return this.#send('grant', { ttl, lease } satisfies WithEvery<GrantOptions>, options);
   }
 
   /** Resets the TTL of a lease. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
@@ -752,10 +762,10 @@ export class Client implements StoreMethods {
   }
 
   /** A typed `request`. It goes through the public method, which a subclass may override. */
-  #send<Op extends OpName, Given extends string>(
+  #send<Op extends OpName, Given extends string, GivenOption extends string = never>(
     op: Op,
     fields: ExactFieldsOf<Op, Given>,
-    options?: CallOptions,
+    options?: OnlyCallOptions<GivenOption>,
   ): Promise<ReplyTo<Op>> {
     return this.#decrypt(
       this.request(op, fields, options),

@@ -39,6 +39,19 @@ export interface SyncableView {
   sync(limits: SyncLimits): Promise<void>;
 }
 
+/**
+ * Fields that include every option of a method, except those of `CallOptions`. With `satisfies`, the compiler names an
+ * option that the method declares and does not send. Spreading the caller's options instead would also send those of
+ * other methods, which must be ignored.
+ */
+export type WithEvery<Options> = Fields &
+  Readonly<Record<Exclude<keyof Options, keyof CallOptions>, unknown>>;
+
+/** `CallOptions` for a parameter. The compiler infers `Given`, and rejects a further option, which would be ignored. */
+export type OnlyCallOptions<Given extends string> = CallOptions & {
+  readonly [Name in Given]?: Name extends keyof CallOptions ? unknown : never;
+};
+
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
   /** Three members of `Platform`. Importing that type would make applications need the types of Node.js. */

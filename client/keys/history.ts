@@ -4,7 +4,7 @@ import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { warn } from '../connection/notifications.ts';
-import type { ClientContext } from '../context/context.ts';
+import type { ClientContext, WithEvery } from '../context/context.ts';
 import { hasCode, localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
@@ -37,7 +37,9 @@ async function* changePages(
   const time = since instanceof Date ? formatIsoTime(since.getTime()) : since;
   let after: string | undefined;
   do {
-    const fields = { ...target, since: time, from, limit: PAGE_SIZE, after };
+    const fields = { ...target, since: time, from, limit: PAGE_SIZE, after } satisfies WithEvery<
+      ChangesOptions & HistoryOptions
+    >;
     const page = await context.request('changes', fields, options);
     yield page;
     after = page.next ?? undefined;

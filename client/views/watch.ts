@@ -6,7 +6,13 @@ import { refusalBackoffMs } from '../connection/backoff.ts';
 import type { Push, StreamListener } from '../connection/link.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
-import { backOff, type ClientContext, interruptedError, SlowStartWarning } from '../context/context.ts';
+import {
+  backOff,
+  type ClientContext,
+  interruptedError,
+  SlowStartWarning,
+  type WithEvery,
+} from '../context/context.ts';
 import { ClientError, isDenial, isQuotaExceeded, localError, withCurrentStack } from '../errors.ts';
 import type { WatchOptions } from '../options.ts';
 import type {
@@ -28,6 +34,9 @@ const MAX_BUFFERED_CHARS = 4_194_304;
 const STABLE_STREAM_MS = 1_000;
 
 const MAX_DENIAL_BACKOFF_MS = 4_000;
+
+/** The options of a watch, without those that the client carries out itself. */
+type SentWatchOptions = Omit<WatchOptions, 'initial' | 'progress' | 'onCurrent'>;
 
 /** How a watch reports to the recipe that uses it. */
 export interface WatchHooks {
@@ -108,7 +117,8 @@ export async function* watch(
       let isReopening = false;
       let isBehind = false;
       let streamRev = 0;
-      for await (const push of streamWatch(context, { ...target, from: nextRev, prev, who }, signal)) {
+      const fields = { ...target, from: nextRev, prev, who } satisfies WithEvery<SentWatchOptions>;
+      for await (const push of streamWatch(context, fields, signal)) {
         if (push.isReply) {
           retries.recordStart();
           // This is the node's current revision, which may be far ahead of the next event.
