@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { ERRORS, type ErrorCode, failure } from '../../src/wire/errors.ts';
+import { SESSION_FIELDS } from '../../src/wire/fields.ts';
 import {
   fromMessage,
   METHODS,
@@ -45,6 +46,10 @@ const OPS_NEEDING_SETUP = [
 const SERVICE_METHODS_HINT = 'the methods of the services in proto/raftline.proto';
 const FORWARDED_OPS_HINT = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 
+const PROTOCOL = readFileSync(new URL('../../../PROTOCOL.md', import.meta.url), 'utf8');
+
+const namesField = (text: string, field: string) =>
+  text.includes(`\`${field}\``) || text.includes(`"${field}":`);
 const fieldsOf = ({ fields }: MessageType): string[] => fields.map(field => field.jsonName);
 
 describe('the gRPC schema and the line protocol', () => {
@@ -55,9 +60,29 @@ describe('the gRPC schema and the line protocol', () => {
   });
 
   it('PROTOCOL.md mentions every operation', () => {
-    const text = readFileSync(new URL('../../../PROTOCOL.md', import.meta.url), 'utf8');
-    const missing = Object.keys(OPS).filter(op => !text.includes(`\`${op}\``));
+    const missing = Object.keys(OPS).filter(op => !PROTOCOL.includes(`\`${op}\``));
     expect(missing, 'operations that PROTOCOL.md lacks').to.deep.equal([]);
+  });
+
+  it('PROTOCOL.md names each field in a paragraph or a row that names its operation', () => {
+    const lines = PROTOCOL.split('\n');
+    const missing = (Object.entries(OPS) as [string, Op][]).flatMap(([op, { required, optional }]) => {
+      const aboutOp = lines
+        .filter(line => line.includes(`\`${op}\``) || line.includes(`\`{"op":"${op}"`))
+        .join();
+      // The fields of sessions are described once, for all writes.
+      const fields = Object.keys({ ...required, ...optional }).filter(field => !(field in SESSION_FIELDS));
+      return fields.filter(field => !namesField(aboutOp, field)).map(field => `"${field}" of ${op}`);
+    });
+    expect(missing, 'fields that PROTOCOL.md lacks').to.deep.equal([]);
+  });
+
+  it('PROTOCOL.md names each field of a condition', () => {
+    const aboutConditions = PROTOCOL.split(/^#+ /m)
+      .filter(section => /condition/i.test(section))
+      .join();
+    const missing = Object.keys(CONDITION_FIELDS).filter(field => !namesField(aboutConditions, field));
+    expect(missing, 'fields of a condition that PROTOCOL.md lacks').to.deep.equal([]);
   });
 
   const generatedMethods = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));
