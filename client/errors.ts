@@ -1,3 +1,4 @@
+import { CONCLUSIVE_CODES } from '../src/wire/conclusive-codes.ts';
 import {
   type ErrorCode,
   type Failure,
@@ -148,15 +149,6 @@ export function outcomeUnknownError(call: PendingRequest, address: string, reaso
   const message = `${address} ${reason} before replying; ${UNKNOWN_OUTCOME}`;
   return localError('LEADER_LOST', message, { op: call.op, address });
 }
-
-/** Errors that prove that a write was not applied, not even by an earlier attempt that got no reply. */
-const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
-  'CONFLICT',
-  'KEY_NOT_FOUND',
-  'LEASE_NOT_FOUND',
-  'BAD_REQUEST',
-  'TOO_LARGE',
-]);
 
 /**
  * The final error of a call. If an earlier attempt got no reply, the write may have been applied even though the last

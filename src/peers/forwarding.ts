@@ -40,6 +40,8 @@ function numberOfTicket(node: string, ticket: string): number | undefined {
 }
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
+/** A former leader is silent once it has sent nothing for this part of that timeout. One that hands over is heard sooner. */
+const SILENCE_RATIO = 1 / 4;
 /**
  * The leader needs about 1 KiB for even the smallest request, and its heap is probably as large as this node's. So the
  * window holds at most one request for this much heap, but always a few thousand.
@@ -68,8 +70,16 @@ interface ForwardedRequest {
   readonly terms: WriteTerms;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
-  /** The size of the request and its estimated reply, set when the request is sent. */
+  /** The size of the request and its estimated reply, while it counts against the window. */
   bytes: number;
+}
+
+/** A request that was sent to a former leader, which has fallen silent. */
+export interface StrandedRequest {
+  readonly formerLeader: string;
+  readonly responder: Responder;
+  /** Leaves the reply to the caller. The former leader's reply is then ignored. */
+  withdraw(): void;
 }
 
 /**
@@ -86,6 +96,8 @@ export class RequestForwarder {
   #inFlightBytes = 0;
   /** Requests from other nodes that this node has yet to reply to. */
   readonly #inboundRequests = new TransientMap<Responder>();
+  /** When each peer last sent a message of any kind. */
+  readonly #heardAt = new Map<string, number>();
   readonly #heapGuard: HeapGuard;
   readonly #deposedTimeoutMs: number;
   /** The least that a request counts towards the window. */
@@ -257,6 +269,35 @@ export class RequestForwarder {
         responder.reply(leaderUnreachable(node));
       }
     }
+  }
+
+  onHeardFrom(peer: string): void {
+    this.#heardAt.set(peer, this.#clock.now());
+  }
+
+  /**
+   * Keeps silent former leaders from holding up the requests for `leader`: what was sent to them no longer counts against
+   * the window, and what is still queued for them is rejected. Returns the sent requests, in order.
+   */
+  bypassSilentLeaders(leader: string): StrandedRequest[] {
+    const silentSince = this.#clock.now() - this.#deposedTimeoutMs * SILENCE_RATIO;
+    const stranded: StrandedRequest[] = [];
+    const rejected: ForwardedRequest[] = [];
+    for (const [number, forwarded] of this.#pending) {
+      const { to, responder } = forwarded;
+      if (to.id === leader || (this.#heardAt.get(to.id) ?? silentSince) > silentSince) continue;
+      if (this.#unsent.has(number)) {
+        this.#removePending(number);
+        rejected.push(forwarded);
+      } else {
+        this.#inFlightBytes -= forwarded.bytes;
+        forwarded.bytes = 0;
+        stranded.push({ formerLeader: to.id, responder, withdraw: () => void this.#removePending(number) });
+      }
+    }
+    for (const { to, responder } of rejected) responder.reply(leaderUnreachable(to));
+    this.#sendWaiting();
+    return stranded;
   }
 
   /** Fails all pending requests. */

@@ -142,6 +142,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   // ---- Input ----
 
   onMessage(from: string, message: NodeMessage): void {
+    this.#components.forwarding.onHeardFrom(from);
     if (message.type === 'forward' || message.type === 'forwarded')
       this.#components.forwarding.step(from, message);
     else if (!this.#isStopped && this.#hasMemoryFor(message)) {

@@ -1,12 +1,14 @@
 import { getOwn } from '../../collections/get-own.ts';
 import type { RequestForwarder } from '../../peers/forwarding.ts';
-import { clientOriginOf, type Pipeline, type Responder, withReply } from '../../ports/requests.ts';
+import { clientOriginOf, type Pipeline, type Responder } from '../../ports/requests.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
-import { failed } from '../../wire/reply.ts';
+import type { WriteRequest } from '../../wire/ops.ts';
+import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import type { ReplicaContext } from '../context.ts';
 import { allowsLargeResult } from './command.ts';
 import { copyToSendAhead, type Lane, type WriteInLane } from './lanes.ts';
+import { isSafeToRepeat, isSettledInSession, repeatOf } from './repeats.ts';
 
 type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'levelOf'>;
 
@@ -30,6 +32,41 @@ interface ForwardQueue {
   /** Writes that the leader rejected, or that could not be sent yet. */
   readonly held: { readonly sequence: number; readonly write: WriteInLane }[];
   hasRejection: boolean;
+  /** The sequence number of the last write that may have taken effect. No earlier one may take effect any more. */
+  lastEffective: number;
+}
+
+/** One transmission of a write to a leader. It receives that leader's reply. */
+class Attempt implements Responder {
+  readonly deadline: number;
+  readonly origin: Responder['origin'];
+  login: number | undefined;
+  certificateName: string | undefined;
+  readonly write: WriteInLane;
+  readonly queue: ForwardQueue | undefined;
+  readonly sequence: number;
+  readonly #onOutcome: (attempt: Attempt, outcome: Outcome) => void;
+
+  constructor(
+    write: WriteInLane,
+    queue: ForwardQueue | undefined,
+    sequence: number,
+    onOutcome: (attempt: Attempt, outcome: Outcome) => void,
+  ) {
+    const { responder } = write;
+    this.deadline = responder.deadline;
+    this.origin = responder.origin;
+    this.login = responder.login;
+    this.certificateName = responder.certificateName;
+    this.write = write;
+    this.queue = queue;
+    this.sequence = sequence;
+    this.#onOutcome = onOutcome;
+  }
+
+  reply(outcome: Outcome): void {
+    this.#onOutcome(this, outcome);
+  }
 }
 
 /**
@@ -41,6 +78,9 @@ interface ForwardQueue {
  *
  * This is correct because a leader accepts forwarded writes in order, and only in the term that they were sent for:
  * after rejecting one write, it accepts no later one. And when a log entry is overwritten, so are all later entries.
+ *
+ * A leader that has fallen silent rejects nothing. Once it is replaced, the writes that are safe to repeat take the path
+ * of rejected ones.
  */
 export class WriteForwarder {
   readonly #context: Context;
@@ -54,6 +94,8 @@ export class WriteForwarder {
   #inFlight = 0;
   /** Numbers the writes of the queues, to restore their order on a retry. */
   #lastSequence = 0;
+  /** The store shows the outcome of every write that was sent for an earlier term than this. */
+  appliedTerm = 0;
 
   constructor(
     context: Context,
@@ -110,7 +152,8 @@ export class WriteForwarder {
       }
     }
     const queue = this.#track(responder, overtakes);
-    this.#forwarding.forward(request, this.#retryingResponder(write, queue), to, {
+    const attempt = new Attempt(write, queue, this.#nextSequence(), this.#onOutcome);
+    this.#forwarding.forward(request, attempt, to, {
       term,
       overtakes,
       pipeline: store.level >= FEATURE_LEVEL.forwardedPipelines ? (queue?.number ?? 0) : undefined,
@@ -119,20 +162,60 @@ export class WriteForwarder {
   }
 
   /** Relays the reply to a forwarded write, or queues the write for a retry if its target was not the leader. */
-  #retryingResponder(write: WriteInLane, queue: ForwardQueue | undefined): Responder {
-    const sequence = this.#nextSequence();
-    return withReply(write.responder, outcome => {
-      const hasNoLeader =
-        !outcome.ok && (outcome.error.code === 'NOT_LEADER' || outcome.error.code === 'NO_LEADER');
-      const shouldRetry = hasNoLeader && outcome.error.definite && this.#context.clock.now() <= write.until;
-      if (!shouldRetry) write.responder.reply(outcome);
-      else if (queue === undefined) this.#router.awaitingLeader.push(write);
-      else {
-        queue.hasRejection = true;
-        this.#hold(queue, sequence, write);
-      }
-      if (queue !== undefined) this.#onReply(queue);
-    });
+  readonly #onOutcome = (attempt: Attempt, outcome: Outcome): void => {
+    const { write, queue, sequence } = attempt;
+    const rejection = !outcome.ok && outcome.error.definite ? outcome.error.code : undefined;
+    const hasNoLeader = rejection === 'NOT_LEADER' || rejection === 'NO_LEADER';
+    if (hasNoLeader && this.#context.clock.now() <= write.until) {
+      this.#retry(attempt, write);
+      return;
+    }
+    if (queue !== undefined && rejection === undefined)
+      queue.lastEffective = Math.max(queue.lastEffective, sequence);
+    write.responder.reply(outcome);
+    if (queue !== undefined) this.#onReply(queue);
+  };
+
+  /** Ends an attempt, and queues `write` in its place. */
+  #retry({ queue, sequence }: Attempt, write: WriteInLane): void {
+    if (queue === undefined) this.#router.awaitingLeader.push(write);
+    else {
+      queue.hasRejection = true;
+      this.#hold(queue, sequence, write);
+      this.#onReply(queue);
+    }
+  }
+
+  /** Queues the writes that wait for a silent former leader for a retry, as far as that is safe. */
+  repeatStranded(leader: string): void {
+    const stranded = this.#forwarding.bypassSilentLeaders(leader);
+    for (const { responder } of stranded) if (responder instanceof Attempt) this.#noteEffect(responder);
+    for (const { formerLeader, responder, withdraw } of stranded) {
+      if (!(responder instanceof Attempt) || !this.#mayRepeat(responder)) continue;
+      withdraw();
+      this.#retry(responder, repeatOf(responder.write, formerLeader));
+    }
+  }
+
+  /** Records that a stranded write may have taken effect, unless the store shows otherwise or it will be done again. */
+  #noteEffect({ write: { request }, queue, sequence }: Attempt): void {
+    if (queue === undefined) return;
+    if (!isSafeToRepeat(request) || this.#isSettled(request, queue))
+      queue.lastEffective = Math.max(queue.lastEffective, sequence);
+  }
+
+  /**
+   * The former leader may have refused one write of a pipeline, for example with `BUSY`, and committed the next. A repeat
+   * of the first would then take effect out of order. Only the store can tell, once it has reached the new term.
+   */
+  #mayRepeat({ write: { request }, queue, sequence }: Attempt): boolean {
+    if (!isSafeToRepeat(request)) return false;
+    if (queue === undefined || this.#isSettled(request, queue)) return true;
+    return sequence > queue.lastEffective && (queue.inFlight === 1 || this.appliedTerm > queue.term);
+  }
+
+  #isSettled(request: WriteRequest, { term }: ForwardQueue): boolean {
+    return this.appliedTerm > term && isSettledInSession(request, this.#context.store.sessions);
   }
 
   /** Counts a write as in flight in the queue of its pipeline, if it has one. */
@@ -149,6 +232,7 @@ export class WriteForwarder {
         isOvertaking: false,
         held: [],
         hasRejection: false,
+        lastEffective: 0,
       };
       this.#queues.set(pipeline, queue);
     }

@@ -51,6 +51,8 @@ export class Writes {
   readonly #forwarder: WriteForwarder;
   /** Writes that are waiting for a leader, or for a leadership transfer to finish. */
   readonly #awaitingLeader: WriteInLane[] = [];
+  /** Set when the store reaches a new term, which a pipeline's repeats wait for. */
+  #mayHaveRepeats = false;
 
   constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals, reads }: Dependencies) {
     this.#context = context;
@@ -120,6 +122,7 @@ export class Writes {
   propose(): void {
     this.#batcher.releaseIfDue();
     this.#rerouteIfNotLeading();
+    if (this.#mayHaveRepeats) this.#routeToLeader();
     this.#proposer.propose();
   }
 
@@ -131,18 +134,30 @@ export class Writes {
   /** Called for every applied entry. `outcome` is undefined for a no-op or a configuration. */
   onApplied(entry: Position, outcome: Outcome | undefined): void {
     this.#proposer.onApplied(entry, outcome);
+    if (entry.term === this.#forwarder.appliedTerm) return;
+    this.#forwarder.appliedTerm = entry.term;
+    this.#mayHaveRepeats = this.#forwarder.isWaiting;
+    if (this.#mayHaveRepeats) this.#context.scheduleReadyCycle();
   }
 
   /** Routes the writes that were waiting for a leader. */
   onLeaderChange(): void {
-    const { leader, role } = this.#context.state;
-    if (role !== 'leader') this.#proposer.onSteppedDown();
+    if (this.#context.state.role !== 'leader') this.#proposer.onSteppedDown();
+    else this.#proposer.logged.failTruncated();
+    this.#routeToLeader();
+  }
+
+  /** Routes the writes that wait for a leader, or for the reply of a silent former one. */
+  #routeToLeader(): void {
+    const { leader } = this.#context.state;
+    this.#mayHaveRepeats = false;
     if (leader === null) return;
-    if (role === 'leader') this.#proposer.logged.failTruncated();
+    this.#forwarder.repeatStranded(leader);
     for (const write of this.#awaitingLeader.splice(0)) this.#route(write);
   }
 
   onSnapshotRestored(throughIndex: number): void {
+    this.#forwarder.appliedTerm = 0; // the store is incomplete while it loads
     this.#proposer.logged.failCoveredBySnapshot(throughIndex);
   }
 
@@ -166,6 +181,7 @@ export class Writes {
     const { core, state, clock } = this.#context;
     const now = clock.now();
     this.#proposer.sweep(now);
+    if (state.leader !== null) this.#forwarder.repeatStranded(state.leader);
     for (const write of this.#awaitingLeader.splice(0)) {
       if (write.responder.deadline <= now) continue;
       if (state.leader !== null && state.transfer === undefined) this.#route(write);

@@ -26,6 +26,7 @@ function setUp() {
   const inFlight = new Map<string, Responder>();
   const forwarder = {
     forward: ({ key }: { key: string }, responder: Responder) => inFlight.set(key, responder),
+    bypassSilentLeaders: () => [],
   };
   const featureLevel = { checkLeaderSupport: () => undefined };
   const writes = new Writes(context as never, { forwarding: forwarder, featureLevel } as never);

@@ -41,6 +41,7 @@ class WritingNode extends FakeNode {
       forward: (request: Fields, responder: Responder, to: Fields, terms: WriteTerms) =>
         this.forwarded.push({ request, responder, to, ...terms }),
       onApplied: (_: string, ticket: string) => this.tickets.push(ticket),
+      bypassSilentLeaders: () => [],
     } as unknown as RequestForwarder;
     const { context } = this;
     const time = new ClusterTime(context);
