@@ -34,6 +34,7 @@ const (
 	glance   = time.Second      // what another node may take, when a watch looks for one that is not behind
 	longLine = 25 * time.Second // what the rest of a revision may take, once it has begun to arrive
 	balanced = 3                // the connections that it takes to judge a single address, which may be a load balancer
+	relogins = 2                // for one request: at the same node, then at the next, since one that is behind renews an ended login
 )
 
 // Fields are further fields of a request, such as "if", "prev", "lease" or "ttl".
@@ -93,6 +94,12 @@ func IsCode(err error, code string) bool {
 
 var errReplaced = errors.New("another cluster answers now: read again before you change anything")
 
+// loggedOut is the refusal of a login that the node had accepted. `user set` ends it even if the password stays the same.
+type loggedOut struct{ refusal *Error }
+
+func (e loggedOut) Error() string { return e.refusal.Error() }
+func (e loggedOut) Unwrap() error { return e.refusal }
+
 // Client asks one node at a time. Goroutines can share it: their requests take turns.
 type Client struct {
 	options    Options // never changes after New
@@ -116,6 +123,7 @@ type connection struct {
 	net.Conn
 	reader      *bufio.Reader
 	lastID      int64
+	isLoggedIn  bool
 	isPromising bool        // whether the node knew a leader, and was not behind
 	release     func() bool // detaches the connection from its context
 }
@@ -356,6 +364,7 @@ func (c *Client) sibling() *Client {
 func (c *Client) ask(ctx context.Context, op string, fields Fields, reply any, end time.Time) error {
 	last := Error{Code: "TIMEOUT", Message: "there was no time to ask", Retry: true}
 	isOpen := false // whether an earlier try may have been applied
+	logouts := 0
 	for tries := 1; ; tries++ {
 		left := time.Until(end)
 		if left <= 0 {
@@ -375,6 +384,9 @@ func (c *Client) ask(ctx context.Context, op string, fields Fields, reply any, e
 			c.answeredAt.Store(&now)
 			c.failure.Store(nil)
 		}
+		if IsCode(err, "UNAUTHENTICATED") {
+			c.hangUp() // so that the next try or request logs in
+		}
 		switch {
 		case err == nil:
 			return nil
@@ -383,6 +395,12 @@ func (c *Client) ask(ctx context.Context, op string, fields Fields, reply any, e
 		case errors.Is(err, errReplaced):
 			c.session = 0
 			return &Error{Code: "CLUSTER_MISMATCH", Message: err.Error(), Definite: !isOpen}
+		case errors.As(err, new(loggedOut)) && logouts < relogins:
+			if logouts > 0 {
+				c.nextAddress()
+			}
+			last, logouts = *refusal, logouts+1
+			continue
 		case errors.As(err, &refusal):
 			if !refusal.Retry {
 				// A conflict is the session's answer to all tries. Another refusal, such as of a login, may be about the last alone.
@@ -509,7 +527,13 @@ func (c *connection) exchange(request Fields, reply any, limit time.Duration) er
 			break
 		}
 	}
+	if request["op"] == "auth" {
+		c.isLoggedIn = received.Error == nil
+	}
 	if received.Error != nil {
+		if c.isLoggedIn && received.Error.Code == "UNAUTHENTICATED" {
+			return loggedOut{received.Error}
+		}
 		return received.Error
 	}
 	if reply == nil {

@@ -27,6 +27,7 @@ TRY = 3.0  # seconds that one node may take, before the next one is asked
 SILENCE = 2.0  # seconds after which a watch pings a silent node, and then again until it leaves that node
 GLANCE = 1.0  # seconds that another node may take, when a watch looks for one that is not behind
 BALANCED = 3  # connections that it takes to judge a single address, which may be a load balancer
+RELOGINS = 2  # for one request: at the same node, and then at the next, since a node that is behind renews an ended login
 
 _log = logging.getLogger("raftline")
 _forks = 0  # tells this process from an ancestor that had the same process id
@@ -50,6 +51,14 @@ class RaftlineError(Exception):
         self.definite = error["definite"]
         self.details = error
 
+    def __reduce__(self):
+        """For pickle, which would otherwise call the constructor with the text. A pool sends its workers' errors this way."""
+        return type(self), (self.details,), self.__dict__
+
+
+class _LoggedOut(RaftlineError):
+    """A login that the node had accepted has ended. `user set` ends it even if the password stays the same."""
+
 
 class _Replaced(Exception):
     """Another cluster answers at the same addresses."""
@@ -57,11 +66,12 @@ class _Replaced(Exception):
 
 class _State:
     """What a client has in one process. A forked child that used its parent's would read the parent's replies, and its writes
-    would count as repetitions of the parent's."""
+    would count as repetitions of the parent's. Nor is it told of a restore that came before its first request."""
 
     def __init__(self, addresses):
         self.addresses = random.sample(addresses, len(addresses))  # so that many processes spread over the nodes
         self.connection = None  # to the first address; None while a request is using it
+        self.cluster = None  # revisions, leases and sessions belong to one cluster
         self.session = None
         self.seqs = itertools.count(1)
         self.turn = threading.RLock()  # reentrant, since a signal handler may make a request during another one
@@ -100,7 +110,6 @@ class Raftline:
             if cert:
                 self._tls.load_cert_chain(cert, key)
         self._states = {}
-        self._cluster = None  # revisions, leases and sessions belong to one cluster
         self._level = 0  # what the nodes of the cluster know
 
     @property
@@ -108,6 +117,14 @@ class Raftline:
         # An inherited socket is left alone: a daemon may have closed its descriptor, and reused the number.
         process = (os.getpid(), _forks)
         return self._states.get(process) or self._states.setdefault(process, _State(self._addresses))
+
+    @property
+    def _cluster(self):
+        return self._state.cluster
+
+    @_cluster.setter
+    def _cluster(self, cluster):
+        self._state.cluster = cluster
 
     # Operations. `only_if` is one condition or a list of them, such as {"mod": 7}.
 
@@ -199,7 +216,7 @@ class Raftline:
         request = {name: value for name, value in request.items() if value is not None}
         is_open = False  # whether an earlier try may have been applied
         error = {"code": "TIMEOUT", "message": "there was no time to ask", "retry": True}
-        tries = 0
+        tries = relogins = 0
         while True:
             left = end - time.monotonic()
             if left <= 0:
@@ -212,7 +229,7 @@ class Raftline:
                 connection = connection or self._open(limit)
                 sent = True
                 reply = connection.ask({**request, "timeout": max(1, int(limit * 1000))}, limit + 0.5)
-                if reply["ok"] or not reply["error"]["retry"]:
+                if reply["ok"] or not (reply["error"]["retry"] or reply["error"]["code"] == "UNAUTHENTICATED"):
                     connection, state.connection = state.connection, connection
                 if reply["ok"]:
                     state.note_answer()
@@ -222,6 +239,11 @@ class Raftline:
                 if _is_from_signal_handler(refusal):
                     raise
                 error = refusal.details
+                if isinstance(refusal, _LoggedOut) and relogins < RELOGINS:
+                    if relogins > 0:
+                        state.next_address()
+                    relogins += 1
+                    continue
             except _Replaced:
                 message = "another cluster answers now: read again before you change anything"
                 error = {"code": "CLUSTER_MISMATCH", "message": message, "definite": True, "retry": False}
@@ -255,7 +277,7 @@ class Raftline:
         try:
             stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls:
-                stream = self._tls.wrap_socket(stream)
+                stream = _start_tls(self._tls, stream)
                 names = [name for _, name in stream.getpeercert().get("subjectAltName", ())]
                 if not any(name.endswith(".node.raftline") or name == host.strip("[]") for name in names):
                     raise ssl.SSLCertVerificationError("the certificate names neither a node nor this host")
@@ -295,6 +317,8 @@ class Raftline:
 
 class _Watcher(Raftline):
     """The client of one watch."""
+
+    _cluster = None  # not in the state, since a forked child resumes the watch at a revision of this cluster
 
     def __init__(self, client):
         super().__init__(",".join(client._addresses), timeout=client._timeout)
@@ -427,6 +451,15 @@ class _Watcher(Raftline):
         return False
 
 
+def _start_tls(context, stream):
+    """gevent replaces the classes of `ssl` and `socket`, under `gunicorn --preload` after the context was made. A new context
+    would have to read the files again, which may be gone or unreadable by now."""
+    if type(context).sslsocket_class is ssl.SSLSocket:
+        return context.wrap_socket(stream)
+    context.sslsocket_class = ssl.SSLSocket
+    return ssl.SSLContext.wrap_socket(context, stream)
+
+
 def _is_from_signal_handler(error):
     """Such an exception is for the caller, even if it is a TimeoutError like that of a socket."""
     handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
@@ -440,6 +473,7 @@ class _Connection:
         self._stream = stream
         self._bytes = b""
         self._ids = itertools.count(1)
+        self._is_logged_in = False
         self.is_promising = False  # whether the node knew a leader, and was not behind
 
     def ask(self, request, limit):
@@ -452,6 +486,10 @@ class _Connection:
             if reply.get("id") == request_id or (reply.get("id") is None and "error" in reply):
                 if "id" not in request:
                     reply.pop("id", None)
+                if request["op"] == "auth":
+                    self._is_logged_in = reply["ok"]
+                elif self._is_logged_in and not reply["ok"] and reply["error"]["code"] == "UNAUTHENTICATED":
+                    raise _LoggedOut(reply["error"])
                 return reply
             if time.monotonic() >= end:
                 raise socket.timeout("no line has the id of the request")

@@ -1,11 +1,10 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { get } from 'node:http';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { createServer as createTlsServer } from 'node:tls';
 import { expect } from 'chai';
@@ -20,7 +19,8 @@ import { connectedLeader, eventually, healCluster, startCluster, waitUntilReady 
 import { long } from '../shared/long.ts';
 import { type ReceivedRequest, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 import { skip } from '../shared/skip.ts';
-import { buildProgram, LANGUAGES, PROGRAM_ENV, PROGRAMS } from './clients/programs.ts';
+import { buildProgram, LANGUAGES, PROGRAMS } from './clients/programs.ts';
+import { RunningProgram } from './clients/running-program.ts';
 
 /** The successful operations of each thread, both before and after the leader is killed. */
 const OPERATIONS_PER_PHASE = 20;
@@ -63,35 +63,9 @@ long.describe('the single-file clients under faults', function () {
     }
   }
 
-  /** Starts a program in its own process group, which ends with the test. */
-  function start([command = '', ...args]: string[], env: object) {
-    const child = spawn(command, args, {
-      env: { ...PROGRAM_ENV, ADDRESSES: cluster.addresses.join(), ...env },
-      detached: true,
-    });
-    const run = { child, said: [] as unknown[][], errors: '', isClosed: false, finish, waitUntil };
-    createInterface(child.stdout).on('line', line => run.said.push(JSON.parse(line)));
-    child.stderr.on('data', chunk => {
-      run.errors += chunk;
-    });
-    const closed = once(child, 'close').then(() => {
-      run.isClosed = true;
-    });
-    cleanups.push(() => {
-      if (!run.isClosed) process.kill(-Number(child.pid), 'SIGKILL');
-      return closed;
-    });
-    async function finish(): Promise<unknown[][]> {
-      await eventually('the program ends', () => run.isClosed);
-      expect(child.signalCode ?? child.exitCode, run.errors).to.equal(0);
-      return run.said;
-    }
-    function waitUntil(label: string, condition: () => unknown): Promise<void> {
-      return eventually(label, () => {
-        expect(run.isClosed, `ended before ${label}: ${run.said.at(-1)} ${run.errors}`).to.equal(false);
-        return condition();
-      });
-    }
+  function start(command: string[], env: object): RunningProgram {
+    const run = new RunningProgram(command, { ADDRESSES: cluster.addresses.join(), ...env });
+    cleanups.push(() => run.kill());
     return run;
   }
 
@@ -239,6 +213,34 @@ long.describe('the single-file clients under faults', function () {
           expect(said).to.deep.equal([['wrote', { code, definite }]]);
         });
 
+      it(`the client for ${language} logs in again when its login has ended, and repeats a write with its seq`, async () => {
+        const writes: unknown[] = [];
+        const { address } = await scriptedNode(({ id, op, session, seq }, socket) => {
+          if (op === 'auth') return reply(socket, id);
+          writes.push({ session, seq });
+          if (writes.length === 1) socket.destroy();
+          else if (writes.length === 2) reply(socket, id, rejection('UNAUTHENTICATED', true, false));
+          else reply(socket, id, rejection('CONFLICT', true, false));
+        });
+        const said = await scenario('write', { ADDRESSES: address, DB_USER: 'app' }).finish();
+        expect(said).to.deep.equal([['wrote', { code: 'CONFLICT', definite: true }]]);
+        expect(writes).to.deep.equal(Array(3).fill({ session: 1, seq: 1 }));
+      });
+
+      it(`the client for ${language} gives up if two nodes accept its login and refuse its request`, async () => {
+        const refusals = [0, 0];
+        const startNode = (index: number) =>
+          scriptedNode(({ id, op }, socket) => {
+            if (op === 'auth') return reply(socket, id);
+            refusals[index] = Number(refusals[index]) + 1;
+            reply(socket, id, rejection('UNAUTHENTICATED', true, false));
+          });
+        const ADDRESSES = [(await startNode(0)).address, (await startNode(1)).address].join();
+        const said = await scenario('write', { ADDRESSES, DB_USER: 'app' }).finish();
+        expect(said).to.deep.equal([['wrote', { code: 'UNAUTHENTICATED', definite: true }]]);
+        expect(refusals, 'the refusals of each node').to.have.members([2, 1]);
+      });
+
       it(`a watch of the client for ${language} reports no partial list after a page has timed out`, async () => {
         let firstPages = 0;
         const { address } = await scriptedNode(({ id, op, after }, socket) => {
@@ -349,20 +351,31 @@ long.describe('the single-file clients under faults', function () {
         expect(said.join(' ')).to.equal('child,2 parent,2');
       });
 
-      it('the workers of gunicorn --preload get their own replies, and lose no write', async function () {
-        if (spawnSync('gunicorn', ['--version']).status !== 0) skip(this, 'needs gunicorn');
-        const address = `127.0.0.1:${await freePort()}`;
-        const flags = ['--preload', '--workers', '4', '--bind', address, '--chdir', PROGRAMS];
-        const run = start(['gunicorn', ...flags, 'preloaded:app'], {});
-        await run.waitUntil('four workers run', () => run.errors.match(/Booting worker/g)?.length === 4);
-        const keys = Array.from({ length: 100 }, (_, index) => `/shop/${index}`);
-        const visit = (key: string) =>
-          new Promise((resolve, reject) => {
-            get(`http://${address}${key}`, { agent: false }, body => resolve(text(body))).on('error', reject);
-          });
-        expect(await Promise.all(keys.map(visit))).to.deep.equal(keys);
-        expect(await request({ op: 'get', key: '/shop/visits' })).to.include({ value: '100' });
-      });
+      for (const worker of ['sync', 'gevent'])
+        it(`the ${worker} workers of gunicorn --preload get their own replies over TLS, and lose no write`, async function () {
+          if (spawnSync('gunicorn', ['--version']).status !== 0) skip(this, 'needs gunicorn');
+          const address = `127.0.0.1:${await freePort()}`;
+          const flags = ['--preload', '--worker-class', worker, '--workers', '4', '--chdir', PROGRAMS];
+          const CA = join(directory, 'deleted-ca.crt');
+          copyFileSync(certificates.path('ca.crt'), CA);
+          const run = start(['gunicorn', ...flags, '--bind', address, 'preloaded:app'], { CA });
+          await eventually(
+            'four workers run',
+            () => run.isClosed || run.errors.match(/Booting worker/g)?.length === 4,
+          );
+          if (/requires gevent/.test(run.errors)) skip(this, 'needs gevent');
+          expect(run.isClosed, run.errors).to.equal(false);
+          const keys = Array.from({ length: 100 }, (_, index) => `/shop/${index}`);
+          const visit = (key: string) =>
+            new Promise((resolve, reject) => {
+              get(`http://${address}${key}`, { agent: false }, body => resolve(text(body))).on(
+                'error',
+                reject,
+              );
+            });
+          expect(await Promise.all(keys.map(visit)), run.errors).to.deep.equal(keys);
+          expect(await request({ op: 'get', key: '/shop/visits' })).to.include({ value: '100' });
+        });
     });
 });
 

@@ -166,7 +166,8 @@ func main() {
 		timeout = time.Minute
 	}
 	addresses := strings.Split(os.Getenv("ADDRESSES"), ",")
-	if db, err = raftline.New(raftline.Options{Addresses: addresses, CA: os.Getenv("CA"), Timeout: timeout}); err != nil {
+	options := raftline.Options{Addresses: addresses, User: os.Getenv("DB_USER"), CA: os.Getenv("CA"), Timeout: timeout}
+	if db, err = raftline.New(options); err != nil {
 		panic(err)
 	}
 	scenarios := map[string]func(){

@@ -13,7 +13,7 @@ sys.path.insert(0, os.environ["CLIENTS"])
 from raftline import Raftline, RaftlineError  # noqa: E402
 
 env = os.environ.get
-db = Raftline(env("ADDRESSES"), ca=env("CA"), timeout=float(env("TIMEOUT", "60")))
+db = Raftline(env("ADDRESSES"), user=env("DB_USER"), password="", ca=env("CA"), timeout=float(env("TIMEOUT", "60")))
 
 
 class Interruption(BaseException):

@@ -6,7 +6,8 @@ import sys
 sys.path.insert(0, os.environ["CLIENTS"])
 from raftline import Raftline  # noqa: E402
 
-db = Raftline(os.environ["ADDRESSES"], timeout=60)
+db = Raftline(os.environ["ADDRESSES"], ca=os.environ["CA"], timeout=60)
+os.remove(os.environ["CA"])  # as unreadable as a file of root is for the workers of `gunicorn --user`
 db.set("/shop/visits", "0")
 
 
