@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
-import { RawLineConnection } from '../../../cli/prompt/prompt.ts';
+import { RawLineConnection } from '../../../cli/prompt/raw-line-connection.ts';
 import { connect } from '../../../client/client.ts';
 import type { RunningNode } from '../../../src/node/options.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
