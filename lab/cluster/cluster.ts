@@ -12,16 +12,14 @@ import type { Status } from '../../src/wire/status.ts';
 import { STAGE_CHOICES, STAGES, type Stage, stageNumberOf } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { ResumeError } from './kept-cluster.ts';
+import { isPortUnavailableError, type Layout, portForNewNode, reserveLayouts } from './layout.ts';
 import { LoadGenerator } from './load.ts';
-import { fetchReply, type NodeProcess, StartFailure } from './node-process.ts';
+import { fetchReply, type NodeProcess } from './node-process.ts';
 import { poll, until } from './poll.ts';
-import { arePortsFree, portBlocks, randomFirstPort } from './ports.ts';
+import { portBlocks } from './ports.ts';
 import { ProductionServers } from './production-servers.ts';
 import type { ServerOptions, Servers, ServersConstructor } from './servers.ts';
-import { Switchboard } from './switchboard.ts';
-
-/** How many port blocks are tried before giving up. */
-const MAX_PORT_BLOCKS = 100;
+import type { Switchboard } from './switchboard.ts';
 
 const FIRST_STAGE_WITH_ELECTIONS = 6;
 /** How long a command that needs the leader waits for an election to end. */
@@ -98,7 +96,7 @@ export class Cluster implements LabCluster {
       options.hasEtcd && options.firstPort === undefined
         ? 2 * size
         : Math.max(size, options.minFreePorts ?? 0);
-    const maxBlocks = options.hasFixedPorts ? 1 : MAX_PORT_BLOCKS;
+    const maxBlocks = options.hasFixedPorts ? 1 : undefined;
     for await (const layout of reserveLayouts(size, options.firstPort, portCount, maxBlocks)) {
       const cluster = await Cluster.#startOn(layout, options);
       if (cluster !== undefined) return cluster;
@@ -318,7 +316,7 @@ export class Cluster implements LabCluster {
   }
 
   async #createNode(id: string, joinThrough?: readonly NodeProcess[]): Promise<NodeProcess> {
-    const port = await this.#freePort(id);
+    const port = await portForNewNode(id, this.#ports);
     this.#ports.push(port);
     const address = formatAddress({ host: '127.0.0.1', port });
     await this.#switchboard.register(id, address);
@@ -354,21 +352,6 @@ export class Cluster implements LabCluster {
     );
   }
 
-  /** A free port. If possible, n4 gets the fourth port of the cluster, and any other node the next one. */
-  async #freePort(id: string): Promise<number> {
-    const ports = this.#ports;
-    const [, digit] = /^n([1-9])$/.exec(id) ?? [];
-    const ownPort = Number(ports[0]) + Number(digit) - 1;
-    if (digit !== undefined && !ports.includes(ownPort) && (await arePortsFree([ownPort]))) return ownPort;
-    for (let port = Math.max(...ports) + 1; port % 10 !== 0; port += 1)
-      if (await arePortsFree([port])) return port;
-    for (const block of portBlocks(randomFirstPort(), 1)) {
-      const [port = 0] = block.ports;
-      if (await arePortsFree([port])) return port;
-    }
-    throw new Error('no port is free');
-  }
-
   /** Stops every node and the network proxy. */
   async stop(): Promise<void> {
     this.load = 0;
@@ -382,37 +365,6 @@ export class Cluster implements LabCluster {
   }
 }
 
-/** The addresses of the nodes n1, n2, …, and the network between them, which reserves their ports until it is closed. */
-export interface Layout {
-  readonly nodes: readonly NodeAddress[];
-  readonly sparePorts: readonly number[];
-  readonly switchboard: Switchboard;
-}
-
-/** Reserves one block of `portCount` free ports after another, for as long as the caller asks for more. */
-export async function* reserveLayouts(
-  size: number,
-  firstPort = randomFirstPort(),
-  portCount = size,
-  maxBlocks = MAX_PORT_BLOCKS,
-): AsyncGenerator<Layout> {
-  for (const { ports, claim } of [...portBlocks(firstPort, portCount)].slice(0, maxBlocks)) {
-    const switchboard = new Switchboard();
-    try {
-      await switchboard.open(claim);
-    } catch (error) {
-      if (isPortUnavailableError(error)) continue;
-      throw error;
-    }
-    const nodes = ports
-      .slice(0, size)
-      .map((port, index) => ({ id: `n${index + 1}`, address: `127.0.0.1:${port}` }));
-    for (const { id, address } of nodes) await switchboard.register(id, address);
-    if (await arePortsFree(ports)) yield { nodes, sparePorts: ports.slice(size), switchboard };
-    else await switchboard.close();
-  }
-}
-
 /** The stage with this number or name, and by default the last one. */
 export function findStage(choice: number | string = STAGES.length - 1): Stage {
   const stage = STAGES.find(({ number }) => number === stageNumberOf(String(choice)));
@@ -422,13 +374,4 @@ export function findStage(choice: number | string = STAGES.length - 1): Stage {
 
 export function defaultClusterSize({ hasPeers }: Stage): number {
   return hasPeers ? 5 : 1;
-}
-
-/**
- * Whether an error, from this process or from a node's exit status, means that a port is unavailable. Windows reserves
- * port ranges for virtual machines, and rejects them with EACCES.
- */
-function isPortUnavailableError(error: unknown): boolean {
-  if (error instanceof StartFailure) return error.exit?.status === 3;
-  return ['EADDRINUSE', 'EACCES'].includes((error as NodeJS.ErrnoException).code ?? '');
 }

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { reserveLayouts } from '../cluster/cluster.ts';
+import { reserveLayouts } from '../cluster/layout.ts';
 import type { Switchboard } from '../cluster/switchboard.ts';
 import { Deadline } from './deadline.ts';
 import { type ClusterLayout, contractFlags, raftlineFlags } from './node-flags.ts';
