@@ -6,7 +6,7 @@ import { truncateText } from '../../src/wire/text.ts';
 import { type Command, DEFAULT_ADDRESS, type Invocation, UsageError } from './command-spec.ts';
 import { exitStatus } from './exit-status.ts';
 import { PROGRAM_NAME } from './npm.ts';
-import { printError, quoteIfNeeded } from './output.ts';
+import { printError, quoteIfNeeded, writeToStandardError } from './output.ts';
 
 /** The prefix of an error message: the command and its first argument. */
 export function errorPrefixOf({ name }: Command, { args: [first] }: Invocation): string {
@@ -31,7 +31,7 @@ export function reportError(error: unknown, prefix: string): number {
   printError(`${prefix} failed: ${message}`);
   const advice = outdatedNodeAdvice();
   if (advice !== undefined) printError(advice);
-  if (process.env.DEBUG !== undefined && error instanceof Error) process.stderr.write(`${error.stack}\n`);
+  if (process.env.DEBUG !== undefined && error instanceof Error) writeToStandardError(`${error.stack}\n`);
   return 3;
 }
 

@@ -26,8 +26,31 @@ export async function write(text: string | Uint8Array): Promise<void> {
   if (!process.stdout.write(text)) await once(process.stdout, 'drain');
 }
 
+/** The errors of `printLogLine`. A stream passes an error to the callback of the write before it emits it. */
+const logLineErrors = new WeakSet<Error>();
+
+/**
+ * Prints a line that is not data, but tells a log what a command has done. If it cannot be written, as on a full disk,
+ * the command goes on. A closed pipe still ends it.
+ */
+export function printLogLine(line: string): Promise<void> {
+  return new Promise(resolve => {
+    const hasRoom = process.stdout.write(`${line}\n`, error => {
+      if (error) logLineErrors.add(error);
+      resolve();
+    });
+    if (hasRoom) resolve();
+  });
+}
+
 export function printError(line: string): void {
-  process.stderr.write(`${colourise('bad', 'raftline:', process.stderr)} ${escapeInvisible(line)}\n`);
+  writeToStandardError(`${colourise('bad', 'raftline:', process.stderr)} ${escapeInvisible(line)}\n`);
+}
+
+/** Text that cannot be written is lost. That must not end the command, which may be the parent of a server. */
+export function writeToStandardError(text: string): void {
+  ignoreWriteErrors(process.stderr);
+  process.stderr.write(text);
 }
 
 /** ANSI SGR codes. */
@@ -66,14 +89,20 @@ const EXIT_OUTPUT_FAILED = 3;
 
 /**
  * Exits when stdout cannot be written. A closed pipe (`| head -1`) is not an error; any other cause is printed. The
- * request itself may have succeeded.
+ * request itself may have succeeded. The loss of a log line only gets a warning, once.
  */
 export function exitOnOutputError(): void {
   if (process.stdout.listenerCount('error') > 0) return;
+  let hasWarned = false;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE' || error.code === 'EOF') process.exit(0); // EOF: Windows, before Node 22
-    printError(describeSystemError(error, 'standard output'));
-    process.exit(EXIT_OUTPUT_FAILED);
+    if (!logLineErrors.has(error)) {
+      printError(describeSystemError(error, 'standard output'));
+      process.exit(EXIT_OUTPUT_FAILED);
+    }
+    if (!hasWarned)
+      printError(`warning: messages are lost while standard output cannot be written (${error.code})`);
+    hasWarned = true;
   });
 }
 

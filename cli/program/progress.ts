@@ -1,4 +1,5 @@
 import { monotonicNow } from './clock.ts';
+import { writeToStandardError } from './output.ts';
 
 const PROGRESS_INTERVAL_MS = 250;
 
@@ -21,11 +22,11 @@ export class ProgressReporter {
     if (!this.#isEnabled || now - this.#lastPrintedAt < PROGRESS_INTERVAL_MS) return;
     this.#lastPrintedAt = now;
     this.#hasPrinted = true;
-    process.stderr.write(this.#isTerminal ? `\r\u001b[K${getMessage()}` : `${getMessage()}\n`);
+    writeToStandardError(this.#isTerminal ? `\r\u001b[K${getMessage()}` : `${getMessage()}\n`);
   }
 
   end(): void {
-    if (this.#isTerminal && this.#hasPrinted) process.stderr.write('\r\u001b[K');
+    if (this.#isTerminal && this.#hasPrinted) writeToStandardError('\r\u001b[K');
     this.#hasPrinted = false;
   }
 }

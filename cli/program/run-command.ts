@@ -7,7 +7,7 @@ import { CLIENT_FLAGS, type Command, type Invocation } from './command-spec.ts';
 import { errorPrefixOf, reportError } from './error-report.ts';
 import { commandHelp } from './help.ts';
 import { applyLogin } from './login.ts';
-import { exitOnOutputError, print, printError, quoteIfNeeded } from './output.ts';
+import { exitOnOutputError, ignoreWriteErrors, print, printError, quoteIfNeeded } from './output.ts';
 import { findGitBashMangledArg } from './windows.ts';
 
 /** Runs one command, whose name is the first argument. */
@@ -46,6 +46,8 @@ function areUtf8(args: readonly string[]): boolean {
 
 export async function runCommand(command: Command, args: readonly string[]): Promise<number> {
   let errorPrefix = command.name;
+  // The client writes its debug log to the stream itself.
+  if (process.env.DEBUG !== undefined) ignoreWriteErrors(process.stderr);
   try {
     if (wantsHelp(args)) return await printAndSucceed(commandHelp(command));
     const invocation = parseInvocation(command, args);

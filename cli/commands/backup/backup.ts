@@ -28,6 +28,7 @@ import {
   print,
   printError,
   quoteIfNeeded,
+  writeToStandardError,
 } from '../../program/output.ts';
 import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { formatLocalTime } from '../../program/times.ts';
@@ -74,7 +75,7 @@ position, and the exit status is 2. The check loads the data, and needs about as
     try {
       await assertSingleCluster(invocation);
       const output = openOutput(file);
-      if (output.isStandardOutput) printMessage = async line => void process.stderr.write(`${line}\n`);
+      if (output.isStandardOutput) printMessage = async line => writeToStandardError(`${line}\n`);
       else exitOnOutputError();
       // At a terminal, the progress would be printed in the middle of the backup.
       const hidesProgress = output.isStandardOutput && process.stdout.isTTY === true;

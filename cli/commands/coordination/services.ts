@@ -14,7 +14,14 @@ import {
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
-import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
+import {
+  formatCount,
+  print,
+  printError,
+  printLogLine,
+  printTable,
+  quoteIfNeeded,
+} from '../../program/output.ts';
 import { reserveChildSignals } from '../../program/signals.ts';
 import { strippedQuotesHint } from '../../program/windows.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
@@ -182,7 +189,7 @@ class ManagedRegistration {
     const confirmation = json
       ? JSON.stringify({ service: this.#service, ...this.#instance, key: registration.key })
       : `${this.#name} is registered at ${quoteIfNeeded(this.#instance.address)}`;
-    const printRegistered = () => (quiet ? Promise.resolve() : print(confirmation));
+    const printRegistered = () => (quiet ? Promise.resolve() : printLogLine(confirmation));
     // The library warns of a `failure`, which may come and go while the instance is still there.
     let lastAbsence = registration.isThere ? undefined : '';
     registration.onChange(() => {

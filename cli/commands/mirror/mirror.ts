@@ -17,7 +17,7 @@ import {
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { exitStatus } from '../../program/exit-status.ts';
 import { promptSecret } from '../../program/login.ts';
-import { formatCount, print, printError, quoteIfNeeded } from '../../program/output.ts';
+import { formatCount, print, printError, printLogLine, quoteIfNeeded } from '../../program/output.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
 import { policiesOf } from '../../review/policies.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
@@ -133,8 +133,8 @@ async function runMirror(
     message: string,
   ) => {
     if (invocation.flags.json)
-      await print(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
-    else if (!invocation.flags.quiet) await print(`${currentDate().toISOString()} ${message}`);
+      await printLogLine(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
+    else if (!invocation.flags.quiet) await printLogLine(`${currentDate().toISOString()} ${message}`);
     // Compare the policies only after a report, since a cluster may be down when the mirror starts.
     if (!hasComparedPolicies)
       hasComparedPolicies = await comparePolicies(invocation, source, target, mapping);

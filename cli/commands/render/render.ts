@@ -7,14 +7,9 @@ import { stageIfChanged } from '../../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { runHook } from '../../program/child-command.ts';
-import {
-  clientCommand,
-  printConfirmation,
-  runUntilStopped,
-  whenAborted,
-} from '../../program/command-context.ts';
+import { clientCommand, runUntilStopped, whenAborted } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
-import { printError, quoteIfNeeded, write } from '../../program/output.ts';
+import { printError, printLogLine, quoteIfNeeded, write } from '../../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
@@ -269,7 +264,7 @@ async function writeOutput(
   });
   if (atomicFile === undefined) {
     saveCache();
-    if (!watch) await printConfirmation(invocation, `${name} is unchanged`);
+    if (!watch) await printOutcome(invocation, `${name} is unchanged`);
     return { status: 0, isReplaced: false };
   }
   if (check !== undefined) {
@@ -284,8 +279,12 @@ async function writeOutput(
   atomicFile.commit();
   if (isNew) report(findReadableFile(out, decryptedKeys));
   saveCache();
-  await printConfirmation(invocation, `${name} is written`);
+  await printOutcome(invocation, `${name} is written`);
   return { status: 0, isReplaced: true };
+}
+
+async function printOutcome({ flags }: RenderInvocation, message: string): Promise<void> {
+  if (!flags.json && !flags.quiet) await printLogLine(message);
 }
 
 /** Runs `--then`, if there is one, and resolves with its exit status. */
