@@ -25,6 +25,8 @@ const FORMAT = 'raftline cache 1';
 const MIN_WRITE_INTERVAL_MS = 1_000;
 /** Unchanged entries are written again after this long, to record that they were still current. */
 const REFRESH_INTERVAL_MS = 60_000;
+/** After each failed write, the pause before the next grows by `MIN_WRITE_INTERVAL_MS`, up to this. */
+const MAX_RETRY_DELAY_MS = 5_000;
 /** The maximum number of attempts to write the file if other processes write it too. */
 const MAX_WRITE_ATTEMPTS = 5;
 const TEMPORARY_SUFFIX = /^\.[0-9a-f]{16}\.tmp$/;
@@ -77,7 +79,10 @@ export class CacheFile {
   readonly #owner: Owner;
   readonly #onWarning: (message: string) => void;
   readonly #invalidKeysIn: (view: SavedView) => readonly string[];
-  #lastWarning = '';
+  /** The last warning, or all of them since writes have started to fail. */
+  readonly #recentWarnings = new Set<string>();
+  /** How many writes have failed in a row. */
+  #failures = 0;
   #pending: SavedView | undefined;
   #lastWrite: { readonly at: number; readonly sections: SavedView['sections'] } | undefined;
   #timer: Timer | undefined;
@@ -119,8 +124,10 @@ export class CacheFile {
   save(view: SavedView): void {
     const { clock } = this.#context;
     // This view may be refused, so it must not displace a better one that is still waiting.
-    if (this.#pending !== undefined && findLoss(this.#pending, view, this.#invalidKeysIn) !== undefined)
-      this.#flush();
+    if (this.#pending !== undefined && findLoss(this.#pending, view, this.#invalidKeysIn) !== undefined) {
+      if (this.#failures === 0) this.#flush();
+      if (this.#pending !== undefined) return;
+    }
     const elapsedMs = clock.now() - (this.#lastWrite?.at ?? Number.NEGATIVE_INFINITY);
     const isRefresh = view.sections === this.#lastWrite?.sections;
     this.#pending = view;
@@ -134,23 +141,46 @@ export class CacheFile {
     this.#flush();
   }
 
+  /** Writes what is pending. If that fails, it stays pending and is tried again, unless the file is closed. */
   #flush(): void {
-    const view = this.#pending;
-    this.#pending = undefined;
     this.#timer?.stop();
     this.#timer = undefined;
+    const view = this.#pending;
     if (view === undefined) return;
-    try {
-      for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1)
-        if (!this.#mayReplaceWith(view) || this.#tryWrite(view)) break;
-    } catch (error) {
-      this.#warn(`is not updated: ${describeError(error, this.#path)}`);
-    }
+    const problem = this.#write(view);
     this.#lastWrite = { at: this.#context.clock.now(), sections: view.sections };
+    if (problem === undefined || this.#isClosed) this.#pending = undefined;
+    if (problem !== undefined) this.#retryLater(problem);
+    else if (this.#failures > 0) {
+      this.#failures = 0;
+      this.#warn('can be updated again');
+    }
   }
 
-  #mayReplaceWith(view: SavedView): boolean {
-    const state = this.#inspect();
+  #retryLater(problem: string): void {
+    this.#failures += 1;
+    this.#warn(problem);
+    if (this.#isClosed) return;
+    const delayMs = Math.min(MIN_WRITE_INTERVAL_MS * this.#failures, MAX_RETRY_DELAY_MS);
+    this.#timer = this.#context.clock.after(delayMs, () => this.#flush());
+    this.#timer.unref?.();
+  }
+
+  /** Returns the problem if the file cannot be replaced at present. */
+  #write(view: SavedView): string | undefined {
+    try {
+      for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1) {
+        const state = this.#inspect();
+        if (state.is === 'foreign') return `is ignored, because it ${state.problem}`;
+        if (!this.#mayReplace(state, view) || this.#tryWrite(view)) break;
+      }
+      return undefined;
+    } catch (error) {
+      return `is not updated: ${describeError(error, this.#path)}`;
+    }
+  }
+
+  #mayReplace(state: FileState, view: SavedView): boolean {
     if (state.is !== 'valid') {
       if (state.is !== 'missing') this.#warn(`is ignored, because it ${state.problem}`);
       return state.is !== 'foreign';
@@ -197,7 +227,7 @@ export class CacheFile {
       for (const other of names)
         if (other !== temporary && other.startsWith(name) && TEMPORARY_SUFFIX.test(other.slice(name.length)))
           removeIfPermitted(join(directory, other));
-      if (this.#mayReplaceWith(view)) renameSync(join(directory, temporary), this.#path);
+      if (this.#mayReplace(this.#inspect(), view)) renameSync(join(directory, temporary), this.#path);
       return true;
     } catch (error) {
       if (isSystemError(error) && error.code === 'ENOENT') return false;
@@ -234,8 +264,9 @@ export class CacheFile {
 
   /** Retries find the same problem again, so repetitions are suppressed. */
   #warn(text: string): void {
-    if (text !== this.#lastWarning) this.#onWarning(`${this.name} ${text}`);
-    this.#lastWarning = text;
+    if (!this.#recentWarnings.has(text)) this.#onWarning(`${this.name} ${text}`);
+    if (this.#failures === 0) this.#recentWarnings.clear();
+    this.#recentWarnings.add(text);
   }
 }
 

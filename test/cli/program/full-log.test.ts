@@ -99,6 +99,13 @@ long.describe('a command whose output cannot be written', function () {
     });
   });
 
+  it('env exits with its command although its cache file can never be written', async () => {
+    for (const flags of [[], ['--watch']]) {
+      const args = ['env', '/app/', '--cache-file=/dev/full/cache', ...flags, '--', 'sh', '-c', 'exit 7'];
+      expect(await start(args).closed, flags.join()).to.equal(7);
+    }
+  });
+
   it('fails if that output is data', async () => {
     await cluster.client().register('web', { id: 'a', address: 'a:80' }, { ttl: 600 });
     for (const line of [

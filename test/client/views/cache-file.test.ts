@@ -240,6 +240,10 @@ describe(
 describe(
   'a cache file',
   simulated(() => {
+    const files: CacheFile[] = [];
+    afterEach(() => {
+      for (const file of files.splice(0)) file.close();
+    });
     const cluster = TestCluster.forEachTest();
     let warnings: string[];
     let path: string;
@@ -248,8 +252,12 @@ describe(
       path = cluster.path('cache.json');
     });
 
-    const open = (context: object = {}) =>
-      new CacheFile(Object.assign(new ScriptedContext(), context), path, message => warnings.push(message));
+    function open(context: object = {}): CacheFile {
+      const onWarning = (message: string) => warnings.push(message);
+      files.push(new CacheFile(Object.assign(new ScriptedContext(), context), path, onWarning));
+      return files.at(-1) as CacheFile;
+    }
+
     const viewAt = (rev: number): SavedView => ({
       cluster: 'first',
       rev,
@@ -417,6 +425,68 @@ describe(
         undefined,
         true,
       ]);
+    });
+
+    /** Lets a function of `node:fs` fail while time passes, and resolves with the number of its calls. */
+    async function withFault(name: keyof typeof fs, code: string, start: () => void): Promise<number> {
+      const original = fs[name];
+      let calls = 0;
+      const fail = () => {
+        calls += 1;
+        throw Object.assign(new Error(code), { code, syscall: name });
+      };
+      try {
+        Object.assign(fs, { [name]: fail });
+        syncBuiltinESMExports();
+        start();
+        await advance(30_000);
+        return calls;
+      } finally {
+        Object.assign(fs, { [name]: original });
+        syncBuiltinESMExports();
+      }
+    }
+
+    for (const [name, code] of [
+      ['writeFileSync', 'ENOSPC'],
+      ['openSync', 'EMFILE'],
+    ] as const)
+      it(`a change that was lost to ${code} is written within 5 s after the fault`, async () => {
+        const file = open();
+        file.save(viewAt(1));
+        await withFault(name, code, () => file.save(viewAt(2)));
+        expect(savedRev()).to.equal(1);
+        await advance(5_000);
+        expect(savedRev()).to.equal(2);
+        expect(warnings).to.have.length(2);
+        expect(warnings.join('\n')).to.match(new RegExp(`${code}.*\n.*can be updated again$`));
+      });
+
+    it('retries do not repeat the warning about a damaged file', async () => {
+      writeFileSync(path, '{');
+      await withFault('writeFileSync', 'ENOSPC', () => open().save(viewAt(1)));
+      expect(warnings).to.have.length(2);
+    });
+
+    it('a revision that waits for its retry is not displaced by one with an invalid key', async () => {
+      const file = open();
+      file.save(viewAt(1));
+      await advance(2_000);
+      await withFault('writeFileSync', 'ENOSPC', () => {
+        file.save(viewAt(2));
+        file.save({ ...viewAt(3), notes: { invalidKeys: ['/size'] } });
+      });
+      await advance(5_000);
+      expect(savedRev()).to.equal(2);
+    });
+
+    it('retries end when the file is closed', async () => {
+      const file = open();
+      const attempts = await withFault('writeFileSync', 'ENOSPC', () => {
+        file.save(viewAt(1));
+        file.close();
+      });
+      expect(attempts, 'one attempt for the change, and one on close').to.equal(2);
     });
 
     it('a path that cannot be written is only a warning', () => {
