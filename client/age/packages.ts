@@ -2,6 +2,7 @@
  * Loads the packages that only encrypted values need. The client-only package has no dependencies, so there the
  * application must install them, and tools/build/client-package.mjs hides these imports from bundlers.
  */
+import { closeSync, openSync } from 'node:fs';
 import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { type ClientError, localError } from '../errors.ts';
 
@@ -42,7 +43,27 @@ export async function loadValidator(): Promise<Validator> {
   return import('../../src/schema/write-validation.ts');
 }
 
+/** The packages whose import has failed for lack of a file descriptor. Node.js may repeat that failure for good. */
+const starvedPackages = new Set<string>();
+
+/** Without a descriptor to read its package.json, Node.js says that a package is missing. So try to open a file. */
+function lacksDescriptors(cause: unknown): boolean {
+  const isExhausted = (error: unknown) =>
+    ['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '');
+  try {
+    closeSync(openSync(process.execPath, 'r'));
+    return isExhausted(cause);
+  } catch (error) {
+    return isExhausted(error) || isExhausted(cause);
+  }
+}
+
 function missingPackagesError(purpose: string, packages: string, cause: unknown): ClientError {
+  if (lacksDescriptors(cause)) starvedPackages.add(packages);
+  if (starvedPackages.has(packages)) {
+    const message = `${purpose} a package that could not be loaded, because too many files were open; raise the limit (ulimit -n), and restart this process`;
+    return localError('BAD_REQUEST', message, { op: 'encrypt', cause });
+  }
   const advice = `run npm install ${packages}, and if a bundler has built this program, make raftline an external package there`;
   const isMissing = (cause as NodeJS.ErrnoException).code?.endsWith('MODULE_NOT_FOUND');
   const message = `${purpose} a package that could not be loaded; ${isMissing ? advice : (outdatedNodeAdvice() ?? advice)}`;
