@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { delimiter, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { currentPlatform } from '../../client/connection/platform.ts';
+import { monotonicNow, sleep as sleepOnPlatform } from './clock.ts';
 import { hookStdio, inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
@@ -31,6 +32,8 @@ const SLOW_HOOK_WARNING_MS = 30_000;
 const EXIT_POLL_INTERVAL_MS = 50;
 /** How long to wait after SIGKILL before giving up on a process. */
 const KILL_WAIT_MS = 1_000;
+/** How long the descendants may take after their deferred stop signal. A helper that ignores it costs that much. */
+const DESCENDANTS_WAIT_MS = 5_000;
 /** A second SIGTERM within this window is ignored: npm and a supervisor may both send one. */
 const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 /** The environment variable that identifies the child and its descendants. Nested commands append their own marker. */
@@ -57,7 +60,7 @@ export interface ChildCommandOptions {
   readonly isHook?: boolean;
   /** Runs before the first stop signal is forwarded. It must not reject. A later SIGINT aborts `interruption`. */
   readonly beforeStop?: (interruption: AbortSignal) => Promise<void>;
-  /** If true, a stop signal goes to the child alone, and to its descendants once it has exited. */
+  /** If true, a stop signal goes to the child alone, and to its descendants once it has exited. See `waitForExit`. */
   readonly stopsChildFirst?: boolean;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
@@ -169,11 +172,9 @@ export class ChildCommand {
     const isForwarded = !IS_WINDOWS && !(this.#isAtTerminal && comesFromTerminal);
     const isDeferred = isStop === true && this.#stopsChildFirst;
     if (isDeferred && isForwarded) this.#deferredSignal ??= signal;
+    if (signal === 'SIGINT') this.#stopInterruption?.abort();
     if (isStop && this.#beforeStop !== undefined) {
-      if (this.#stopInterruption !== undefined) {
-        if (signal === 'SIGINT') this.#stopInterruption.abort();
-        return;
-      }
+      if (this.#stopInterruption !== undefined) return;
       this.#stopInterruption = new AbortController();
       await this.#beforeStop(this.#stopInterruption.signal);
       this.#beforeStop = undefined;
@@ -191,13 +192,27 @@ export class ChildCommand {
     if (pid !== undefined && exitCode === null && signalCode === null) tryKill(pid, signal);
   }
 
-  /** Resolves with the child's exit status. Its background processes keep running, unless a stop signal is due to them. */
+  /**
+   * Resolves with the child's exit status. Its background processes keep running, unless a stop signal is due to them.
+   * They then get some time to finish, since the exit of this process may end them, as it does in a container.
+   */
   async waitForExit(): Promise<number> {
     const status = await this.status;
-    if (this.#deferredSignal !== undefined) this.#sendSignal(this.#deferredSignal);
+    if (this.#deferredSignal !== undefined) await this.#stopDescendants(this.#deferredSignal);
     if (process.pid === 1 && this.#signalTargets().length > 0) warnOfOrphans(this.#commandName);
     this.#cleanUp();
     return status;
+  }
+
+  /** Signals the descendants, and waits for them until a timeout or a second SIGINT. It never kills them. */
+  async #stopDescendants(signal: NodeJS.Signals): Promise<void> {
+    this.#sendSignal(signal);
+    // The watchdog would kill them if a supervisor killed this process during the wait.
+    this.#watchdog?.kill('SIGKILL');
+    const deadline = monotonicNow() + DESCENDANTS_WAIT_MS;
+    const mayWait = () => monotonicNow() < deadline && !this.#stopInterruption?.signal.aborted;
+    while (mayWait() && this.#signalTargets().length > 0)
+      await sleepOnPlatform(Math.min(EXIT_POLL_INTERVAL_MS, deadline - monotonicNow()));
   }
 
   /** Sends SIGTERM to the process tree, and SIGKILL after `stopTimeout` milliseconds. Resolves when all have exited. */

@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
@@ -9,9 +9,14 @@ import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { skip, skipWithoutProc } from '../../shared/skip.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 
 /** Runs a program as the first process of its own process namespace, as in a container. */
 const UNSHARE_AS_PID_1 = ['--pid', '--fork', '--mount-proc', '--kill-child'];
+
+function firstProcessOf({ pid }: ChildProcess): number {
+  return Number.parseInt(readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8'), 10);
+}
 
 describe('raftline as PID 1 of a container', () => {
   before(function () {
@@ -32,9 +37,7 @@ describe('raftline as PID 1 of a container', () => {
     const exited = once(container, 'exit');
     try {
       const [socket] = await once(server, 'connection');
-      const { pid } = container;
-      const [first] = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').split(' ');
-      process.kill(Number(first), 'SIGTERM');
+      process.kill(firstProcessOf(container), 'SIGTERM');
       await eventually('the process has ended', () => container.exitCode !== null);
       expect(await exited).to.deep.equal([143, null]);
       socket.destroy();
@@ -42,6 +45,42 @@ describe('raftline as PID 1 of a container', () => {
       container.kill('SIGKILL');
       server.close();
     }
+  });
+
+  long.describe('register --drain', () => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    it('lets a server finish whose launcher exits first, as npm does', async () => {
+      const server = `trap 'sleep 0.5; echo finished; exit' TERM; echo started; while :; do sleep 0.05; done`;
+      const register = [
+        'register',
+        'web',
+        'a',
+        'a:80',
+        '--drain=0s',
+        '--quiet',
+        '--address',
+        cluster.address('n1'),
+      ];
+      const launcher = ['sh', '-c', 'sh -c "$1" & wait', 'sh', server];
+      const argv = [process.execPath, PROGRAM, ...register, '--', ...launcher];
+      const container = spawn('unshare', [...UNSHARE_AS_PID_1, ...argv], {
+        stdio: ['ignore', 'pipe', 'ignore'],
+      });
+      const closed = once(container, 'close');
+      try {
+        let output = '';
+        container.stdout.on('data', chunk => {
+          output += chunk;
+        });
+        await eventually('the server has started', () => output !== '');
+        process.kill(firstProcessOf(container), 'SIGTERM');
+        const [status] = await closed;
+        expect({ status, output }).to.deep.equal({ status: 143, output: 'started\nfinished\n' });
+      } finally {
+        container.kill('SIGKILL');
+      }
+    });
   });
 
   long.it('a warning recommends an init process when a command leaves orphaned processes', async () => {

@@ -3,7 +3,8 @@ import { expect } from 'chai';
 import { tryKill } from '../../../../cli/program/child-command.ts';
 import { advanceDuringChild, waitForFile } from '../../../shared/child-time.ts';
 import { slow } from '../../../shared/long.ts';
-import { simulated, simulation } from '../../../shared/simulated.ts';
+import { isAlive, type ProgramRun } from '../../../shared/program.ts';
+import { advance, simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 /** Creates the file `answered` after SIGUSR1. Once it has been sent SIGTERM, it can no longer do that. */
@@ -72,13 +73,21 @@ describe(
       await waitForFile(cluster.path(`${name}-answered`));
     }
 
-    async function start() {
+    async function start(drain = '5s') {
       const command = [
         process.execPath,
         cluster.write('server.cjs', SERVER_WITH_WORKER),
         cluster.temporaryDirectory,
       ];
-      const wrapper = cluster.launch('register', 'web', 'w1', 'web-1:80', '--drain=5s', '--', ...command);
+      const wrapper = cluster.launch(
+        'register',
+        'web',
+        'w1',
+        'web-1:80',
+        `--drain=${drain}`,
+        '--',
+        ...command,
+      );
       for (const name of ['server', 'worker']) await waitForFile(cluster.path(`${name}-started`));
       return wrapper;
     }
@@ -120,16 +129,61 @@ describe(
       await waitForFile(cluster.path('worker-SIGINT'));
     });
 
+    describe('with a helper that ignores its signal', () => {
+      const WITH_HELPER = `cd "$1"; exec 2>/dev/null; (trap '' TERM INT; : > ready; exec sleep 600) & echo $! > helper
+        trap ': > stopping' TERM INT; until [ -e ready ]; do sleep 0.02; done; : > started
+        until [ -e done ]; do sleep 0.02; done; exit 5`;
+      const helperPid = () => Number(readFileSync(cluster.path('helper'), 'utf8'));
+      afterEach(() => tryKill(helperPid(), 'SIGKILL'));
+
+      /** Resolves when the server has its signal. It exits once the file `done` exists. */
+      async function startAndStop(flags: readonly string[]) {
+        const command = ['sh', '-c', WITH_HELPER, 'sh', cluster.temporaryDirectory];
+        const wrapper = cluster.launch('register', 'web', 'w1', 'web-1:80', ...flags, '--', ...command);
+        await waitForFile(cluster.path('started'));
+        wrapper.kill('SIGTERM');
+        await advanceDuringChild(1_500);
+        await waitForFile(cluster.path('stopping'));
+        return wrapper;
+      }
+
+      /** Lets the server exit, and resolves with the seconds that the wrapper takes after that. */
+      async function secondsUntilExit(wrapper: ProgramRun): Promise<number> {
+        const exitedAt = simulation().timeline.now;
+        cluster.write('done', '');
+        expect(await wrapper.exit).to.deep.equal({ status: 5, signal: null });
+        expect(isAlive(helperPid()), 'the helper is left alone').to.equal(true);
+        return Math.round((simulation().timeline.now - exitedAt) / 1_000_000);
+      }
+
+      slow.it('waits for a server that takes 13 s, and then 5 s for the helper', async () => {
+        const wrapper = await startAndStop(['--drain=1s']);
+        await advanceDuringChild(13_000);
+        expect(await secondsUntilExit(wrapper)).to.equal(5);
+      });
+
+      slow.it('a later SIGINT ends the wait for the helper', async () => {
+        const wrapper = await startAndStop(['--drain=1s']);
+        void advance(2_000).then(() => wrapper.kill('SIGINT'));
+        expect(await secondsUntilExit(wrapper)).to.equal(2);
+      });
+
+      slow.it('without --drain, register does not wait for it', async () => {
+        expect(await secondsUntilExit(await startAndStop([]))).to.equal(0);
+      });
+    });
+
     slow.it(
       'a command that exits during the wait ends it, and its descendants still get the signal',
       async () => {
-        const wrapper = await start();
+        const wrapper = await start('60s');
         wrapper.kill('SIGTERM');
         await advanceDuringChild(200);
         const stoppedAt = simulation().timeline.now;
         cluster.write('done', '');
         expect(await wrapper.exit).to.deep.equal({ status: 5, signal: null });
-        expect(simulation().timeline.now - stoppedAt).to.be.below(1_000);
+        // Simulated time does not wait for the worker, so the 5 s for descendants may pass.
+        expect((simulation().timeline.now - stoppedAt) / 1_000_000, 'seconds until the exit').to.be.below(6);
         await waitForFile(cluster.path('worker-SIGTERM'));
       },
     );
