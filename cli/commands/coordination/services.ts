@@ -72,8 +72,8 @@ signalled, so that clients stop using it first. If no node confirms that within 
 signals, such as a reload, leave it registered.
 
 --drain gives proxies time to notice. After deregistering, raftline waits that long, and then signals COMMAND alone, so that it can
-drain its own workers. When COMMAND has exited, its descendants get the same signal. A second SIGINT ends the wait. At a terminal,
-Ctrl-C reaches COMMAND at once. A wrapper script must exec its server.
+drain its own workers. When COMMAND has exited, its descendants get the same signal, and raftline waits up to 5 s for them.
+A second SIGINT ends either wait. At a terminal, Ctrl-C reaches COMMAND at once. A wrapper script must exec its server.
 
 --check runs a shell command periodically as a health check. The instance is registered when it exits with 0, and deregistered when
 it has failed --failures times in a row. A failure is reported with the last line of its output. Until the first success, the
@@ -81,8 +81,8 @@ interval starts at 1 s and doubles, up to --every. A check times out after 10 s,
 
 The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
 it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
-the other one is gone. A denial when it registers after a failed check ends raftline with status 4, unless RAFTLINE_RETRY_DENIED=1
-and the instance was registered before.
+the other one is gone. A denial or an exceeded quota at the first registration ends raftline with status 4. So does a denial when
+it registers again after a failed check, unless RAFTLINE_RETRY_DENIED=1.
 
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
@@ -233,8 +233,8 @@ class ManagedRegistration {
   }
 
   /**
-   * Registers the instance. If no node is reachable, the command keeps running and the next check retries. With
-   * `retryDenied`, so it does if an instance that was registered before is denied.
+   * Registers the instance, or leaves that to the next check. An error that a retry cannot cure ends the command only
+   * before the first registration. After it, only a denial does, unless the client has `retryDenied`.
    */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
@@ -244,8 +244,8 @@ class ManagedRegistration {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ClientError)) throw error;
-      const outlastsDenial = this.#hasRegistered && retriesDenied(this.#client);
-      if (!error.retry && !(outlastsDenial && isDenial(error))) throw error;
+      const isFatal = this.#hasRegistered ? isDenial(error) && !retriesDenied(this.#client) : !error.retry;
+      if (isFatal) throw error;
       this.#reportProblem(`is not registered yet: ${error.message}`);
     }
   }

@@ -72,7 +72,8 @@ describe(
       expect(outcome).to.deep.equal({ isListed: true, isAlive: true });
     });
 
-    slow.it('a denial ends the command, unless it retries denials and has been registered', async () => {
+    /** Lets commands log in as `web`, and returns the client of an administrator. */
+    async function enableAccessControl() {
       for (const request of [
         { op: 'set-role', role: 'web', write: ['/services/'] },
         { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true },
@@ -80,8 +81,34 @@ describe(
         { op: 'access', on: true },
       ])
         await cluster.request('n1', request);
-      const root = cluster.client(['n1'], { user: 'root', password: 'root' });
       cluster.env = { RAFTLINE_USER: 'web', RAFTLINE_PASSWORD: 'web' };
+      return cluster.client(['n1'], { user: 'root', password: 'root' });
+    }
+
+    for (const resource of ['keys', 'leases'])
+      slow.it(`a quota of ${resource} ends the command only before its first registration`, async () => {
+        const root = await enableAccessControl();
+        const setQuota = (limit: number) =>
+          root.request('set-role', { role: 'web', write: ['/services/'], limits: { [resource]: limit } });
+        await cluster
+          .client(['n1'], { user: 'web', password: 'web' })
+          .register('db', { id: 'a', address: 'a:5432' });
+        const program = register(['--every', '1s']);
+        await advance(500);
+        cluster.write('broken', '');
+        await advance(1_000);
+        await setQuota(1);
+        rmSync(cluster.path('broken'));
+        expect(await register([]).exit).to.include({ status: 4 });
+        await advance(4_000);
+        expect(program.errors.match(/is not registered yet: .*/g)).to.have.length(1);
+        await setQuota(10);
+        await advance(1_500);
+        expect(await isListed()).to.equal(true);
+      });
+
+    slow.it('a denial ends the command, unless it retries denials and has been registered', async () => {
+      const root = await enableAccessControl();
       const byDefault = register(['--every', '1s']);
       await advance(100);
       cluster.env = { ...cluster.env, RAFTLINE_RETRY_DENIED: '1' };
