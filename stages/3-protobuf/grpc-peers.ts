@@ -10,7 +10,7 @@ import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import createDebug from 'debug';
 import protobuf from 'protobufjs';
-import type { Write } from '../../src/kv/operations.ts';
+import { OPERATIONS, type Write } from '../../src/kv/operations.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import type { Flags } from '../2-naive-replication/flags.ts';
 import type { NaiveMessage } from '../2-naive-replication/naive-replication.ts';
@@ -25,8 +25,6 @@ const PeerClient = grpc.loadPackageDefinition(loadSync(SCHEMA)).Peer as grpc.Ser
 const DELIVER = PeerClient.service.Deliver as grpc.MethodDefinition<ProtobufMessage, object>;
 const MESSAGE_TYPE = protobuf.loadSync(SCHEMA).lookupType('Message');
 const WRITE_TYPE = MESSAGE_TYPE.lookupType('Write');
-/** The fields of a write that only the leader needs. */
-const LEADER_FIELDS = ['if', 'prev', 'timeout', 'forward'];
 
 const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': RECONNECT_DELAY_MS,
@@ -60,10 +58,17 @@ function requestDeserialize(bytes: Buffer): ProtobufMessage {
   }
 }
 
+/** Whether only the leader needs a field. A new write may use one of these names for something else. */
+function isForLeader({ op }: Write, name: string, value: unknown): boolean {
+  if (name === 'prev') return typeof value === 'boolean';
+  const { required, optional } = OPERATIONS[op];
+  return name === 'if' || (['timeout', 'forward'].includes(name) && !(name in { ...required, ...optional }));
+}
+
 /** The encoder silently drops a field that the schema lacks, and the followers would then apply a different write. */
 export function requireSchemaFor(write: Write): void {
   for (const [name, value] of Object.entries(write)) {
-    if (LEADER_FIELDS.includes(name)) continue;
+    if (isForLeader(write, name, value)) continue;
     const sent = { [name]: value };
     const received = decode(WRITE_TYPE, Buffer.from(WRITE_TYPE.encode(WRITE_TYPE.fromObject(sent)).finish()));
     if (isDeepStrictEqual(received, sent)) continue;

@@ -33,6 +33,19 @@ const [APPEND = {}, LENGTH = {}] =
 const REJECTING_IMPORT = "import { rejectRequest } from '../wire/errors.ts';\n";
 const REJECTING_WRITE =
   "refuse: operation({ kind: 'write', run: () => rejectRequest('CONFLICT', 'refused') }),";
+/** Writes that store a field whose name means something else in `set`. */
+const REUSED_NAMES = { prev: 'value', timeout: 'integer(1)', forward: 'value' };
+const STORING_WRITES = Object.entries(REUSED_NAMES).map(
+  ([name, type]) => `'store-${name}': operation({
+    kind: 'write',
+    required: { key, ${name}: ${type} },
+    run(keys, request) {
+      const entry = keys.put(request.key, String(request.${name}));
+      keys.commit();
+      return setReply(entry, undefined);
+    },
+  }),`,
+);
 
 /** Writes a file of the project to the copy, with code added after a line. Returns the new text. */
 function insert(file: string, line: string, code: string, imports = ''): string {
@@ -58,7 +71,7 @@ long.describe('the recipe for adding an operation, followed in a copy', function
     const table = insert(
       TABLE,
       'export const OPERATIONS = {',
-      blockOf('ts') + REJECTING_WRITE,
+      blockOf('ts') + REJECTING_WRITE + STORING_WRITES.join(''),
       REJECTING_IMPORT,
     );
     const compiled = join(dist, TABLE.replace('.ts', '.js'));
@@ -146,6 +159,25 @@ long.describe('the recipe for adding an operation, followed in a copy', function
             expect(error?.message).to.include('"suffix"').and.include(SCHEMA);
             expect(await cluster.localValue('n1', APPEND.key)).to.equal(null);
           }
+        });
+
+        it('a field of a new write needs the schema, even if only the leader needs that name in `set`', async () => {
+          insert(SCHEMA, 'message Write {', '');
+          const cluster = await start(1, { server });
+          for (const [name, value] of Object.entries({ prev: 'a', timeout: 5, forward: 'b' })) {
+            const { error } = await cluster.request('n1', { op: `store-${name}`, key: '/a', [name]: value });
+            expect(error?.message, name).to.include(`"${name}"`).and.include(SCHEMA);
+          }
+          const set = { op: 'set', key: '/a', value: 'x', prev: true, timeout: 5_000, forward: false };
+          expect(await cluster.request('n1', { ...set, if: { absent: true } })).to.include({ ok: true });
+        });
+
+        it('a `prev` that the schema declares reaches the followers', async () => {
+          insert(SCHEMA, 'message Write {', 'optional string prev = 5;');
+          const cluster = await start(2, { server });
+          await cluster.setEverywhere('/a', 'x');
+          await cluster.succeed({ op: 'store-prev', key: '/a', prev: 'y' });
+          await cluster.waitForValue('n2', '/a', 'y');
         });
       }
     });
