@@ -55,11 +55,16 @@ export abstract class Receiver implements Client {
     this.#listener?.onShutDown();
   }
 
-  close(): void {
+  /** Ends its watches without a notification. It can open others. */
+  protected closeWatches(): void {
     const listener = this.#listener;
-    this.#isClosed = true;
     this.#listener = undefined;
-    this.#receivers.delete(this);
     listener?.onClose();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#receivers.delete(this);
+    this.closeWatches();
   }
 }

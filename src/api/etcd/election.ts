@@ -1,6 +1,6 @@
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import type { Call, EtcdNode, StreamCall, StreamingMethod, UnaryMethod } from './call.ts';
-import { decodeKey, keyValueOf } from './entries.ts';
+import { decodeKey, type Entry, keyValueOf } from './entries.ts';
 import { EtcdError, errorFromThrown } from './errors.ts';
 import { KeyEvents } from './key-events.ts';
 import { WaitQueue } from './queue.ts';
@@ -20,6 +20,7 @@ export interface LeaderKey<Key extends Bytes = Bytes> {
 type LeaderRequest = { name: Buffer };
 type LeaderResponse = WithHeader<{ kv: KeyValue }>;
 type ObserveCall = StreamCall<LeaderRequest, LeaderResponse>;
+type SentLeader = Partial<Pick<Entry, 'key' | 'mod'>>;
 
 type ElectionService = {
   Campaign: UnaryMethod<{ name: Buffer; lease: Int64; value: Buffer }, WithHeader<{ leader: LeaderKey }>>;
@@ -55,13 +56,14 @@ export function createElectionService(node: EtcdNode): ElectionService {
 
   async function observe(name: Buffer, call: ObserveCall): Promise<void> {
     const queue = queueOf(name);
+    const lastSent: SentLeader = {};
     for (;;) {
-      const { rev, key } = await sendLeader(queue, call);
+      const { rev, key } = await sendLeader(queue, call, lastSent);
       const events = new KeyEvents(node, call, call);
       try {
         await events.watch(key === undefined ? { prefix: queue.prefix } : { key }, rev + 1);
-        if (key === undefined) while ((await events.next()).type !== 'set');
-        else while (await sendProclamation(events, call));
+        if (key === undefined) while ((await events.next()).type === 'remove');
+        else while (await sendProclamation(events, call, lastSent));
       } finally {
         events.close();
       }
@@ -70,21 +72,32 @@ export function createElectionService(node: EtcdNode): ElectionService {
 
   // These two steps are functions of their own, so that `observe` keeps no value alive while it waits.
 
-  /** Sends the current leader, if there is one, and resolves with its key. */
+  /** Sends the current leader, if there is one and the observer does not know its value, and resolves with its key. */
   async function sendLeader(
     queue: WaitQueue,
     call: ObserveCall,
+    lastSent: SentLeader,
   ): Promise<{ rev: number; key: string | undefined }> {
     const { rev, entry } = await queue.first(call);
-    if (entry !== undefined) call.send({ header: node.header(rev), kv: keyValueOf(entry) });
+    if (entry !== undefined && (entry.key !== lastSent.key || entry.mod !== lastSent.mod))
+      send(call, rev, entry, lastSent);
     return { rev, key: entry?.key };
   }
 
-  /** Sends the leader's next value. Resolves with false if its key is removed instead. */
-  async function sendProclamation(events: KeyEvents, call: ObserveCall): Promise<boolean> {
+  /** Sends the leader's next value. Resolves with false if its key is removed instead, or may have been. */
+  async function sendProclamation(
+    events: KeyEvents,
+    call: ObserveCall,
+    lastSent: SentLeader,
+  ): Promise<boolean> {
     const event = await events.next({ willSendValue: true });
-    if (event.type === 'set') call.send({ header: node.header(event.mod), kv: keyValueOf(event) });
+    if (event.type === 'set') send(call, event.mod, event, lastSent);
     return event.type === 'set';
+  }
+
+  function send(call: ObserveCall, rev: number, entry: Entry, lastSent: SentLeader): void {
+    Object.assign(lastSent, { key: entry.key, mod: entry.mod });
+    call.send({ header: node.header(rev), kv: keyValueOf(entry) });
   }
 
   return {

@@ -144,13 +144,13 @@ export class WaitQueue {
     return Promise.race([waiting, limited]).finally(() => limit.stop());
   }
 
-  /** Resolves with the revision at which the entry reached the front. The wait survives Raft leader elections. */
+  /** Resolves with the revision at which the entry reached the front. The wait survives Raft elections and snapshots. */
   async #waitUntilFirst(
     { key, create }: Pick<QueueEntry, 'key' | 'create'>,
     events: KeyEvents,
     send: Send,
   ): Promise<number> {
-    for (let isWatchingOwnKey = false; ; isWatchingOwnKey = true) {
+    for (let isWatchingOwnKey = false; ; ) {
       const newestKeyOptions = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
       const predecessorQuery = { ...this.#keyRange, ...newestKeyOptions, maxCreate: create - 1 };
       const [ownKey, { rev, entries }] = await retryWhileLeaderless(this.#node.clock, events, () =>
@@ -164,7 +164,8 @@ export class WaitQueue {
       await retryWhileLeaderless(this.#node.clock, events, () =>
         events.watch({ key: predecessor.key }, rev + 1),
       );
-      while ((await events.next()).type !== 'remove');
+      isWatchingOwnKey = (await events.next()).type !== 'gap';
+      if (!isWatchingOwnKey) events.reset();
     }
   }
 

@@ -161,6 +161,24 @@ describe(
       expect(await lock()).to.include('permission denied');
     });
 
+    it('a waiter whose watch is compacted or evicted reads again, and replaces both of its watches', async () => {
+      node.on('watch', {}, rejection('COMPACTED'), {});
+      const reply = lock();
+      await advance(1);
+      const events = node.clients.findLast(Boolean);
+      let closings = 0;
+      events.setListener({ onClose: () => (closings += 1) });
+      events.push([{ fields: { closed: { code: 'BUSY', message: 'evicted' } } }]);
+      await advance(1);
+      expect({ closings, watched: node.sent('watch').map(({ key }) => key) }).to.deep.equal({
+        closings: 1,
+        watched: [OWN_KEY, 'l/a', OWN_KEY, 'l/a', OWN_KEY, 'l/a'],
+      });
+      node.on('watch', rejection('BUSY'));
+      events.push([{ fields: { closed: { code: 'BUSY', message: 'evicted' } } }]);
+      expect(await reply, 'without room for a watch').to.include('RESOURCE_EXHAUSTED');
+    });
+
     it('Unlock removes the key, and needs one', async () => {
       expect(await lockService()('Unlock')).to.equal('UNKNOWN: etcdserver: key is not provided');
       expect(await lockService()('Unlock', { key: 'k' })).to.deep.equal({ header: HEADER });
