@@ -23,10 +23,14 @@ interface ListedProperty extends Property {
   readonly literalName: string | undefined;
 }
 
+type PlainPathTest = (steps: string) => boolean;
+
 /** Spring drops all other characters from the key of a map, unless it is in brackets. */
 const PLAIN_NAME = /^[\w.-]+$/;
 /** A name that is written as Spring spells it already: `hosts[0]`, `routes[/api/**]` or `[/admin]`. */
 const INDEXED_NAME = /^[\w.-]*(?:\[[^\]]*\][\w.-]*)+$/;
+/** The steps into which the import of a properties file splits a name in quotes, such as Quarkus's `"com.shop.cart"`. */
+const QUOTED_WORDS = /^"[\w$-]+(?:\/[\w$-]+)*"(?:\[\d+\])*$/;
 /** Brackets, or the text between dots and brackets. */
 const ELEMENT = /\[[^\]]*\]|[^.[]+/g;
 const LIST_INDEX = /^\[(?:0|[1-9]\d*)\]$/;
@@ -42,7 +46,7 @@ export function findOverriddenInSpring(all: readonly Property[]): Set<Property> 
 export function listProperties(document: Member): { properties: Property[]; findings: ReadFinding[] } {
   const all: ListedProperty[] = [];
   for (const [name, member] of membersOf(document)) addProperties(all, [name], member, false);
-  // A name that only brackets make ambiguous keeps both values, since it can fall back to its literal name.
+  // A name that only brackets or quotes make ambiguous keeps both values, since it can fall back to its literal name.
   const hasDots = ({ source: { key, layer } }: Property): boolean => key.includes('.', layer.prefix.length);
   const dotted = new Set(all.filter(hasDots).map(({ name }) => name));
   const rivals = all.filter(({ name, literalName }) => literalName === undefined || dotted.has(name));
@@ -128,12 +132,13 @@ function addProperties(
     for (const [index, item] of value.entries())
       addProperties(properties, [...path, index], { value: item, source }, isBelowValue);
   else if (isLeaf) {
-    const name = nameOf(path);
-    const hasBrackets = path.some(step => typeof step === 'string' && step.includes('['));
-    const literal = hasBrackets ? literalNameOf(path) : name;
+    const isPlain = (steps: string) => isPlainPath(source as StoredValue, steps);
+    const name = nameOf(path, isPlain);
+    const mayBeJoined = path.some(step => typeof step === 'string' && /["[]/.test(step));
+    const literal = mayBeJoined ? literalNameOf(path) : name;
     const literalName = literal === name ? undefined : literal;
     const property = { name, value: textOf(value), source: source as StoredValue, isBelowValue, literalName };
-    properties.push(path.some(isIndexName) ? { ...property, mapNames: mapNamesOf(path) } : property);
+    properties.push(path.some(isIndexName) ? { ...property, mapNames: mapNamesOf(path, isPlain) } : property);
   }
   for (const [name, child] of membersOf(member))
     addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
@@ -143,8 +148,16 @@ function isIndexName(step: string | number): boolean {
   return typeof step === 'string' && /^\[\d+\]/.test(step);
 }
 
-function mapNamesOf(path: readonly (string | number)[]): string[] {
-  return path.flatMap((step, depth) => (isIndexName(step) ? nameOf(path.slice(0, depth)) : []));
+function mapNamesOf(path: readonly (string | number)[], isPlain: PlainPathTest): string[] {
+  return path.flatMap((step, depth) => (isIndexName(step) ? nameOf(path.slice(0, depth), isPlain) : []));
+}
+
+/** Whether some steps are segments of a key that no outline describes. In JSON or an exact import, a quote is data. */
+function isPlainPath({ key, layer, node }: StoredValue, steps: string): boolean {
+  const start = `${key}/`.lastIndexOf(`${steps}/`);
+  if (start < layer.prefix.length) return false;
+  const end = start + steps.length;
+  return end === key.length ? !node.isTyped : !layer.isExact(key.slice(0, end + 1));
 }
 
 /** An unquoted `yes` or date of YAML is a string in JSON, and must not keep those quotes. */
@@ -153,9 +166,15 @@ function textOf(node: ConfigNode): string {
   return typeof node === 'string' ? node : '';
 }
 
-export function nameOf(path: readonly (string | number)[]): string {
+export function nameOf(path: readonly (string | number)[], isPlain: PlainPathTest = () => true): string {
   let name = '';
   for (let start = 0; start < path.length; ) {
+    const words = quotedWordsAt(path, start);
+    if (words.length > 0 && isPlain(words.join('/'))) {
+      name += `${start === 0 ? '' : '.'}${words.join('.')}`;
+      start += words.length;
+      continue;
+    }
     const end = endOfBrackets(path, start);
     const step = end === start ? path[start] : restoreDots(path.slice(start, end + 1).join('/'));
     name += start === 0 ? step : suffixOf(step as string | number);
@@ -166,6 +185,17 @@ export function nameOf(path: readonly (string | number)[]): string {
 
 function literalNameOf([first, ...steps]: readonly (string | number)[]): string {
   return `${first}${steps.map(literalSuffixOf).join('')}`;
+}
+
+/** The steps from an opening quote to its closing one, if there are only words between them. */
+function quotedWordsAt(path: readonly (string | number)[], start: number): string[] {
+  if (!String(path[start]).startsWith('"')) return [];
+  const end = path.findIndex(
+    (step, index) => index >= start && String(step).includes('"', index === start ? 1 : 0),
+  );
+  const steps = path.slice(start, end + 1);
+  const areSegments = steps.every((step): step is string => typeof step === 'string' && !step.includes('/'));
+  return areSegments && QUOTED_WORDS.test(steps.join('/')) ? steps : [];
 }
 
 /** The slashes in `routes[/api/**]` have split it into several names. Returns the index of the last. */

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { quoteIfNeeded } from '../../../../cli/program/output.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { skip } from '../../../shared/skip.ts';
@@ -231,7 +232,55 @@ describe(
       expect((await renderApp()).split('\n')).to.have.members(text.split('\n'));
     });
 
-    for (const name of ['a.[b].[c].level', 'a.[b].[/manager].level', 'org.Outer$Inner.level', 'mime/type'])
+    it('words in quotes survive import and render', async () => {
+      const lines = [
+        'quarkus.log.category."com.shop.cart".level=DEBUG',
+        'quarkus.log.category."com.shop".level=INFO',
+        'quarkus.log.category."org.Outer$Inner".level=OFF',
+        'quarkus.datasource."orders".jdbc.url=x',
+        '%prod.clients."a.b"."c-d"=1',
+        '"first.step".hosts."a.b"[0]=2',
+        'spring.jpa.properties[shop.batch_size]=20',
+        'shop.phrases["hello"]=3',
+      ];
+      const file = cluster.write('a.properties', lines.join('\n'));
+      expect(await cluster.run('import', file, '--prefix', '/app/')).to.include({ status: 0, err: '' });
+      expect((await renderApp()).trim().split('\n')).to.have.members(lines);
+      expect((await cluster.run('get', '/app/quarkus/log/category/"com/shop"/level')).out).to.equal('INFO\n');
+    });
+
+    slow.it(
+      'a map key in quotes keeps its brackets in an exact import, under an override, and in JSON',
+      async () => {
+        const file = cluster.write('a.yaml', `shop: {'"a"': 1, '"b"': {x: 2}, '"c': {'d"': 3}}`);
+        await cluster.run('import', file, '--prefix', '/app/', '--exact');
+        const values = { 'shop/"a"': '4', 'shop/"b"/y': '5', 'shop/"new"': '6', json: '{"\\"e\\"":7}' };
+        for (const [path, value] of Object.entries(values)) await cluster.run('set', `/prod/${path}`, value);
+        const { out } = await cluster.run('render', '/app/', '/prod/', '--format', 'properties');
+        expect(out.trim().split('\n')).to.have.members([
+          ...['shop["a"]=4', 'shop["b"].x=2', 'shop["b"].y=5', 'shop["c][d"]=3'],
+          ...['shop."new"=6', 'json["e"]=7'],
+        ]);
+      },
+    );
+
+    slow.it(
+      'words in quotes are overridden by their whole name, and keep their brackets beside it',
+      async () => {
+        await cluster.client().transaction(tx => {
+          tx.set('/app/log/"a"/level', 'nested');
+          tx.set('/app/log."a".level', 'whole');
+        });
+        expect(await renderApp()).to.equal('log."a".level=whole\nlog["a"].level=nested\n');
+        await cluster.run('set', '/app/log."a".level', 'later');
+        expect(await renderApp()).to.equal('log."a".level=later\n');
+      },
+    );
+
+    for (const name of [
+      ...['a.[b].[c].level', 'a.[b].[/manager].level', 'org.Outer$Inner.level', 'mime/type'],
+      ...['labels."shop.io/name"', 'paths."/api/*".policy', 'a."b.c', 'map["a.b"]'],
+    ])
       slow.it(`import warns of what render makes of ${name}, and its advice keeps the name`, async () => {
         const { err } = await cluster.run(
           'import',
@@ -239,10 +288,10 @@ describe(
           '--prefix',
           '/app/',
         );
-        const [rendered] = (await renderApp()).split('=');
-        expect(err).to.include(`(line 1), such as ${name} as ${rendered}, `);
+        const [rendered = ''] = (await renderApp()).split('=');
+        expect(err).to.include(`(line 1), such as ${quoteIfNeeded(name)} as ${quoteIfNeeded(rendered)}, `);
         await cluster.run('remove', '/app/', '--prefix');
-        await cluster.run('import', cluster.write('a.yaml', `"${name}": 1`), '--prefix', '/app/', '--exact');
+        await cluster.run('import', cluster.write('a.yaml', `'${name}': 1`), '--prefix', '/app/', '--exact');
         expect(await renderApp()).to.equal(`${name}=1\n`);
       });
 
