@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import type { Client, Entry } from '../../client/client.ts';
 import { decryptForEditing } from '../../client/tooling/reader.ts';
 import { loadStateAt } from '../../client/tooling/states.ts';
+import type { Finding } from '../../src/config/findings.ts';
 import { isOutline, layerOf, READERS, read } from '../../src/config/read.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -39,6 +40,8 @@ export interface DocumentText {
   readonly unnamed: readonly string[];
   /** The keys of an exact document that are left out because a value hides them. */
   readonly hidden: readonly string[];
+  /** What a program that reads the text may get wrong. */
+  readonly findings: readonly Finding[];
 }
 
 /** How a prefix is shown. */
@@ -87,16 +90,19 @@ export async function documentOf(
   // A reading takes far more memory than its tree, so it is dropped before printing.
   const readShown = () => {
     const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseJson);
-    const hidden = [...reading.hiddenKeys().keys()].map(key => prefix + key.slice(1));
-    return { tree: fileTreeOf(reading.document(), view.format), hidden };
+    const storedKeyOf = (key: string) => prefix + key.slice(1);
+    const hidden = [...reading.hiddenKeys().keys()].map(storedKeyOf);
+    const findings = reading.typeFindings().map(each => ({ ...each, keys: each.keys.map(storedKeyOf) }));
+    return { tree: fileTreeOf(reading.document(), view.format), hidden, findings };
   };
-  const { tree, hidden } = readShown();
+  const { tree, hidden, findings } = readShown();
   return {
     text: printTree(tree, view.format, view.escapeLine ?? escapeControls),
     masked,
     leased,
     unnamed,
     hidden,
+    findings,
   };
 }
 

@@ -15,6 +15,7 @@ import { type Interpreter, lastLayerOf, type Member, membersOf, merge } from './
 import { Place, type StoredValue } from './reading/precedence.ts';
 import { interpreterOf, keepsKeysBelow, type ReadOptions } from './reading/reader-options.ts';
 import { findSuperseded, withSlashes } from './reading/spellings.ts';
+import { findSwitchesAsText } from './reading/switches.ts';
 import { type Layer, type LayerEntry, TypedLayer } from './reading/typed-layer.ts';
 import type { ReadFinding } from './reading/warnings.ts';
 import { type Secret, secretsInValue } from './secrets.ts';
@@ -128,11 +129,17 @@ export class Reading {
   /** What the user should know about the document, or about the `values` that a reader has chosen. */
   findings(values?: readonly LayerValue[]): ReadFinding[] {
     const findings = findUndecrypted(this.secrets(values));
+    if (values === undefined) return [...findings, ...this.typeFindings()];
     const hiderOf = ({ key, layerIndex }: LayerValue) => this.#hidersIn(layerIndex).get(key)?.key;
-    const hidden = values?.filter(value => hiderOf(value) !== undefined) ?? [];
+    const hidden = values.filter(value => hiderOf(value) !== undefined);
     if (hidden.length === 0) return findings;
     const hiddenBy = [...new Set(hidden.flatMap(value => hiderOf(value) ?? []))];
     return [...findings, { code: 'hidden-variable', keys: hidden.map(({ key }) => key), hiddenBy }];
+  }
+
+  /** The values that a JSON or YAML file of the document has with another type than their readers expect. */
+  typeFindings(): ReadFinding[] {
+    return findSwitchesAsText(allMembers(this.document()));
   }
 
   /** The keys of a layer that the document lacks, each with the key that takes its place. */

@@ -218,6 +218,7 @@ async function exportDocument(
   const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;
   await write(text);
+  findingPrinter('export')(document.findings);
   const notes = describeOmissions(document);
   if (entries.length === 0) notes.push(`no key starts with ${quoteIfNeeded(prefix)}`);
   const hasCiphertext = entries.some(({ key, value }) => mayHoldCiphertext(value) && isMasked(key, value));

@@ -138,6 +138,16 @@ export class TypedLayer {
     );
   }
 
+  /** The text of a key in the nearest layer, from this one down, whose own outlines list it. */
+  listedTextOf(key: string): string | undefined {
+    for (const layer of this.#stack.slice(0, this.index + 1).reverse()) {
+      const ownKey = this.#keyIn(layer, key);
+      const lists = (directory: string) => layer.#ownOutlines(directory)?.has(ownKey.slice(directory.length));
+      if ([layer.prefix, ...directoriesOf(ownKey)].some(lists)) return layer.#textOf(ownKey);
+    }
+    return undefined;
+  }
+
   /** The names in a directory whose order this layer records. */
   orderOf(directory: string): string[] {
     return recordedOrderOf(this.#ownOutlines(directory)?.values() ?? []);

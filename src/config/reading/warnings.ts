@@ -9,6 +9,8 @@ export type ReadFinding =
   | { readonly code: 'readable-file'; readonly keys: readonly string[]; readonly file: string | undefined }
   /** These texts are written as numbers without being known to be numbers, and would lose digits. */
   | { readonly code: 'guessed-number'; readonly keys: readonly string[] }
+  /** These keys stand for booleans, but have words such as `False` or `off`, which JSON and YAML have as text. */
+  | { readonly code: 'switch-as-text'; readonly keys: readonly string[] }
   /** These keys hold binary values, which the file has as data URLs. */
   | { readonly code: 'binary-value'; readonly keys: readonly string[] }
   /** The output lacks the properties with these names, because a later layer has only other members of their items. */
@@ -37,6 +39,8 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
   },
   'guessed-number': ({ keys }) =>
     `the value of ${listKeys(keys)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
+  'switch-as-text': ({ keys }) =>
+    `the value of ${listKeys(keys)} is written as text in place of a boolean, and a program may take any text for true; set it to true or false, in lower case`,
   'binary-value': ({ keys }) =>
     `a binary value in ${listKeys(keys)} is written as the text of its data URL; to get the bytes, render a template with --bytes`,
   'replaced-item': ({ keys }) =>
