@@ -9,6 +9,7 @@ import { parseTargets } from './connection/addresses.ts';
 import { AwakeClock } from './connection/awake-clock.ts';
 import { backgroundClock, captureScope, inBackground } from './connection/background.ts';
 import { Call, type Fields, type ReplyTo } from './connection/call.ts';
+import { readOptionalVariable } from './connection/environment.ts';
 import { Exchange } from './connection/exchange.ts';
 import type { Stream, StreamListener } from './connection/link.ts';
 import { type ClientEvents, ConnectionMonitor } from './connection/monitor.ts';
@@ -76,7 +77,8 @@ export class RootContext implements UntypedContext {
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
-    this.retryDenied = options.retryDenied ?? ['1', 'true'].includes(process.env.RAFTLINE_RETRY_DENIED ?? '');
+    this.retryDenied =
+      options.retryDenied ?? ['1', 'true'].includes(readOptionalVariable('RAFTLINE_RETRY_DENIED') ?? '');
     this.#hasLookup = lookup !== undefined;
     this.ageIdentity = options.identity === undefined ? undefined : new Identity(options.identity);
     const targets = parseTargets(addresses, options, platform);

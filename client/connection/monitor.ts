@@ -2,6 +2,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import { type CloseReason, describeCloseReason } from '../errors.ts';
 import type { ClusterEvent } from '../results.ts';
 import { captureScope } from './background.ts';
+import { readOptionalVariable } from './environment.ts';
 import { notifyListeners } from './notifications.ts';
 
 /** The events of `client.on`. */
@@ -75,7 +76,7 @@ export class ConnectionMonitor {
  * dependencies (see docs/design/dependencies.md). Undefined unless `DEBUG` enables the namespace.
  */
 function createDebugLogger(clock: Clock): ((line: string) => void) | undefined {
-  const patterns = (process.env.DEBUG ?? '').split(/[\s,]+/).filter(pattern => pattern !== '');
+  const patterns = (readOptionalVariable('DEBUG') ?? '').split(/[\s,]+/).filter(pattern => pattern !== '');
   const matchesNamespace = (pattern: string) => {
     const parts = pattern.split('*').map(part => part.replace(/[^\w:-]/g, '\\$&'));
     return new RegExp(`^${parts.join('.*')}$`).test(DEBUG_NAMESPACE);

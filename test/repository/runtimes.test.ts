@@ -65,4 +65,17 @@ describe('runtimes other than Node.js', function () {
       expect(stdout).to.equal('1\nheld\n');
     });
   }
+
+  long.it('a client in Deno needs permission for no variable but those of the login and of TLS', function () {
+    const allowed = ['USER', 'PASSWORD', 'PASSWORD_FILE', 'TLS_CA', 'TLS_CERT'].map(
+      name => `RAFTLINE_${name}`,
+    );
+    const input = `import { connect } from './dist/client/client.js'; await connect('127.0.0.1:1').close();`;
+    const run = (names: readonly string[]) =>
+      spawnSync('deno', ['run', `--allow-env=${names}`, '-'], { cwd: root, encoding: 'utf8', input });
+    const { status, stderr, error } = run(allowed);
+    if (error !== undefined && 'code' in error && error.code === 'ENOENT') skip(this, 'needs deno');
+    expect(status, stderr).to.equal(0);
+    expect(run(allowed.filter(name => name !== 'RAFTLINE_TLS_CA')).stderr).to.include('RAFTLINE_TLS_CA');
+  });
 });
