@@ -44,6 +44,10 @@ export function indentedLines({ connect, uniquePrefix }: Subject): void {
       ['as deep as the malformed line', ['  {"op":"get",', '  PING'], true],
       ['deeper than other garbage', ['{"op":', '  PING'], true],
       ['deeper than a valid line that follows the malformed one', ['{', 'PING', '  PING'], true],
+      ['deeper than a comment that ends in a bracket', ['# as in {', '  PING'], true],
+      ['deeper than a comment that ends in a comma', [' // first,', '  PING'], true],
+      ['below a comment in the first column of an unfinished request', ['{', '# then', '  PING'], false],
+      ['deeper than a bracket that is followed by a comment', ['{ // the txn', '  PING'], false],
     ] as const) {
       it(`a valid line ${title} is ${isExecuted ? 'executed' : 'rejected'}`, async () => {
         const client = await connect();
