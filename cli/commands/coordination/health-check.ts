@@ -1,7 +1,7 @@
 /* One run of the command that `register --check` names. */
 import { type StdioOptions, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { closeSync, fstatSync, openSync, readSync, unlinkSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { currentPlatform } from '../../../client/connection/platform.ts';
@@ -13,6 +13,8 @@ import { killProcessTree } from '../../program/windows.ts';
 /** How much of the end of a check's output is searched for its last line, and how much of that line is shown. */
 const OUTPUT_TAIL_BYTES = 4_096;
 const MAX_LINE_CHARACTERS = 200;
+/** More than a block of a file system, so that the unused end of the last one cannot pass for free space. */
+const SPACE_PROBE_BYTES = 65_536;
 
 export interface CheckFailure {
   /** Follows "its check" in a message. */
@@ -21,20 +23,54 @@ export interface CheckFailure {
   readonly lastLine: string;
 }
 
-/** Runs a check in a shell. Resolves with undefined if it passes. */
+/**
+ * Runs a check in a shell. Resolves with undefined if it passes. A command such as curl fails if it cannot print, so a
+ * failure counts only if the output had room. Without room, the output is discarded.
+ */
 export async function runHealthCheck(
   check: string,
   timeout: number,
   signal: AbortSignal,
 ): Promise<CheckFailure | undefined> {
-  const output = openOutputFile();
-  try {
-    const problem = await runInShell(check, output ?? 'ignore', timeout, signal);
-    if (problem === undefined) return undefined;
-    return { problem, lastLine: output === undefined ? '' : readLastLine(output) };
-  } finally {
-    if (output !== undefined) closeSync(output);
+  const output = hasTemporarySpace() ? openOutputFile() : undefined;
+  if (output !== undefined) {
+    try {
+      const problem = await runInShell(check, output, timeout, signal);
+      if (problem === undefined) return undefined;
+      const lastLine = readLastLine(output);
+      if (signal.aborted || canGrow(output)) return { problem, lastLine };
+    } finally {
+      closeOutputFile(output);
+    }
   }
+  const problem = await runInShell(check, 'ignore', timeout, signal);
+  return problem === undefined ? undefined : { problem, lastLine: '' };
+}
+
+/** Asked in advance, so that a failing check does not run twice for as long as the directory is full. */
+function hasTemporarySpace(): boolean {
+  const fd = openOutputFile();
+  if (fd === undefined) return false;
+  const hasSpace = canGrow(fd);
+  closeOutputFile(fd);
+  return hasSpace;
+}
+
+/** Unlike the free space that `statfs` reports, a write also meets quotas and `ulimit -f`. */
+function canGrow(fd: number): boolean {
+  try {
+    writeFileSync(fd, Buffer.alloc(SPACE_PROBE_BYTES, '\n'));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** NFS may report a full disk only now. */
+function closeOutputFile(fd: number): void {
+  try {
+    closeSync(fd);
+  } catch {}
 }
 
 /**

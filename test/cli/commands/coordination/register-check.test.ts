@@ -1,9 +1,12 @@
-import { readFileSync, rmSync } from 'node:fs';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { expect } from 'chai';
 import { long, slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
-import { isAlive, Program } from '../../../shared/program.ts';
+import { isAlive, PROGRAM, Program } from '../../../shared/program.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
+import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 describe(
@@ -148,5 +151,45 @@ long.describe('register --check in a container without a temporary directory', f
     const env = { RAFTLINE_ADDRESS: cluster.address('n1'), TMPDIR: cluster.path('missing') };
     const program = new Program(['register', 'web', 'a', 'a:80', '--check', 'echo ok'], 'ignore', env);
     await program.waitForOutput(/a of web is registered/).finally(() => program.terminate());
+  });
+});
+
+long.describe('register --check with a small temporary directory', function () {
+  this.timeout(60_000);
+  const cluster = TestCluster.forEachTest({ nodes: 1 });
+  const UNSHARE = ['--map-root-user', '--mount'];
+
+  /** Runs the command until it prints a verdict. The check prints 1 MB, which does not fit. */
+  async function verdictOf(context: Mocha.Context, filledKiB: number, status: number) {
+    const directory = cluster.path('tmp');
+    mkdirSync(directory);
+    const mount = `mount -t tmpfs -o size=256k tmpfs ${directory}`;
+    if (spawnSync('unshare', [...UNSHARE, 'sh', '-c', mount]).status !== 0)
+      skip(context, 'this system does not let us make namespaces');
+    const script = `${mount} && head -c ${filledKiB}k /dev/zero > ${directory}/filler && exec "$@"`;
+    const check = `printf x >> ${cluster.path('runs')}; head -c 1000000 /dev/zero || exit 23; exit ${status}`;
+    const command = [process.execPath, PROGRAM, 'register', 'web', 'a', 'a:80', '--check', check];
+    const env = { ...process.env, RAFTLINE_ADDRESS: cluster.address('n1'), TMPDIR: directory };
+    const child = spawn('unshare', [...UNSHARE, 'sh', '-c', script, 'sh', ...command], { env });
+    const closed = once(child, 'close');
+    const [line] = await Promise.race([once(child.stdout, 'data'), once(child.stderr, 'data')]);
+    child.kill();
+    await closed;
+    return { line: String(line), runs: readFileSync(cluster.path('runs'), 'utf8').length };
+  }
+
+  it('runs a check once, and registers the instance, if the directory is full', async function () {
+    expect(await verdictOf(this, 256, 0)).to.deep.equal({
+      line: 'a of web is registered at a:80\n',
+      runs: 1,
+    });
+  });
+
+  it('repeats a check whose output has filled the directory', async function () {
+    expect(await verdictOf(this, 0, 0)).to.deep.equal({ line: 'a of web is registered at a:80\n', runs: 2 });
+  });
+
+  it('reports the real failure of such a check', async function () {
+    expect((await verdictOf(this, 0, 7)).line).to.match(/is not registered: its check exits with 7\n$/);
   });
 });
