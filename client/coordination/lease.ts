@@ -40,6 +40,8 @@ export class Lease {
   readonly ttl: number;
   readonly #context: ClientContext;
   readonly #lostController = new AbortController();
+  /** Abandons a renewal that is under way, which would keep the process alive for a third of the TTL. */
+  readonly #renewalController = new AbortController();
   readonly #inOwnerScope = captureScope();
   readonly #unregister: () => void;
   /** Aborted when the cluster that granted the lease has been replaced. */
@@ -57,6 +59,8 @@ export class Lease {
   #isRevoked = false;
   /** The latest time at which the lease expires once renewals have stopped, on the monotonic clock. */
   #expiresBy = 0;
+  /** Until then, the attempts to revoke the lease keep the process alive. */
+  #retryRevokeUntil = 0;
   #isRetryingRevoke = false;
   #isPursuingRevoke = false;
   /** When the lease was lost, on the monotonic clock. */
@@ -159,10 +163,7 @@ export class Lease {
     if (this.#isRetryingRevoke) return;
     this.#isRetryingRevoke = true;
     for (let failures = 1; !this.#isRevoked; failures += 1) {
-      if (this.#context.clock.now() >= this.#expiresBy) {
-        this.#pursueRevoke(0);
-        break;
-      }
+      if (this.#context.clock.now() >= this.#retryRevokeUntil) return this.#leaveRevokeToPursuit();
       await backOff(this.#context, failures);
       try {
         await this.#sendRevoke();
@@ -174,6 +175,17 @@ export class Lease {
     }
     this.#isRetryingRevoke = false;
     this.#unregister();
+  }
+
+  /** Lets the process exit. Until the lease expires, closing the client still tries once more, and reports a failure. */
+  #leaveRevokeToPursuit(): void {
+    this.#isRetryingRevoke = false;
+    this.#renewalController.abort();
+    this.#pursueRevoke(0);
+    const { clock } = this.#context;
+    const remainingMs = this.#expiresBy - clock.now();
+    if (remainingMs > 0) clock.after(remainingMs, this.#unregister).unref?.();
+    else this.#unregister();
   }
 
   #pursueIfDenied(error: unknown): void {
@@ -189,7 +201,7 @@ export class Lease {
   }
 
   get #renewIntervalMs(): number {
-    return (this.ttl * 1_000) / RENEWALS_PER_TTL;
+    return renewalIntervalMs(this.ttl);
   }
 
   #recordRenewal(sentAt: number): void {
@@ -232,12 +244,14 @@ export class Lease {
     // Time out before the next renewal is due, so that the next renewal can go to another node if this node hangs.
     const remainingMs = this.#observer === undefined ? this.#validUntil - sentAt : Number.POSITIVE_INFINITY;
     const timeout = Math.ceil(Math.max(MIN_RENEW_TIMEOUT_MS, Math.min(this.#renewIntervalMs, remainingMs)));
+    const { signal } = this.#renewalController;
     try {
-      await this.#context.request('renew', { lease: this.id }, { timeout });
+      await this.#context.request('renew', { lease: this.id }, { timeout, signal });
       this.#isRenewing = false;
       if (!this.#isRenewalStopped) this.#recordRenewal(sentAt);
     } catch (error) {
       this.#isRenewing = false;
+      if (signal.aborted) return;
       const isPermanent = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
       const isGone = hasCode(error, 'LEASE_NOT_FOUND') || hasCode(error, 'CLUSTER_MISMATCH');
       if (isPermanent && (isGone || this.#observer === undefined)) this.#markLost(error);
@@ -271,13 +285,22 @@ export class Lease {
   }
 
   #stopRenewing(): void {
-    // Assume a full TTL, since a renewal may still be in flight.
-    if (!this.#isRenewalStopped)
-      this.#expiresBy = this.#context.clock.now() + this.ttl * 1_000 + EXPIRY_MARGIN_MS;
+    if (!this.#isRenewalStopped) {
+      const now = this.#context.clock.now();
+      const expiryMs = this.ttl * 1_000 + EXPIRY_MARGIN_MS;
+      // Assume a full TTL, since a renewal may still be in flight.
+      this.#expiresBy = now + expiryMs;
+      // An observed lease is renewed beyond its validity, but that must not prolong the life of its process.
+      this.#retryRevokeUntil = Math.min(now, this.#validUntil) + expiryMs;
+    }
     this.#isRenewalStopped = true;
     this.#clusterReplaced.removeEventListener('abort', this.#onClusterReplaced);
     this.#timer?.stop();
   }
+}
+
+export function renewalIntervalMs(ttl: number): number {
+  return (ttl * 1_000) / RENEWALS_PER_TTL;
 }
 
 /** Writes a key that expires. Below `FEATURE_LEVEL.implicitLeases`, its lease has to be granted separately. */

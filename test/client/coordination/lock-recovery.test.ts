@@ -123,6 +123,33 @@ describe(
       );
     });
 
+    describe('a registration that is withdrawn late in an outage', () => {
+      async function withdrawLate(): Promise<Client> {
+        const client = cluster.client();
+        const registration = await client.register('web', { id: 'a', address: 'a' }, { ttl: 60 });
+        loseQuorum();
+        await advance(125_000);
+        await failureOf(registration.withdraw());
+        return client;
+      }
+
+      slow.it('lets its process exit at once, and is removed soon after the outage otherwise', async () => {
+        const client = await withdrawLate();
+        await advance(1_000);
+        const openSockets = socketsOf(client).filter(socket => !socket.destroyed).length;
+        cluster.heal();
+        await advance(15_000);
+        const { size: services } = await cluster.client().serviceCounts();
+        expect({ openSockets, services }).to.deep.equal({ openSockets: 0, services: 0 });
+      });
+
+      slow.it('is reported as unreleased when its client closes', async () => {
+        const client = await withdrawLate();
+        await client.close();
+        expect(client.unreleased).to.include({ op: 'revoke' });
+      });
+    });
+
     slow.it('a candidate leads again soon after an outage that is longer than its TTL', async () => {
       let leaders = 0;
       for (const value of ['a', 'b', 'c'])
