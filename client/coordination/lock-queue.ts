@@ -1,3 +1,4 @@
+import { sleep } from '../../src/ports/clock.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
@@ -9,7 +10,7 @@ import type { CallOptions, LockOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import { type WatchHooks, watch } from '../views/watch.ts';
 import { Doubt } from './doubt.ts';
-import { Lease } from './lease.ts';
+import { Lease, renewalIntervalMs } from './lease.ts';
 
 /** A waiter reads its position again once its watch has not been current for this fraction of its TTL. */
 const STALE_WATCH_TTL_FRACTION = 0.25;
@@ -311,6 +312,8 @@ export class QueueEntry {
   readonly #unregister: () => void;
   readonly #stopListening: () => void;
   #isReleased = false;
+  #isWatchRefused = false;
+  #isPolling = false;
 
   constructor(context: ClientContext, lease: Lease, key: string, create: number) {
     this.key = key;
@@ -326,16 +329,47 @@ export class QueueEntry {
   async #watchOwnKey(context: ClientContext): Promise<void> {
     const { key, create } = this;
     const { signal } = this.#stopController;
+    let hasStarted = false;
+    const onCurrent = (isCurrent: boolean): void => {
+      hasStarted ||= isCurrent;
+      if (isCurrent) this.#isWatchRefused = false;
+    };
+    const onRetry = (error: ClientError): void => {
+      if (!isQuotaExceeded(error)) return;
+      // A running watch keeps trying, since the node may still count the stream that it has lost.
+      if (!hasStarted) throw error;
+      void this.#pollOwnKey(context);
+    };
     try {
-      await retryUntilAborted(context, signal, () =>
-        waitForRemoval(context, { key, create } as Entry, create, signal),
-      );
+      await waitForRemoval(context, { key, create } as Entry, create, signal, { onCurrent, onRetry });
     } catch {
-      // The watch was stopped or has failed permanently. A loss is then detected only through the lease.
-      return;
+      return this.#pollOwnKey(context);
     }
+    this.#markRemoved();
+  }
+
+  /**
+   * Reads the key once per renewal for as long as its watch is refused. A new watch would compete with the application
+   * for its quota. A read that fails says nothing about the key, and an outage is noticed by the lease.
+   */
+  async #pollOwnKey(context: ClientContext): Promise<void> {
+    this.#isWatchRefused = true;
+    if (this.#isPolling) return;
+    this.#isPolling = true;
+    const { signal } = this.#stopController;
+    while (!signal.aborted) {
+      await sleep(context.clock, renewalIntervalMs(this.#lease.ttl), signal);
+      if (signal.aborted || !this.#isWatchRefused) break;
+      const entry = await context.request('get', { key: this.key }, { signal }).catch(() => undefined);
+      if (entry === undefined || signal.aborted) continue;
+      if (entry.create !== this.create || entry.lease === undefined) this.#markRemoved();
+    }
+    this.#isPolling = false;
+  }
+
+  #markRemoved(): void {
     revokeInBackground(this.#lease);
-    this.markLost(new Error(`${key} was removed, or detached from its lease`));
+    this.markLost(new Error(`${this.key} was removed, or detached from its lease`));
   }
 
   markLost(reason: unknown): void {

@@ -186,6 +186,24 @@ long.describe(
       expect([outcome.value?.isHeld, context.ops]).to.deep.equal([true, []]);
     });
 
+    it('a key that cannot be watched is read once per renewal, also after a denial, until the release', async () => {
+      const { own, outcome } = await enqueue();
+      await context.answer('list', page([own]));
+      await context.stream.end('DENIED');
+      for (let renewals = 0; renewals < 2; renewals += 1) {
+        await advance(300_010);
+        // Either may come first.
+        context.pending.sort((a, b) => a.op.localeCompare(b.op));
+        await context.refuse('get', 'DENIED');
+        await context.answer('renew');
+        expect({ isHeld: outcome.value?.isHeld, ops: context.ops }).to.deep.equal({ isHeld: true, ops: [] });
+      }
+      void outcome.value?.release();
+      await context.answer('revoke');
+      await advance(900_000);
+      expect(context.ops).to.deep.equal([]);
+    });
+
     it('a lock that is lost or released stops watching its key', async () => {
       for (const isLost of [true, false]) {
         const { own, outcome } = await enqueue();
