@@ -16,6 +16,7 @@ import { ClusterOrigin } from './cluster/origin.ts';
 import { StallPoll } from './cluster/stall-poll.ts';
 import type { ReplicaContext } from './context.ts';
 import { ClusterTime } from './leases/cluster-time.ts';
+import { LeaseReads } from './leases/lease-reads.ts';
 import { Renewals } from './leases/renewals.ts';
 import { StoreMemory } from './memory/store-memory.ts';
 import { Reads } from './reads/reads.ts';
@@ -73,6 +74,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   const watches = new Watches(context, reads, clusterStatus, timing);
   const time = new ClusterTime(context, timing);
   const renewals = new Renewals(context, time, reads);
+  const leaseReads = new LeaseReads(context, { time, renewals, reads });
 
   // ---- Writes ----
   const service: ForwardedService = {
@@ -124,12 +126,13 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   const compaction: Compaction = new Compaction(context, limits, snapshot => loader.start(snapshot));
   const incomingSnapshot = new IncomingSnapshot(context, compaction);
 
-  const handlers = { writes, reads, renewals, watches, transfers, membership, compaction, forwarding };
+  const handlers = { writes, reads, leaseReads, watches, transfers, membership, compaction, forwarding };
   const router: RequestRouter = new RequestRouter(context, { ...handlers, level: featureLevel });
 
   return {
     ...handlers,
     router,
+    renewals,
     applier,
     leaderEntries,
     failedLogins,

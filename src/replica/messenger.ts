@@ -78,7 +78,7 @@ export class Messenger {
     const annotated = consistency.annotate(to, message);
     return annotated.type === 'heartbeat-answer'
       ? preference.annotate(health.annotateResponse(failedLogins.annotate(annotated)))
-      : health.annotate(to, renewals.annotate(annotated));
+      : health.annotate(to, renewals.announcements.annotate(annotated));
   }
 
   /** Passes the fields that `#annotate` added at another node to their components. */
@@ -87,7 +87,7 @@ export class Messenger {
     consistency.onHashCheck(from, message);
     if (message.type === 'heartbeat') {
       health.onHeartbeat(message);
-      renewals.onHeartbeat(message);
+      renewals.announcements.onHeartbeat(message);
     } else {
       health.onResponse(from, message);
       preference.onResponse(from, message);

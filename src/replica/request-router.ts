@@ -9,7 +9,7 @@ import { leaderOf, noLeader, notLeader } from './cluster/leadership.ts';
 import type { LeadershipTransfers } from './cluster/leadership-transfers.ts';
 import type { MembershipChanges } from './cluster/membership.ts';
 import type { ReplicaContext } from './context.ts';
-import type { Renewals } from './leases/renewals.ts';
+import type { LeaseReads } from './leases/lease-reads.ts';
 import type { Reads } from './reads/reads.ts';
 import { streamBackup } from './snapshots/backup.ts';
 import type { Compaction } from './snapshots/compaction.ts';
@@ -34,7 +34,7 @@ type Context = Pick<
 export interface RequestHandlers {
   readonly writes: Writes;
   readonly reads: Reads;
-  readonly renewals: Renewals;
+  readonly leaseReads: LeaseReads;
   readonly watches: Watches;
   readonly transfers: LeadershipTransfers;
   readonly membership: MembershipChanges;
@@ -105,11 +105,11 @@ export class RequestRouter {
   /** Handles every request except those of kind `node`, which `ClientRequests` serves. */
   route(request: Request, responder: Responder): void {
     const { store, clock, hasHeartbeats } = this.#context;
-    const { writes, reads, renewals, watches, compaction } = this.#handlers;
+    const { writes, reads, leaseReads, watches, compaction } = this.#handlers;
     if (isQuery(request)) {
       if (!hasHeartbeats)
         responder.reply(readLocally(store, request, clientOriginOf(responder)?.maxReplyBytes));
-      else if (request.op === 'leases') renewals.readLeases(request, responder);
+      else if (request.op === 'leases') leaseReads.read(request, responder);
       else reads.read(request, responder);
       return;
     }

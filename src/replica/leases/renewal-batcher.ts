@@ -151,8 +151,7 @@ export class RenewalBatcher {
       }
       const { login, certificateName } = renewal.responder;
       // One lease that is not open would take its whole request through the log.
-      const lease = this.#context.store.leases.get(renewal.lease);
-      const isOpen = lease !== undefined && this.#renewals.isOpen(lease);
+      const isOpen = this.#renewals.isOpen(this.#context.store.leases.get(renewal.lease));
       const key = `${isOpen} ${login} ${renewal.request.timeout} ${certificateName}`;
       const group = groups.get(key);
       if (group === undefined) groups.set(key, [renewal]);

@@ -1,6 +1,5 @@
 import { OBJECT_BYTES } from '../../memory/sizes.ts';
-import type { ExtendedHeartbeat } from '../../peers/heartbeat-extensions.ts';
-import { ownResponder, type Responder, withReply } from '../../ports/requests.ts';
+import { ownResponder, type Responder } from '../../ports/requests.ts';
 import type { Position } from '../../raft/log.ts';
 import type { Command, LastRenewal } from '../../state/command-levels.ts';
 import { apply } from '../../state/commands.ts';
@@ -11,15 +10,14 @@ import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
 import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { LeaseId } from '../../wire/fields.ts';
-import { parseJson } from '../../wire/json.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { renderOutcome } from '../../wire/rejection-messages.ts';
-import type { ReplyOf } from '../../wire/replies.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import { isInFlight, leaderOf, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Reads } from '../reads/reads.ts';
 import type { ClusterTime } from './cluster-time.ts';
+import { RenewalAnnouncements } from './renewal-announcements.ts';
 
 /** For this long after a logged renewal, the leader may serve further renewals of that lease from memory. */
 const RENEWAL_WINDOW_MS = 20_000;
@@ -69,20 +67,15 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'le
  * extends a lease by the time without a leader, and by at most one interval between renewals and `MISSED_RENEWAL_MS`.
  */
 export class Renewals {
+  readonly announcements: RenewalAnnouncements;
   readonly #context: Context;
   readonly #time: ClusterTime;
-  readonly #reads: Pick<Reads, 'confirm' | 'read'>;
+  readonly #reads: Pick<Reads, 'confirm'>;
   readonly #open = new Map<LeaseId, OpenLease>();
   /** Leader only: the latest run of consecutive renewals in the log. */
   #run = { term: 0, from: 0, to: 0 };
   /** Leader only: how many leases the entries up to `until` are about to open. */
   #opening = { count: 0, until: NO_ENTRY };
-  /** Leader only: the leases that were renewed in memory, and that no heartbeat has reported yet. */
-  readonly #unannounced = new Set<LeaseId>();
-  /** Leader only: the renewed leases that the current round of heartbeats reports to the followers. */
-  #announcement: { readonly round: number; readonly renewed?: string } = { round: 0 };
-  /** Follower only: when heartbeats last reported each renewal. They can overtake the entry that opens the lease. */
-  readonly #announced = new Map<LeaseId, number>();
   /** No lease is due to be closed in this term before this cluster time, so until then none is visited. */
   #nextClosing = { term: 0, at: 0 };
   /** Leader only: more leases were due to be closed than one entry takes. */
@@ -94,10 +87,11 @@ export class Renewals {
   #endingSince = 0;
   #pruneAt = Number.NEGATIVE_INFINITY;
 
-  constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm' | 'read'>) {
+  constructor(context: Context, time: ClusterTime, reads: Pick<Reads, 'confirm'>) {
     this.#context = context;
     this.#time = time;
     this.#reads = reads;
+    this.announcements = new RenewalAnnouncements(context, time, this.#open);
     this.reset();
   }
 
@@ -123,7 +117,7 @@ export class Renewals {
     return this.#open.size;
   }
 
-  isOpen(lease: Lease): boolean {
+  isOpen(lease: Lease | undefined): boolean {
     return this.#findOpen(lease) !== undefined;
   }
 
@@ -161,7 +155,7 @@ export class Renewals {
       open.closesAt = closingTimeOf(lease, open.renewedAt, now);
       this.#expectClosing(open.closesAt);
       open.renewedAt = now;
-      this.#unannounced.add(lease.id);
+      this.announcements.add(lease.id);
       // The window must last until the next renewal is due, and until an extension after that one is logged.
       const neededMs = open.closesAt - now + THRESHOLDS.leaseExtensionMs;
       if (open.windowEndsAt - clockTime >= neededMs) continue;
@@ -241,7 +235,7 @@ export class Renewals {
       return undefined;
     // A conditional closing could not tell this renewal from an earlier extension that has set the same deadline.
     if (ids.some(id => this.#open.get(id)?.loggedRenewal === now + AHEAD_MS)) return undefined;
-    const isFrequent = (id: LeaseId) => now - this.#lastRenewalOf(id) <= RENEWAL_WINDOW_MS;
+    const isFrequent = (id: LeaseId) => now - this.lastRenewalOf(id) <= RENEWAL_WINDOW_MS;
     return ids.some(isFrequent) ? { ahead: AHEAD_MS } : undefined;
   }
 
@@ -362,44 +356,14 @@ export class Renewals {
       this.#opening = { count: this.#opening.count + this.#countUnopened(ids), until: { index, term } };
   }
 
-  /** Adds the cluster time and the latest renewals. Followers need those only to report the time that a lease has left. */
-  annotate(heartbeat: ExtendedHeartbeat): ExtendedHeartbeat {
-    const { round } = heartbeat;
-    // Take new renewals only at the start of a heartbeat round, since other heartbeats go to a single follower.
-    if (this.#announcement.round !== round) {
-      const ids: LeaseId[] = [];
-      for (const id of this.#unannounced) if (ids.push(id) === THRESHOLDS.leasesPerMessage) break;
-      this.#announcement = ids.length === 0 ? { round } : { round, renewed: JSON.stringify(ids) };
-      if (ids.length === this.#unannounced.size) this.#unannounced.clear();
-      else for (const id of ids) this.#unannounced.delete(id);
-    }
-    const { renewed } = this.#announcement;
-    const time = this.#time.heartbeatTime;
-    if (time === undefined) return heartbeat;
-    return renewed === undefined ? { ...heartbeat, time } : { ...heartbeat, time, renewed };
-  }
-
   // ---- Every node ----
-
-  onHeartbeat({ term, time, renewed }: ExtendedHeartbeat): void {
-    if (term !== this.#context.state.term) return;
-    this.#time.onHeartbeat(term, time);
-    const ids = renewed === undefined ? undefined : parseJson(renewed);
-    if (!Array.isArray(ids)) return;
-    const now = this.#time.now();
-    for (const id of ids) {
-      const open = this.#open.get(id);
-      if (open === undefined) this.#announced.set(id, now);
-      else open.renewedAt = now;
-    }
-  }
 
   /** Applies a logged renewal, and records which leases may now be renewed in memory. */
   apply(term: number, command: RenewCommand): Outcome {
     const { store, state, clock } = this.#context;
     const { ahead } = command;
     if (ahead === undefined) return apply(store, command);
-    const before = leasesOf(command).map(id => [id, this.#lastRenewalOf(id)] as const);
+    const before = leasesOf(command).map(id => [id, this.lastRenewalOf(id)] as const);
     const outcome = apply(store, command);
     const { time } = store;
     const loggedRenewal = time + ahead;
@@ -415,7 +379,7 @@ export class Renewals {
         continue;
       }
       const closesAt = closingTimeOf(lease, lastRenewal, time);
-      const renewedAt = Math.max(time, open?.renewedAt ?? this.#announced.get(id) ?? time);
+      const renewedAt = Math.max(time, open?.renewedAt ?? this.announcements.earlyRenewalOf(id) ?? time);
       this.#open.set(id, { loggedRenewal, term, windowEndsAt, renewedAt, closesAt, awaited });
       this.#expectClosing(term === state.term ? closesAt : 0);
     }
@@ -439,49 +403,17 @@ export class Renewals {
       if (this.#findOpen(store.leases.get(id)) === undefined) this.#open.delete(id);
     this.#pruneAt =
       clock.now() + Math.max(MIN_PRUNING_INTERVAL_MS, this.#open.size * PRUNING_INTERVAL_MS_PER_LEASE);
-    // A leader without peers sends no heartbeats.
-    for (const id of this.#unannounced) if (!this.#open.has(id)) this.#unannounced.delete(id);
-    const oldest = this.#time.now() - AHEAD_MS;
-    for (const [id, renewedAt] of this.#announced) if (renewedAt < oldest) this.#announced.delete(id);
+    this.announcements.prune(this.#time.now() - AHEAD_MS);
   }
 
   /** When a lease was last renewed, as far as this node knows; minus infinity if there is no such lease. */
-  #lastRenewalOf(id: LeaseId): number {
+  lastRenewalOf(id: LeaseId): number {
     const lease = this.#context.store.leases.get(id);
     return lease === undefined ? Number.NEGATIVE_INFINITY : this.#renewedAt(lease);
   }
 
   #renewedAt(lease: Lease): number {
     return this.#findOpen(lease)?.renewedAt ?? loggedRenewalOf(lease);
-  }
-
-  /** Serves `leases`. A follower that does not know the time by then reads again once it does, unless the read is stale. */
-  readLeases(request: RequestOf<'leases'>, responder: Responder): void {
-    const withTimeLeft = this.#withTimeLeft(request, responder);
-    const reply: Responder['reply'] = (outcome, onSent) => {
-      if (!outcome.ok || request.read === 'stale' || this.#time.isCurrent)
-        return withTimeLeft.reply(outcome, onSent);
-      this.#time.awaitHeartbeat(() => this.#reads.read(request, withTimeLeft));
-    };
-    this.#reads.read(request, withReply(responder, reply));
-  }
-
-  /** Corrects `left` in the reply to `leases`, since the store knows neither the time nor the latest renewals. */
-  #withTimeLeft({ read }: RequestOf<'leases'>, responder: Responder): Responder {
-    const reply: Responder['reply'] = (outcome, onSent) => {
-      if (!outcome.ok) return responder.reply(outcome, onSent);
-      const estimatedTime = this.#time.now();
-      const readTime = read === 'stale' ? estimatedTime : Math.max(estimatedTime, this.#time.readIndexTime);
-      const leases = (outcome as ReplyOf<'leases'>).leases.map(status => {
-        // A read index covers the log, but not the renewals that only heartbeats announce.
-        const lease = this.#context.store.leases.get(status.lease);
-        const now = this.#findOpen(lease) === undefined ? readTime : estimatedTime;
-        const elapsedSeconds = Math.max(0, Math.floor((now - this.#lastRenewalOf(status.lease)) / 1_000));
-        return { ...status, left: Math.max(0, status.ttl - elapsedSeconds) };
-      });
-      responder.reply({ ...outcome, leases }, onSent);
-    };
-    return withReply(responder, reply);
   }
 }
 

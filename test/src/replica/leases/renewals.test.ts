@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { OBJECT_BYTES } from '../../../../src/memory/sizes.ts';
 import { ClusterTime } from '../../../../src/replica/leases/cluster-time.ts';
+import { LeaseReads } from '../../../../src/replica/leases/lease-reads.ts';
 import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
@@ -13,9 +14,13 @@ const TTL_MS = 3_000;
 /** A node whose lease of 3 s was opened at 1 s. Its next renewal counts as missed at 3 s. */
 class NodeWithOpenLease extends FakeNode {
   readonly time = new ClusterTime(this.context);
-  readonly renewals = new Renewals(this.context, this.time, {
-    confirm: () => {},
-    read: (_, responder) => responder.reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] }),
+  readonly renewals = new Renewals(this.context, this.time, { confirm: () => {} });
+  readonly leaseReads = new LeaseReads(this.context, {
+    time: this.time,
+    renewals: this.renewals,
+    reads: {
+      read: (_, responder) => responder.reply({ ok: true, rev: 0, leases: [{ lease: LEASE, ttl: 3 }] }),
+    },
   });
   readonly #unapplied: Command[] = [];
 
@@ -157,7 +162,7 @@ describe('many open leases', () => {
     const node = leaderWithLeases();
     expect(renewAll(node)).to.equal(true);
     const counts = [1, 2, 3, 4].map(round => {
-      const { renewed = '[]' } = node.renewals.annotate({
+      const { renewed = '[]' } = node.renewals.announcements.annotate({
         type: 'heartbeat',
         term: node.state.term,
         commit: 0,
@@ -300,7 +305,7 @@ describe('the time that a lease has left at a follower', () => {
       node.time.onReadIndex({ type: 'read-index-answer', term, number: 1, index: 0, time: 3_500 });
       node.state.term += laterTerms;
       const call = new Call();
-      node.renewals.readLeases({ op: 'leases', ...read }, call);
+      node.leaseReads.read({ op: 'leases', ...read }, call);
       expect(call.fields.leases[0].left).to.equal(left);
     });
 
@@ -308,7 +313,7 @@ describe('the time that a lease has left at a follower', () => {
     const node = new NodeWithOpenLease();
     node.follow('n2');
     const { term } = node.state;
-    node.renewals.onHeartbeat({
+    node.renewals.announcements.onHeartbeat({
       type: 'heartbeat',
       term,
       commit: 0,
@@ -318,7 +323,7 @@ describe('the time that a lease has left at a follower', () => {
     });
     node.time.onReadIndex({ type: 'read-index-answer', term, number: 1, index: 0, time: 9_000 });
     const call = new Call();
-    node.renewals.readLeases({ op: 'leases' }, call);
+    node.leaseReads.read({ op: 'leases' }, call);
     expect(call.fields.leases[0].left).to.equal(3);
   });
 
@@ -326,7 +331,7 @@ describe('the time that a lease has left at a follower', () => {
     const node = new NodeWithOpenLease();
     node.follow('n2');
     const { term } = node.state;
-    node.renewals.onHeartbeat({
+    node.renewals.announcements.onHeartbeat({
       type: 'heartbeat',
       term,
       commit: 0,
@@ -337,7 +342,7 @@ describe('the time that a lease has left at a follower', () => {
     node.log({ op: 'renew', lease: LEASE, ahead: 40_000, at: 2_000 });
     node.applyAll();
     const call = new Call();
-    node.renewals.readLeases({ op: 'leases' }, call);
+    node.leaseReads.read({ op: 'leases' }, call);
     expect(call.fields.leases[0].left).to.equal(3);
   });
 });
@@ -347,14 +352,20 @@ describe('the time left at a follower that has caught up with old entries, but h
     const node = new NodeWithOpenLease();
     node.state.role = 'follower';
     const call = new Call();
-    node.renewals.readLeases({ op: 'leases', ...fields }, call);
+    node.leaseReads.read({ op: 'leases', ...fields }, call);
     return { node, call };
   }
 
   it('is reported with the time of the next heartbeat', () => {
     const { node, call } = readLeases();
     expect(call.result).to.equal('pending');
-    node.renewals.onHeartbeat({ type: 'heartbeat', term: node.state.term, commit: 0, round: 1, time: 3_000 });
+    node.renewals.announcements.onHeartbeat({
+      type: 'heartbeat',
+      term: node.state.term,
+      commit: 0,
+      round: 1,
+      time: 3_000,
+    });
     expect(call.fields.leases[0].left).to.equal(1);
   });
 
