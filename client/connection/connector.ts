@@ -203,6 +203,8 @@ export class Connector implements LinkOwner {
   }
 
   onReply(link: Link, call: Call, reply: Reply, line: string): void {
+    if (link === this.link && link.hasOutdatedCertificate)
+      this.#abandon(link, 'has refused a certificate that has since been replaced');
     const role = link === this.link ? undefined : this.#roles.get(link);
     if (role?.is === 'candidate') {
       role.question.onAnswer(link, reply);

@@ -26,7 +26,7 @@ import { checkRequest } from '../../src/wire/request.ts';
 import { type CallLogin, loginForCall } from './connection-login.ts';
 import type { DialledAddress } from './link.ts';
 import type { Login } from './login.ts';
-import type { ClientTls } from './tls.ts';
+import type { DialTls } from './tls.ts';
 
 /** Extra time beyond a request's timeout, because the node's reply is more informative than a local deadline. */
 const DEADLINE_GRACE_MS = 1_000;
@@ -65,7 +65,7 @@ function methodName(op: string, { cluster }: Fields): string {
 }
 
 /** The credentials of a channel, and the options that go with them. */
-function channelConfigFor(address: DialledAddress, tls: ClientTls | undefined) {
+function channelConfigFor(address: DialledAddress, tls: DialTls | undefined) {
   if (tls === undefined) return { channel: credentials.createInsecure(), options: {} };
   const { checkServerIdentity, servername, ...rest } = tls.optionsFor(address);
   const context = process.getBuiltinModule('node:tls').createSecureContext(rest);
@@ -88,7 +88,7 @@ export class GrpcCalls {
     address: DialledAddress,
     owner: CallsOwner,
     login?: Login,
-    tls?: ClientTls,
+    tls?: DialTls,
     ip: string = address.host,
   ) {
     this.#owner = owner;

@@ -7,6 +7,7 @@ import type { Failure } from '../../src/wire/errors.ts';
 import type { Fields } from '../../src/wire/grpc.ts';
 import { encodeReply, type Outcome } from '../../src/wire/reply.ts';
 import { type CloseReason, grpcFailureReason, socketErrorReason } from '../errors.ts';
+import { ConnectionCertificate } from './connection-certificate.ts';
 import { isUnauthenticated } from './connection-login.ts';
 import type { CallsOwner, GrpcCalls, Request } from './grpc-calls.ts';
 import { type DialledAddress, InFlightCalls, type Link, type LinkOwner, type LinkStream } from './link.ts';
@@ -46,6 +47,7 @@ export class GrpcLink implements Link {
   readonly #clock: Clock;
   readonly #resolver: Resolver;
   readonly #owner: LinkOwner;
+  readonly #certificate: ConnectionCertificate | undefined;
   readonly #watchCancellers = new Map<number, () => void>();
   /** One for each address that is being tried. When one opens, the others are closed. */
   #channels: readonly GrpcCalls[] = [];
@@ -65,9 +67,8 @@ export class GrpcLink implements Link {
     this.#clock = platform.clock;
     this.#resolver = Resolver.of(platform);
     this.#owner = owner;
-    this.#dial(address, login, tls).catch(error =>
-      this.#destroy({ summary: 'failed', detail: String(error) }),
-    );
+    this.#certificate = tls && new ConnectionCertificate(tls);
+    this.#dial(address, login).catch(error => this.#destroy({ summary: 'failed', detail: String(error) }));
   }
 
   /** When gRPC finished loading. Loading is slow, and must not count towards the connect timeout. */
@@ -81,6 +82,10 @@ export class GrpcLink implements Link {
 
   get wasOpen(): boolean {
     return this.#isOpen;
+  }
+
+  get hasOutdatedCertificate(): boolean {
+    return this.#certificate?.isOutdated === true;
   }
 
   get writeCapacity(): number {
@@ -105,7 +110,7 @@ export class GrpcLink implements Link {
   }
 
   /** Loads gRPC only when it is used. */
-  async #dial(address: DialledAddress, login: Login | undefined, tls: ClientTls | undefined): Promise<void> {
+  async #dial(address: DialledAddress, login: Login | undefined): Promise<void> {
     const grpcModule = await import('./grpc-calls.ts').catch(error =>
       this.#destroy(loadFailureReason(error)),
     );
@@ -113,7 +118,7 @@ export class GrpcLink implements Link {
     this.#dialledAt = this.#clock.now();
     this.#untriedIps = isIP(address.host) === 0 ? await this.#resolve(address.host) : [address.host];
     if (!this.#isClosed)
-      this.#tryNextIp((ip, owner) => new grpcModule.GrpcCalls(address, owner, login, tls, ip));
+      this.#tryNextIp((ip, owner) => new grpcModule.GrpcCalls(address, owner, login, this.#certificate, ip));
   }
 
   /** gRPC would start a lookup of its own for each connection. A failure closes this link. */
@@ -171,20 +176,25 @@ export class GrpcLink implements Link {
     const cancel = this.#channels[0]?.openStream(request, {
       onReply: outcome => this.#handleReply(id, outcome.ok ? { ...outcome, watch } : outcome),
       onPush: fields => this.#handlePush(watch, toPushFields(fields, request)),
-      onClose: reason => this.#handleStreamClosed(watch, reason),
+      onClose: reason => this.#handleStreamClosed(watch, this.#handleError(reason)),
     });
     if (cancel !== undefined) this.#watchCancellers.set(watch, cancel);
   }
 
-  #handleReply(id: number, outcome: Outcome): void {
+  #handleReply(id: number, received: Outcome): void {
     if (this.#isClosed) return;
     this.lastReceivedAt = this.#clock.now();
-    const call = this.inFlight.takeForReply(id, outcome.ok);
+    const call = this.inFlight.takeForReply(id, received.ok);
     // Ignore a late reply to an abandoned call.
     if (call === undefined) return;
+    const outcome = received.ok ? received : { ...received, error: this.#handleError(received.error) };
     const reply = { id, ...outcome };
     this.#owner.onReply(this, call, reply, encodeReply(id, outcome));
     if (this.#wasFull && this.inFlight.size < MAX_IN_FLIGHT_CALLS) this.#owner.onDrain(this);
+  }
+
+  #handleError(error: Failure): Failure {
+    return this.#certificate?.handleError(error) ?? error;
   }
 
   #handlePush(watch: number, fields: Fields): void {

@@ -3,6 +3,7 @@ import type { Platform } from '../../src/ports/platform.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { type CloseReason, protocolMismatchReason, socketErrorReason } from '../errors.ts';
+import { ConnectionCertificate } from './connection-certificate.ts';
 import { LineLogin, LOGIN_REQUEST_ID } from './connection-login.ts';
 import {
   type DialledAddress,
@@ -33,6 +34,7 @@ export class LineLink implements Link {
   readonly #owner: LinkOwner;
   readonly #socket: Socket;
   readonly #login: LineLogin | undefined;
+  readonly #certificate: ConnectionCertificate | undefined;
   lastReceivedAt = 0;
   resolvedAt: number | undefined;
   isAccepted = false;
@@ -48,6 +50,7 @@ export class LineLink implements Link {
     this.name = formatAddress(address);
     this.dialledAt = clock.now();
     this.#owner = owner;
+    this.#certificate = tls && new ConnectionCertificate(tls);
     this.#login =
       login &&
       new LineLogin(login, platform, {
@@ -62,7 +65,7 @@ export class LineLink implements Link {
       owner.onOpen(this);
       socket.uncork();
     };
-    const socket = openSocket(address, tls, onOpen, platform);
+    const socket = openSocket(address, this.#certificate, onOpen, platform);
     const maxLineBytes = () => (this.streams.size > 0 ? MAX_PUSH_BYTES : MAX_REPLY_BYTES);
     const lineBuffer = new LineBuffer();
     if (isIP(address.host) === 0) this.resolvedAt = Number.POSITIVE_INFINITY;
@@ -96,6 +99,10 @@ export class LineLink implements Link {
 
   get wasOpen(): boolean {
     return this.#isOpen;
+  }
+
+  get hasOutdatedCertificate(): boolean {
+    return this.#certificate?.isOutdated === true;
   }
 
   get writeCapacity(): number {
@@ -170,8 +177,7 @@ export class LineLink implements Link {
     const call = this.inFlight.takeForReply(id as number, ok);
     // Ignore a late reply to an abandoned call.
     if (call === undefined) return;
-    if (!reply.ok)
-      reply = { ok: false, error: this.#login?.handleError(reply.error, id as number) ?? reply.error };
+    if (!reply.ok) reply = { ok: false, error: this.#handleError(reply.error, id as number) };
     this.#owner.onReply(this, call, reply, line);
   }
 
@@ -181,12 +187,14 @@ export class LineLink implements Link {
     if (push.closed === undefined) stream?.handlePush(push, size, this.name);
     else {
       this.streams.delete(push.watch);
-      stream?.handlePush(
-        { ...push, closed: this.#login?.handleError(push.closed) ?? push.closed },
-        size,
-        this.name,
-      );
+      stream?.handlePush({ ...push, closed: this.#handleError(push.closed) }, size, this.name);
     }
+  }
+
+  /** Returns the error to report, which is retryable if another login or certificate may help. */
+  #handleError(received: unknown, id?: number): unknown {
+    const error = this.#login?.handleError(received, id) ?? received;
+    return this.#certificate?.handleError(error) ?? error;
   }
 
   #handleClose(): void {

@@ -24,6 +24,8 @@ export interface Link {
   readonly isAccepted?: boolean;
   readonly isOpen: boolean;
   readonly wasOpen: boolean;
+  /** Whether the node has refused the client's certificate, and a new connection would present another one. */
+  readonly hasOutdatedCertificate?: boolean;
   /** Bytes that can be written before backpressure applies. */
   readonly writeCapacity: number;
   readonly lastReceivedAt: number;

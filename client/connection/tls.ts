@@ -1,5 +1,6 @@
 import { isIP, type Socket } from 'node:net';
 import type { ConnectionOptions, PeerCertificate } from 'node:tls';
+import { isDeepStrictEqual } from 'node:util';
 import { certificateNodeIds, nodeDnsName } from '../../src/files/certificate-names.ts';
 import {
   type NamedFile,
@@ -17,10 +18,16 @@ import type { TlsOptions } from '../options.ts';
 import type { DialledAddress } from './link.ts';
 import { currentPlatform } from './platform.ts';
 
-/** The TLS settings of a client. */
-export interface ClientTls {
+/** What it takes to open a connection with TLS. */
+export interface DialTls {
   /** The options for a connection. Files are read again each time, since certificates are renewed while a client runs. */
   optionsFor(address: DialledAddress): ConnectionOptions;
+}
+
+/** The TLS settings of a client. */
+export interface ClientTls extends DialTls {
+  /** Whether the files of `RAFTLINE_TLS_*` now hold a usable certificate other than that of these options. */
+  hasOtherCertificate(options: ConnectionOptions): boolean;
 }
 
 /** The environment variables that name the files. */
@@ -69,19 +76,29 @@ export function resolveTls(
     !env[ENV_VARIABLES.cert]
   )
     return undefined;
-  const read = () => (tlsOptions === undefined ? loadFromEnv(env) : loadFromOptions(tlsOptions));
+  const read = tlsOptions === undefined ? envLoader(env) : () => loadFromOptions(tlsOptions);
   let lastLoaded = read();
   // Validate now, so that `connect` throws. Later, the error would occur in the background, with no caller to catch it.
   const [field, name] =
     tlsOptions === undefined ? [ENV_VARIABLES.cert, env[ENV_VARIABLES.cert]] : [OPTION_NAMES.cert];
   withFieldInError(field, () => secureContext(lastLoaded, name || field));
+  const reload = () => {
+    try {
+      lastLoaded = read();
+    } catch {
+      // The file may be in the middle of being replaced, so keep the previous contents.
+    }
+  };
+  const certFile = tlsOptions === undefined ? env[ENV_VARIABLES.cert] : undefined;
   return {
+    hasOtherCertificate: ({ cert }) => {
+      // A program that sets the variable to another file does so for another client.
+      if (!certFile || env[ENV_VARIABLES.cert] !== certFile) return false;
+      reload();
+      return lastLoaded.cert !== cert;
+    },
     optionsFor: address => {
-      try {
-        lastLoaded = read();
-      } catch {
-        // The file may be in the middle of being replaced, so keep the previous contents.
-      }
+      reload();
       const name = address.name ?? address.host;
       return {
         ...lastLoaded,
@@ -94,14 +111,25 @@ export function resolveTls(
   };
 }
 
-function loadFromEnv(env: NodeJS.ProcessEnv): Certificates {
+/** Parses the files only if they have changed: that takes a millisecond, and each refused request reads them. */
+function envLoader(env: NodeJS.ProcessEnv): () => Certificates {
+  let last: { readonly files: PemFiles; readonly certificates: Certificates } | undefined;
+  return () => {
+    const files = readEnvFiles(env);
+    if (last === undefined || !isDeepStrictEqual(files, last.files))
+      last = { files, certificates: validatePemFiles(files, ENV_VARIABLES) };
+    return last.certificates;
+  };
+}
+
+function readEnvFiles(env: NodeJS.ProcessEnv): PemFiles {
   const files: PemFiles = {};
   for (const part of PEM_PARTS) {
     const path = env[ENV_VARIABLES[part]];
     if (path)
       files[part] = { name: path, content: withFieldInError(ENV_VARIABLES[part], () => readFile(path)) };
   }
-  return validatePemFiles(files, ENV_VARIABLES);
+  return files;
 }
 
 /** Loads the application's TLS options. Extra `node:tls` options, which only JavaScript can pass, are preserved. */
@@ -167,7 +195,7 @@ const KEEPALIVE_DELAY_MS = 30_000;
 /** Opens a connection, with TLS if `tls` is given. `onOpen` is called when the connection can be used. */
 export function openSocket(
   address: DialledAddress,
-  tls: ClientTls | undefined,
+  tls: DialTls | undefined,
   onOpen: () => void,
   platform: Platform = currentPlatform(),
 ): Socket {
