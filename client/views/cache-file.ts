@@ -11,6 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import type { Timer } from '../../src/ports/clock.ts';
@@ -62,9 +63,16 @@ interface Owner {
   readonly namespace: string;
 }
 
+interface Content {
+  readonly owner: Owner;
+  readonly view: SavedView;
+  /** The outputs of `render --retry` whose hook has failed. Processes may share the file, so each writer keeps them. */
+  readonly dueOutputs?: readonly string[];
+}
+
 /** The state of the file. A `foreign` one is neither read nor replaced. `problem` follows its name in a warning. */
 type FileState =
-  | { readonly is: 'valid'; readonly view: SavedView }
+  | { readonly is: 'valid'; readonly content: Content }
   | { readonly is: 'missing' | 'invalid' | 'foreign'; readonly problem: string };
 
 /**
@@ -84,6 +92,8 @@ export class CacheFile {
   /** How many writes have failed in a row. */
   #failures = 0;
   #pending: SavedView | undefined;
+  /** The changes of `dueOutputs` that have yet to be written. */
+  readonly #pendingDue = new Map<string, boolean>();
   #lastWrite: { readonly at: number; readonly sections: SavedView['sections'] } | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -111,7 +121,7 @@ export class CacheFile {
   /** Warns and returns undefined if the file cannot be used. */
   load(): SavedView | undefined {
     const state = this.#inspect();
-    if (state.is === 'valid') return state.view;
+    if (state.is === 'valid') return state.content.view;
     this.#warn(state.is === 'missing' ? 'does not exist yet' : `is ignored, because it ${state.problem}`);
     return undefined;
   }
@@ -136,6 +146,18 @@ export class CacheFile {
     else if (!isRefresh) this.#timer ??= clock.after(MIN_WRITE_INTERVAL_MS - elapsedMs, () => this.#flush());
   }
 
+  /** Whether the file notes that the hook of an output is due. */
+  isHookDue(output: string): boolean {
+    const state = this.#inspect();
+    return state.is === 'valid' && state.content.dueOutputs?.includes(output) === true;
+  }
+
+  /** Adds or removes that note at once. It cannot be added before the file has a view. */
+  setHookDue(output: string, isDue: boolean): void {
+    this.#pendingDue.set(output, isDue);
+    this.#flush();
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#flush();
@@ -146,10 +168,13 @@ export class CacheFile {
     this.#timer?.stop();
     this.#timer = undefined;
     const view = this.#pending;
-    if (view === undefined) return;
-    const problem = this.#write(view);
-    this.#lastWrite = { at: this.#context.clock.now(), sections: view.sections };
-    if (problem === undefined || this.#isClosed) this.#pending = undefined;
+    if (view === undefined && this.#pendingDue.size === 0) return;
+    const problem = this.#write();
+    if (view !== undefined) this.#lastWrite = { at: this.#context.clock.now(), sections: view.sections };
+    if (problem === undefined || this.#isClosed) {
+      this.#pending = undefined;
+      this.#pendingDue.clear();
+    }
     if (problem !== undefined) this.#retryLater(problem);
     else if (this.#failures > 0) {
       this.#failures = 0;
@@ -167,12 +192,13 @@ export class CacheFile {
   }
 
   /** Returns the problem if the file cannot be replaced at present. */
-  #write(view: SavedView): string | undefined {
+  #write(): string | undefined {
     try {
       for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1) {
         const state = this.#inspect();
         if (state.is === 'foreign') return `is ignored, because it ${state.problem}`;
-        if (!this.#mayReplace(state, view) || this.#tryWrite(view)) break;
+        const content = this.#contentAfter(state);
+        if (content === undefined || this.#tryWrite(content)) break;
       }
       return undefined;
     } catch (error) {
@@ -180,12 +206,26 @@ export class CacheFile {
     }
   }
 
+  /** The content of the file with the pending changes; undefined if it stays as it is. */
+  #contentAfter(state: FileState): Content | undefined {
+    const saved = state.is === 'valid' ? state.content : undefined;
+    const due = new Set(saved?.dueOutputs);
+    for (const [output, isDue] of this.#pendingDue)
+      if (isDue) due.add(output);
+      else due.delete(output);
+    const notes = due.size > 0 && { dueOutputs: [...due] };
+    const view = this.#pending;
+    if (view !== undefined && this.#mayReplace(state, view)) return { owner: this.#owner, view, ...notes };
+    if (saved === undefined || isDeepStrictEqual([...due], saved.dueOutputs ?? [])) return undefined;
+    return { owner: saved.owner, view: saved.view, ...notes };
+  }
+
   #mayReplace(state: FileState, view: SavedView): boolean {
     if (state.is !== 'valid') {
       if (state.is !== 'missing') this.#warn(`is ignored, because it ${state.problem}`);
       return state.is !== 'foreign';
     }
-    const saved = state.view;
+    const saved = state.content.view;
     const targets = view.sections.map(({ target }) => target);
     const hasSameTargets = hasTargets(saved, targets);
     // Warn only before the first write: later, the file may just hold this view's earlier targets.
@@ -209,14 +249,13 @@ export class CacheFile {
    * Replaces the file without a lock, which a paused or killed process could keep. Returns false if another writer
    * interfered.
    *
-   * A writer creates its temporary file, removes all others, compares the revisions, and renames. Of two concurrent
+   * A writer creates its temporary file, removes all others, reads the file again, and renames. Of two concurrent
    * writers, at least one finds the other's temporary file, unless that has been renamed. So either the other's rename
-   * fails, or the comparison sees its result, and the file never moves backwards.
+   * fails, or the second read sees its result, and the file never moves backwards.
    */
-  #tryWrite(view: SavedView): boolean {
+  #tryWrite(content: Content): boolean {
     const [directory, name] = [dirname(this.#path), basename(this.#path)];
     const temporary = `${name}.${process.getBuiltinModule('node:crypto').randomBytes(8).toString('hex')}.tmp`;
-    const content = { owner: this.#owner, view };
     const text = `${JSON.stringify({ format: FORMAT, sha256: checksumOf(content), content })}\n`;
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     try {
@@ -227,7 +266,10 @@ export class CacheFile {
       for (const other of names)
         if (other !== temporary && other.startsWith(name) && TEMPORARY_SUFFIX.test(other.slice(name.length)))
           removeIfPermitted(join(directory, other));
-      if (this.#mayReplace(this.#inspect(), view)) renameSync(join(directory, temporary), this.#path);
+      const latest = this.#contentAfter(this.#inspect());
+      if (latest === undefined) return true;
+      if (!isDeepStrictEqual(latest, content)) return false;
+      renameSync(join(directory, temporary), this.#path);
       return true;
     } catch (error) {
       if (isSystemError(error) && error.code === 'ENOENT') return false;
@@ -310,13 +352,13 @@ function parseCacheFile(bytes: Uint8Array, expected: Owner): FileState {
     const { format, sha256, content } = JSON.parse(decodeTextFile(bytes, ''));
     if (format !== FORMAT) return invalid('is not a cache file of this version of raftline');
     if (sha256 !== checksumOf(content)) return invalid('is damaged, or has been edited');
-    const { owner, view } = content as { readonly owner: Owner; readonly view: SavedView };
+    const { owner } = content as Content;
     // One common address is enough, since nodes are replaced one at a time.
     if (!owner.addresses.some(address => expected.addresses.includes(address)))
       return invalid(`was written for the cluster at ${owner.addresses.join(',')}`);
     if (owner.user !== expected.user) return invalid('was written for another login');
     if (owner.namespace !== expected.namespace) return invalid('was written for another namespace');
-    return { is: 'valid', view };
+    return { is: 'valid', content };
   } catch {
     return invalid('is damaged');
   }

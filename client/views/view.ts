@@ -66,6 +66,7 @@ export interface ViewOptions extends CacheOptions, SecretUse {
 export class View implements SyncableView {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
   readonly ended: Promise<void>;
+  readonly cacheFile: CacheFile | undefined;
   failure: Error | undefined;
   /** The revision at which the entries were read, or have last changed. */
   rev = 0;
@@ -74,7 +75,6 @@ export class View implements SyncableView {
   notesFromFile: ReaderNotes | undefined;
   readonly #context: ClientContext;
   readonly #options: ViewOptions;
-  readonly #file: CacheFile | undefined;
   readonly #secrets: ViewSecrets | undefined;
   readonly #feeds = new Map<string, Feed>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
@@ -107,7 +107,7 @@ export class View implements SyncableView {
     const identity = options.identity ?? context.ageIdentity;
     this.#secrets = identity && new ViewSecrets(identity, options);
     const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
-    this.#file =
+    this.cacheFile =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
     const onFailure = (error: Error) => this.#fail(error);
     this.#decryption =
@@ -122,7 +122,7 @@ export class View implements SyncableView {
       });
     this.#offlineStart = new OfflineStart(context, {
       subject,
-      file: this.#file,
+      file: this.cacheFile,
       secrets: this.#secrets,
       read: entriesOf => this.#reader(entriesOf),
       timesOut: () => options.timesOut?.() === true,
@@ -231,7 +231,7 @@ export class View implements SyncableView {
    * proved usable, so that the file always has the last good revision.
    */
   checkpoint(): (notes?: ReaderNotes) => void {
-    const [file, confirmation, content] = [this.#file, this.#confirmation, this.#content];
+    const [file, confirmation, content] = [this.cacheFile, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
     const sections =
       content.sections ??
@@ -262,7 +262,7 @@ export class View implements SyncableView {
     this.#stopController.abort();
     this.#offlineStart.end();
     for (const feed of this.#feeds.values()) feed.stop();
-    this.#file?.close();
+    this.cacheFile?.close();
     this.#wakeLoad();
   }
 

@@ -14,6 +14,7 @@ import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
+import { DueHook } from './due-hook.ts';
 import { FORMATS, type Format, type Renderer, type Rendering } from './renderer.ts';
 import { ServiceLists } from './service-lists.ts';
 import { TemplateRenderer } from './template-renderer.ts';
@@ -59,6 +60,7 @@ Go's globs match hidden files, so Prometheus may load it before the check reject
 raftline runs until Ctrl-C and renders again whenever keys that it reads have changed. With --settle, a move or import
 that takes several revisions counts as one change. All keys of one rendering are from the same revision.
 A --check or --then that has failed runs again at the next change. With --retry, it also runs again after 1, 2 and 4 s, and then every 8 s.
+A --then that is still failing when raftline stops is then noted in the --cache-file, and runs at the next start with --retry.
 
 With --format yaml, json or properties, the arguments are layers, and some may be empty. A key of a later layer overrides that of
 an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
@@ -133,11 +135,20 @@ permission is still an error.
             decodesBinary: flags.bytes === true,
           })
         : new documents.DocumentRenderer(prefixes, view, { ...options, format, client: context.client });
-    return runUntilStopped(context, stopSignal =>
-      watch
-        ? renderOnChanges(renderer, { view, changeTracker, subject, report }, invocation, stopSignal)
-        : renderOnce(renderer, invocation, report),
-    );
+    return runUntilStopped(context, async stopSignal => {
+      if (!watch) return renderOnce(renderer, invocation, report);
+      const dueHook = flags.retry && then !== undefined ? new DueHook(out ?? '', view.cacheFile) : undefined;
+      try {
+        return await renderOnChanges(
+          renderer,
+          { view, changeTracker, subject, report, dueHook },
+          invocation,
+          stopSignal,
+        );
+      } finally {
+        dueHook?.warnIfForgotten();
+      }
+    });
   },
 });
 
@@ -167,6 +178,8 @@ interface WatchedKeys {
   /** Names the template or the layers in messages. */
   readonly subject: string;
   readonly report: FindingPrinter;
+  /** Defined if a failed `--then` is repeated. */
+  readonly dueHook: DueHook | undefined;
 }
 
 async function renderOnce(
@@ -188,13 +201,11 @@ async function renderOnce(
  */
 async function renderOnChanges(
   renderer: Renderer,
-  { view, changeTracker, subject, report }: WatchedKeys,
+  { view, changeTracker, subject, report, dueHook }: WatchedKeys,
   invocation: RenderInvocation,
   stopSignal: AbortSignal,
 ): Promise<number> {
   const { retry, out = '' } = invocation.flags;
-  /** Whether the file has changed since `--then` has last run, or with `--retry`, since it has last succeeded. */
-  let isThenDue = false;
   let failures = 0;
   for (let isFirst = true; !stopSignal.aborted; isFirst = false) {
     let outcome: WriteOutcome | undefined;
@@ -208,8 +219,12 @@ async function renderOnChanges(
     } catch (error) {
       renderer.reportError(error);
     }
-    if (isThenDue || outcome?.isReplaced) isThenDue = (await runThen(invocation)) !== 0 && retry === true;
-    const mustRetry = retry === true && (isThenDue || (outcome?.status ?? 0) !== 0);
+    if (isFirst && !stopSignal.aborted) dueHook?.resume();
+    if (dueHook?.isDue || outcome?.isReplaced) {
+      const status = await runThen(invocation);
+      dueHook?.recordRun({ hasSucceeded: status === 0, isStopping: stopSignal.aborted });
+    }
+    const mustRetry = retry === true && (dueHook?.isDue === true || (outcome?.status ?? 0) !== 0);
     if (failures > 0 && !mustRetry && outcome !== undefined)
       printError(`render: ${quoteIfNeeded(out)} is up to date again`);
     failures = mustRetry ? failures + 1 : 0;

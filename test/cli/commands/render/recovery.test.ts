@@ -1,6 +1,7 @@
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { expect } from 'chai';
 import { encryptText, generateKeyPair } from '../../../../client/age/age.ts';
+import { waitForFile } from '../../../shared/child-time.ts';
 import { slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -64,6 +65,91 @@ describe(
         rmSync(cluster.path('broken'));
         expect(await program.exit).to.include({ status: 0 });
         expect(read('runs')).to.equal('xx');
+      });
+
+      describe('and a restart', () => {
+        const cached = (then = hook()) => ['--retry', '--cache-file', cluster.path('cache'), '--then', then];
+
+        /** Starts the command, and stops it before its first retry. Resolves with the runs of its hook. */
+        async function countRuns(
+          flags: readonly string[],
+          signal: NodeJS.Signals = 'SIGKILL',
+        ): Promise<number> {
+          cluster.write('runs', '');
+          const program = render(TEMPLATE, ...flags);
+          await advance(500);
+          program.kill(signal);
+          await program.exit;
+          return read('runs').length;
+        }
+
+        for (const signal of ['SIGTERM', 'SIGKILL'] as const)
+          slow.it(`the hook stays due after ${signal}, until it has succeeded`, async () => {
+            const runs = [await countRuns(cached(), signal), await countRuns(cached(), signal)];
+            rmSync(cluster.path('broken'));
+            runs.push(await countRuns(cached(), signal), await countRuns(cached(), signal));
+            expect(runs, 'the runs after each start').to.deep.equal([1, 1, 1, 0]);
+            expect(readdirSync(cluster.temporaryDirectory)).to.have.members([
+              'cache',
+              'out',
+              'runs',
+              't.liquid',
+            ]);
+          });
+
+        slow.it('the hook is also due at a start during an outage', async () => {
+          await countRuns(cached());
+          cluster.node('n1').kill();
+          rmSync(cluster.path('broken'));
+          render(TEMPLATE, ...cached());
+          await advance(10_000);
+          expect(read('runs')).to.equal('xx');
+        });
+
+        slow.it('a successful retry removes the note at once', async () => {
+          const program = render(TEMPLATE, ...cached());
+          await advance(500);
+          rmSync(cluster.path('broken'));
+          await advance(700);
+          await program.end();
+          expect(read('runs')).to.equal('xx');
+          expect(await countRuns(cached())).to.equal(0);
+        });
+
+        slow.it('commands that share the cache file keep the note, and do not act on it', async () => {
+          await countRuns(cached());
+          await cluster.client().set('/other', 'a newer revision');
+          const other = [...cached(), '--out', cluster.write('other', '1')];
+          expect(await countRuns(other), 'with another output').to.equal(0);
+          expect(await countRuns(cached().slice(1)), 'without --retry').to.equal(0);
+          expect(await countRuns(cached())).to.equal(1);
+        });
+
+        for (const hasFailed of [false, true])
+          slow.it(
+            `a hook that restarts the command is not due again${hasFailed ? ', although it was due' : ''}`,
+            async () => {
+              if (hasFailed) await countRuns(cached());
+              const program = render(TEMPLATE, ...cached(`: > ${cluster.path('started')}; exec sleep 600`));
+              await waitForFile(cluster.path('started'));
+              await program.terminate();
+              expect(await countRuns(cached())).to.equal(0);
+            },
+          );
+
+        slow.it('says when it stops that the hook is due, unless a cache file notes that', async () => {
+          const errorsOf = async (flags: readonly string[]) => {
+            cluster.write('out', 'outdated');
+            const program = render(TEMPLATE, ...flags);
+            await advance(500);
+            await program.terminate();
+            return program.errors;
+          };
+          const warning = '--then is still due';
+          expect(await errorsOf(['--retry', '--then', hook()])).to.include(warning);
+          expect(await errorsOf(['--retry', '--then', 'true'])).not.to.include(warning);
+          expect(await errorsOf(cached())).not.to.include(warning);
+        });
       });
     });
 
