@@ -1,6 +1,6 @@
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
-import { type Ledger, markCondition } from '../checks/ledger.ts';
+import { type Ledger, markCondition, markOf } from '../checks/ledger.ts';
 import { violated } from '../checks/violation.ts';
 import type { SimConnection } from '../network/sim-connection.ts';
 import { MS } from '../world/event-loop.ts';
@@ -16,6 +16,11 @@ const REPLY_TIMEOUT_MS = 6_000;
 export interface OrderedOptions extends ClientContext {
   readonly name: string;
   readonly ledger: Ledger;
+}
+
+export interface SessionStamp {
+  readonly session: number;
+  readonly seq: number;
 }
 
 interface PendingRequest {
@@ -55,10 +60,11 @@ export class OrderedConnection {
     return this.#pending.length;
   }
 
-  set(key: string, value: string, onReply?: (outcome: Outcome) => void): void {
-    const mark = `${this.#options.name}#${this.#marks.length + 1}`;
-    this.#marks.push(mark);
-    this.send({ op: 'set', key, value, if: [markCondition(mark)] }, onReply);
+  set(key: string, value: string, onReply?: (outcome: Outcome) => void, stamp?: SessionStamp): void {
+    const condition = markCondition(`${this.#options.name}#${this.#marks.length + 1}`);
+    const request = { op: 'set', key, value, if: [condition], ...stamp } satisfies Request;
+    this.#marks.push(markOf(request) as string);
+    this.send(request, onReply);
   }
 
   send(request: Request, onReply: (outcome: Outcome) => void = () => {}): void {
@@ -115,7 +121,7 @@ export class OrderedConnection {
   }
 }
 
-const ORDERING_PROPERTY = 'requests without ids on one connection take effect in order';
+export const ORDERING_PROPERTY = 'requests without ids on one connection take effect in order';
 
 /** A client that pipelines requests without ids on one connection, mostly writes to one key. */
 export class OrderedClient {

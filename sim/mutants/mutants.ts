@@ -7,6 +7,7 @@ import { IN_FLIGHT_MUTANTS } from './in-flight.ts';
 import { MEMBERSHIP_MUTANTS } from './members.ts';
 import type { Mutant } from './mutant.ts';
 import { RECOVERY_MUTANTS } from './recovery.ts';
+import { SILENT_LEADER_MUTANTS } from './silent-leader.ts';
 import { SNAPSHOT_MUTANTS } from './snapshots.ts';
 import { STORE_MUTANTS } from './store.ts';
 import { TIMELINESS_MUTANTS } from './timeliness.ts';
@@ -23,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMBINATION_MUTANTS,
   ...IN_FLIGHT_MUTANTS,
   ...AVAILABILITY_MUTANTS,
+  ...SILENT_LEADER_MUTANTS,
   ...TIMELINESS_MUTANTS,
   ...RECOVERY_MUTANTS,
   ...WATCH_PROOF_MUTANTS,

@@ -5,6 +5,7 @@ import { MAX_GAP_MS } from '../checks/availability.ts';
 import { unfinishedWorkOf } from '../checks/derived-state.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
 import { checkFailover, settleAfterBacklog } from '../checks/progress.ts';
+import { checkSilentLeader } from '../checks/silent-leader.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
@@ -82,7 +83,9 @@ export function simulate(seed: number, options: SimulateOptions = {}): SeedResul
   options.trace?.(`tuning: ${JSON.stringify(tuning)}`);
   setThresholds(tuning.thresholds);
   try {
-    return play(seed, rng, tuning, options);
+    const result = play(seed, rng, tuning, options);
+    setThresholds();
+    return { ...result, violation: result.violation ?? checkSilentLeader(seed, options.trace) };
   } finally {
     setThresholds();
   }

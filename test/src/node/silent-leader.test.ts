@@ -172,11 +172,11 @@ describe(
     );
 
     slow.it('gets an indefinite NO_SPACE from a repeat', async () => {
-      await sendUnanswered(add({ session, seq: 1 }));
+      await sendUnanswered(add({ session, seq: 1 }), add({ session, seq: 2 }));
       simulation().network.delay('n2', 'n3', 20);
       cluster.node('n1').pause();
       await nextElection();
-      await advance(5); // the repeat is on its way to n3
+      await advance(5); // until n3 has stored its no-op. The repeats wait for its commit
       nodes.disk('n3').freeBytes = 0;
       const filling = cluster.set('n3', '/large', 'x'.repeat(100_000));
       expect((await client.readReply()).error).to.include({ code: 'NO_SPACE', definite: false });
