@@ -5,6 +5,7 @@ import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../../shared/warnings.ts';
 import { closeAfterEach } from '../closing.ts';
@@ -20,7 +21,7 @@ long.describe('a client whose certificate files are replaced by those of another
     expect(await admin.request(request)).to.include({ ok: true });
   }
 
-  /** The old user is `app`, and the new one is `admin`. */
+  /** The old user is `app`, and the new one is `admin`, who may not use its sessions or leases. */
   function install(user: string, parts: readonly ('cert' | 'key')[] = ['cert', 'key']): void {
     for (const part of parts) copyFileSync(certificates.files(user)[part], cluster.path(part));
   }
@@ -34,15 +35,17 @@ long.describe('a client whose certificate files are replaced by those of another
 
   before(async () => {
     certificates = await TestCertificates.make();
-    cluster.connect = address => certificates.connect(address, 'admin');
+    cluster.connect = address => certificates.connect(address, 'n1');
     const security = certificates.security('n1', { clientAuth: true });
     await cluster.bootstrap({ nodes: 1, grpcListen: ANY_PORT, security });
     admin = await cluster.connect(cluster.address('n1'));
-    await operate({ op: 'set-user', user: 'admin', all: true });
+    await operate({ op: 'set-role', role: 'web', read: ['/'], write: ['/'] });
+    await operate({ op: 'set-user', user: 'root', hash: cheapHash('secret'), all: true });
+    await operate({ op: 'set-user', user: 'admin', roles: ['web'] });
     await operate({ op: 'access', on: true });
   });
   beforeEach(async () => {
-    await operate({ op: 'set-user', user: 'app', all: true });
+    await operate({ op: 'set-user', user: 'app', roles: ['web'] });
     await operate({ op: 'remove', prefix: '/app/' });
     install('app');
     process.env.RAFTLINE_TLS_CA = certificates.path('ca.crt');
@@ -98,6 +101,16 @@ long.describe('a client whose certificate files are replaced by those of another
       install('admin');
       await operate({ op: 'set', key: '/app/size', value: '1' });
       await eventually('the view has the new size', () => settings.size === 1);
+    });
+
+    it(`an instance is registered again as the new user, over ${scheme}`, async () => {
+      const { client } = start();
+      const registration = await client.register('web', { id: scheme, address: 'web:80' }, { ttl: 2 });
+      const leaseOf = async () => (await admin.request({ op: 'get', key: registration.key })).lease;
+      const oldLease = await leaseOf();
+      install('admin');
+      await removeOldUser();
+      await eventually('the key has a new lease', async () => ((await leaseOf()) || oldLease) !== oldLease);
     });
 
     it(`calls fail on the old connection until both files are replaced, over ${scheme}`, async () => {
