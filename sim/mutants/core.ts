@@ -37,7 +37,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the election timeout does not back off',
-    file: ELECTION_FILE,
+    file: 'stages/6-election/backoff.js',
     find: '2 ** failedElections',
     replace: '1',
     caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 22 },

@@ -2,9 +2,10 @@ import type { Timing } from '../../src/raft/core.ts';
 import type { Message, RequestVote, RequestVoteResponse } from '../../src/raft/messages.ts';
 import { TwoLeadersError } from '../../src/raft/safety-errors.ts';
 import type { State } from '../../src/raft/state.ts';
+import { Backoff, MAX_BACKOFF_FACTOR } from './backoff.ts';
+import { sendTimeoutNowIfDue, startTransfer, tickTransfer } from './leadership-transfer.ts';
 
-/** With the default timing, the longest election timeout is 8 to 16 s. That leaves room for four fsyncs of 2 s. */
-export const MAX_BACKOFF_FACTOR = 16;
+export { MAX_BACKOFF_FACTOR };
 
 export interface ElectionOptions {
   readonly timing: Timing;
@@ -30,12 +31,18 @@ export interface ElectionOptions {
  *
  * This is correct only if a vote is durable before it is sent. Otherwise a node could restart and vote twice.
  *
- * The methods follow Figure 2 of the paper. The extensions are at the end of the class.
+ * The methods are in the order of an election: timeout, campaign, vote and victory. They are the rules of Figure 2.
+ * Seven extensions improve availability, and safety depends on none of them:
  *
- * Four extensions improve availability. A node checks that it could win before it increments its term (PreVote,
- * thesis §9.6). A leader that loses contact with a majority steps down (CheckQuorum, thesis §6.2). A node that has
- * recently heard from its leader ignores RequestVote (leader stickiness, thesis §4.2.3). And the timeout grows while
- * elections fail, so that nodes with slow disks can finish one (backoff).
+ * - PreVote (thesis §9.6): a node checks that it could win before it increments its term.
+ * - Leader stickiness (thesis §4.2.3): a node that has recently heard from its leader ignores RequestVote.
+ * - CheckQuorum (thesis §6.2): a leader that loses contact with a majority steps down.
+ * - Backoff (backoff.ts): the timeout grows while elections fail, so that nodes with slow disks can finish one.
+ * - A sole voter does not wait for the timeout.
+ * - A candidate repeats its request to a voter that has just connected.
+ * - Leadership transfer (leadership-transfer.ts): a leader hands over to a successor, which campaigns at once.
+ *
+ * PreVote is where it happens, between the timeout and the campaign. The others are at the end of the class.
  */
 export class Election {
   readonly #state: State;
@@ -43,12 +50,10 @@ export class Election {
   readonly #random: () => number;
   readonly #onElected: () => void;
   readonly #mayCampaign: () => boolean;
+  readonly #backoff: Backoff;
   /** Ticks since this node last heard from a leader, granted a vote, or campaigned. */
   #electionElapsed = 0;
   #electionTimeout = 0;
-  /** How many terms this node has entered since it last heard from a leader, or lasted as one. */
-  #termsWithoutLeader: number;
-  #ticksAsLeader = 0;
   /** The responses in the current campaign. */
   readonly #votes = new Map<string, boolean>();
 
@@ -61,29 +66,111 @@ export class Election {
     this.#random = random;
     this.#onElected = onElected;
     this.#mayCampaign = mayCampaign;
-    this.#termsWithoutLeader = termsSinceLastEntry(state);
+    this.#backoff = new Backoff(state);
     this.#restartTimer();
   }
 
-  /** Handles the messages of this chapter, and ignores all others. */
-  step(from: string, message: Message): void {
-    switch (message.type) {
-      case 'request-vote':
-        if (message.pre) this.#onPreVoteRequest(from, message);
-        else this.#onRequestVote(from, message);
-        return;
-      case 'vote':
-        if (message.pre) this.#onPreVote(from, message);
-        else this.#onVote(from, message);
-        return;
-      case 'timeout-now':
-        this.#onTimeoutNow(from);
+  // 1. The timeout (Figure 2, "Rules for Servers": followers and candidates).
+
+  /** A follower or a candidate starts an election when its timer runs out. */
+  tick(): void {
+    if (this.#state.role === 'leader') {
+      this.#tickAsLeader();
+      return;
+    }
+    this.#electionElapsed += 1;
+    if (this.#electionElapsed < this.#effectiveTimeout) return;
+    if (this.#mayCampaign()) this.requestPreVotes();
+    // A node that cannot campaign must still stop redirecting clients to a silent leader.
+    else this.#state.leader = null;
+  }
+
+  #restartTimer(): void {
+    const { electionTicks } = this.#timing;
+    this.#electionElapsed = 0;
+    this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
+  }
+
+  // PreVote: a trial of the election, which changes no term and no vote. Figure 2 goes straight on to the campaign.
+
+  /** Asks the voters whether this node could win. If so, it starts an election. */
+  requestPreVotes(): void {
+    const state = this.#state;
+    state.role = 'pre-candidate';
+    state.leader = null;
+    this.#restartTimer();
+    this.#requestVotes({ term: state.term + 1, pre: true, transfer: false });
+    if (this.#recordVote(state.id, true)) this.#campaign(false);
+  }
+
+  /** A pre-vote promises nothing, so nothing is written. */
+  #onPreVoteRequest(from: string, request: RequestVote): void {
+    const { term } = this.#state;
+    const granted = request.term > term && this.isUpToDate(request);
+    this.#state.send(from, { type: 'vote', term: granted ? request.term : term, pre: true, granted });
+  }
+
+  #onPreVote(from: string, { term, granted }: RequestVoteResponse): void {
+    const { role, term: currentTerm } = this.#state;
+    if (role !== 'pre-candidate' || (granted && term !== currentTerm + 1)) return;
+    if (this.#recordVote(from, granted)) this.#campaign(false);
+  }
+
+  // 2. The campaign (Figure 2, "Rules for Servers": candidates).
+
+  /** Starts an election. `transfer` says that the leader has asked for it. */
+  #campaign(transfer: boolean): void {
+    const state = this.#state;
+    state.role = 'candidate';
+    state.setTermAndVote(state.term + 1, state.id);
+    this.#restartTimer();
+    this.#requestVotes({ term: state.term, pre: false, transfer });
+    this.#backoff.update();
+  }
+
+  /** Asks every other voter. */
+  #requestVotes({ term, pre, transfer }: Pick<RequestVote, 'term' | 'pre' | 'transfer'>): void {
+    const state = this.#state;
+    const { index: lastIndex, term: lastTerm } = state.log.last;
+    const request: RequestVote = { type: 'request-vote', term, pre, transfer, lastIndex, lastTerm };
+    this.#votes.clear();
+    for (const voter of state.quorum.voters) {
+      // The new term and the candidate's own vote must be durable before the request is sent.
+      if (voter !== state.id) state.sendWhenDurable(voter, request);
     }
   }
 
-  // Figure 2, "RequestVote RPC": the receiver.
+  // 3. The vote (Figure 2, "Rules for Servers": all servers, and "RequestVote RPC").
 
-  /** Step 1, the rejection of an earlier term, is in `checkTerm`. This is step 2. */
+  /**
+   * Every message is subject to these rules of §5.1 before it is handled, so a voter first enters the candidate's term.
+   * Returns false if the message must be dropped.
+   */
+  #compareTerms(from: string, message: Message): boolean {
+    const { term } = this.#state;
+    if (message.term < term) {
+      this.#rejectStaleTerm(from, message);
+      return false;
+    }
+    if (message.term > term) {
+      this.#becomeFollower(message.term);
+    }
+    if (isFromLeader(message)) this.#acceptLeader(from);
+    return true;
+  }
+
+  /** Becomes a follower that does not know its leader yet. */
+  #becomeFollower(term: number): void {
+    if (term > this.#state.term) this.#state.setTermAndVote(term, null);
+    if (this.#state.role === 'leader') this.#restartTimer();
+    this.#state.role = 'follower';
+    this.#state.leader = null;
+    this.#state.progress.clear();
+    this.#state.transfer = undefined;
+    this.#state.hasQuorum = true;
+  }
+
+  /** Step 1, the rejection of an earlier term, is in `#compareTerms`. This is step 2. */
   #onRequestVote(from: string, request: RequestVote): void {
     const state = this.#state;
     const { term } = state;
@@ -107,23 +194,74 @@ export class Election {
     return lastIndex >= lastEntry.index;
   }
 
-  // Figure 2, "Rules for Servers": all servers.
+  // 4. The victory (Figure 2, "Rules for Servers": candidates).
 
-  /** Applies the term rules of §5.1 before a message is handled. Returns false if the message must be dropped. */
+  /**
+   * The candidate's own vote counts only once it is durable. Otherwise it could win, crash, and vote again in that
+   * term.
+   */
+  onDurable(): void {
+    const { role, id, isVoteDurable } = this.#state;
+    if (role !== 'candidate' || !isVoteDurable || this.#votes.has(id)) return;
+    if (this.#recordVote(id, true)) this.#becomeLeader();
+  }
+
+  #onVote(from: string, { granted }: RequestVoteResponse): void {
+    if (this.#state.role !== 'candidate') return;
+    if (this.#recordVote(from, granted)) this.#becomeLeader();
+  }
+
+  /** Counts a response, and returns true if a majority has granted the request. */
+  #recordVote(voter: string, granted: boolean): boolean {
+    const { quorum } = this.#state;
+    this.#votes.set(voter, granted);
+    if (quorum.hasMajority(id => this.#votes.get(id) === true)) return true;
+    if (quorum.isMajorityImpossible(id => this.#votes.get(id) === false)) this.#state.role = 'follower';
+    return false;
+  }
+
+  /** `onElected` starts the rules for leaders, which are in the chapters of stages 4 and 5. */
+  #becomeLeader(): void {
+    this.#state.role = 'leader';
+    this.#state.leader = this.#state.id;
+    this.#electionElapsed = 0;
+    this.#onElected();
+  }
+
+  /** The other nodes learn of the winner from its messages. Such a message restarts the timer, and ends a campaign. */
+  #acceptLeader(leader: string): void {
+    if (this.#state.role === 'leader') throw new TwoLeadersError(this.#state.id, leader, this.#state.term);
+    this.#state.role = 'follower';
+    this.#state.leader = leader;
+    this.#electionElapsed = 0;
+  }
+
+  // How a message reaches these rules: raft.ts calls `checkTerm`, and then `step`.
+
+  /** Returns false if the message must be dropped. */
   checkTerm(from: string, message: Message): boolean {
-    const { term } = this.#state;
     // Beyond Figure 2: two kinds of messages do not start their term.
-    if (message.term > term && this.#isDisruptive(message)) return false;
-    if (message.term > term && isAboutFutureTerm(message)) return true;
-    if (message.term < term) {
-      this.#rejectStaleTerm(from, message);
-      return false;
+    if (message.term > this.#state.term && this.#isDisruptive(message)) return false;
+    if (message.term > this.#state.term && isAboutFutureTerm(message)) return true;
+    const isCurrent = this.#compareTerms(from, message);
+    this.#backoff.update();
+    return isCurrent;
+  }
+
+  /** Handles the messages of this chapter, and ignores all others. */
+  step(from: string, message: Message): void {
+    switch (message.type) {
+      case 'request-vote':
+        if (message.pre) this.#onPreVoteRequest(from, message);
+        else this.#onRequestVote(from, message);
+        return;
+      case 'vote':
+        if (message.pre) this.#onPreVote(from, message);
+        else this.#onVote(from, message);
+        return;
+      case 'timeout-now':
+        this.#onTimeoutNow(from);
     }
-    if (message.term > term) {
-      this.#becomeFollower(message.term);
-    }
-    if (isFromLeader(message)) this.#acceptLeader(from);
-    return true;
   }
 
   /** Responds to a message from an earlier term, so that its sender learns the current one. */
@@ -150,135 +288,12 @@ export class Election {
     }
   }
 
-  /** Becomes a follower that does not know its leader yet. */
-  #becomeFollower(term: number): void {
-    if (term > this.#state.term) this.#termsWithoutLeader += 1;
-    if (term > this.#state.term) this.#state.setTermAndVote(term, null);
-    if (this.#state.role === 'leader') this.#restartTimer();
-    this.#state.role = 'follower';
-    this.#state.leader = null;
-    this.#state.progress.clear();
-    this.#state.transfer = undefined;
-    this.#state.hasQuorum = true;
-  }
+  // The other extensions.
 
-  // Figure 2, "Rules for Servers": followers.
-
-  /** A follower or a candidate starts an election when its timer runs out. PreVote comes first, and then `#campaign`. */
-  tick(): void {
-    if (this.#state.role === 'leader') {
-      this.#tickBackoff();
-      this.#tickTransfer();
-      return;
-    }
-    this.#electionElapsed += 1;
-    if (this.#electionElapsed >= this.#effectiveTimeout) this.#onElectionTimeout();
-  }
-
-  #restartTimer(): void {
-    const { electionTicks } = this.#timing;
-    this.#electionElapsed = 0;
-    this.#electionTimeout = electionTicks + Math.floor(this.#random() * (electionTicks + 1));
-  }
-
-  /** A message from the leader of this term restarts the timer, and ends a campaign. */
-  #acceptLeader(leader: string): void {
-    if (this.#state.role === 'leader') throw new TwoLeadersError(this.#state.id, leader, this.#state.term);
-    this.#state.role = 'follower';
-    this.#state.leader = leader;
-    this.#electionElapsed = 0;
-    this.#termsWithoutLeader = 0;
-  }
-
-  // Figure 2, "Rules for Servers": candidates.
-
-  /** Starts an election. `transfer` says that the leader has asked for it. */
-  #campaign(transfer: boolean): void {
-    const state = this.#state;
-    this.#termsWithoutLeader += 1;
-    state.role = 'candidate';
-    state.setTermAndVote(state.term + 1, state.id);
-    this.#restartTimer();
-    this.#requestVotes({ term: state.term, pre: false, transfer });
-  }
-
-  /** Asks every other voter. */
-  #requestVotes({ term, pre, transfer }: Pick<RequestVote, 'term' | 'pre' | 'transfer'>): void {
-    const state = this.#state;
-    const { index: lastIndex, term: lastTerm } = state.log.last;
-    const request: RequestVote = { type: 'request-vote', term, pre, transfer, lastIndex, lastTerm };
-    this.#votes.clear();
-    for (const voter of state.quorum.voters) {
-      // The new term and the candidate's own vote must be durable before the request is sent.
-      if (voter !== state.id) state.sendWhenDurable(voter, request);
-    }
-  }
-
-  /**
-   * The candidate's own vote counts only once it is durable. Otherwise it could win, crash, and vote again in that
-   * term.
-   */
-  onDurable(): void {
-    const { role, id, isVoteDurable } = this.#state;
-    if (role === 'candidate' && isVoteDurable && !this.#votes.has(id)) this.#recordVote(id, true);
-  }
-
-  #onVote(from: string, { granted }: RequestVoteResponse): void {
-    if (this.#state.role === 'candidate') this.#recordVote(from, granted);
-  }
-
-  #recordVote(voter: string, granted: boolean): void {
-    const { quorum } = this.#state;
-    this.#votes.set(voter, granted);
-    if (quorum.hasMajority(id => this.#votes.get(id) === true)) this.#onMajority();
-    else if (quorum.isMajorityImpossible(id => this.#votes.get(id) === false)) this.#state.role = 'follower';
-  }
-
-  /** `onElected` starts the rules for leaders, which are in the chapters of stages 4 and 5. */
-  #becomeLeader(): void {
-    this.#state.role = 'leader';
-    this.#state.leader = this.#state.id;
-    this.#state.transfer = undefined;
-    this.#electionElapsed = 0;
-    this.#ticksAsLeader = 0;
-    this.#onElected();
-  }
-
-  // Beyond Figure 2: PreVote, CheckQuorum and leader stickiness.
-
-  #onElectionTimeout(): void {
-    if (this.#mayCampaign()) this.requestPreVotes();
-    // A node that cannot campaign must still stop redirecting clients to a silent leader.
-    else this.#state.leader = null;
-  }
-
-  /** Asks the voters whether this node could win. If so, it starts an election. */
-  requestPreVotes(): void {
-    const state = this.#state;
-    state.role = 'pre-candidate';
-    state.leader = null;
-    this.#restartTimer();
-    this.#requestVotes({ term: state.term + 1, pre: true, transfer: false });
-    this.#recordVote(state.id, true);
-  }
-
-  /** A pre-vote promises nothing, so nothing is written. */
-  #onPreVoteRequest(from: string, request: RequestVote): void {
-    const { term } = this.#state;
-    const granted = request.term > term && this.isUpToDate(request);
-    this.#state.send(from, { type: 'vote', term: granted ? request.term : term, pre: true, granted });
-  }
-
-  #onPreVote(from: string, { term, granted }: RequestVoteResponse): void {
-    const { role, term: currentTerm } = this.#state;
-    if (role !== 'pre-candidate' || (granted && term !== currentTerm + 1)) return;
-    this.#recordVote(from, granted);
-  }
-
-  /** A majority of pre-votes starts the election, and a majority of votes wins it. */
-  #onMajority(): void {
-    if (this.#state.role === 'pre-candidate') this.#campaign(false);
-    else this.#becomeLeader();
+  /** Leader stickiness: a node that has recently heard from its leader ignores candidates (thesis §4.2.3). */
+  #isDisruptive(message: Message): boolean {
+    if (message.type !== 'request-vote' || message.transfer) return false;
+    return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
   }
 
   /** Becomes a follower without a leader, for example after losing the quorum (CheckQuorum, thesis §6.2). */
@@ -286,10 +301,9 @@ export class Election {
     this.#becomeFollower(this.#state.term);
   }
 
-  /** Leader stickiness: a node that has recently heard from its leader ignores candidates (thesis §4.2.3). */
-  #isDisruptive(message: Message): boolean {
-    if (message.type !== 'request-vote' || message.transfer) return false;
-    return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
+  /** The election timeout, as the backoff lengthens it. A sole voter has none. */
+  get #effectiveTimeout(): number {
+    return this.#isSoleVoter ? 0 : this.#electionTimeout * this.#backoff.factor;
   }
 
   /** A leaderless node that is a majority by itself need not wait for the election timeout. */
@@ -298,33 +312,9 @@ export class Election {
     return role === 'follower' && leader === null && quorum.hasMajority(voter => voter === id);
   }
 
-  // Beyond Figure 2: backoff.
-
-  /**
-   * An election takes two fsyncs in sequence: the candidate's vote, and then the voters'. If they outlast a fixed
-   * timeout, every election is abandoned before its votes arrive. So each election that fails doubles the timeout of
-   * the next, at the candidate and at the voters, which must not interrupt it either.
-   *
-   * PreVote writes nothing, and does not back off. Otherwise a node would be slow to notice that a majority is back.
-   */
-  get #backoffFactor(): number {
-    if (this.#state.role === 'pre-candidate') return 1;
-    const failedElections = Math.max(0, this.#termsWithoutLeader - 1);
-    return Math.min(2 ** failedElections, MAX_BACKOFF_FACTOR);
-  }
-
-  /**
-   * A leader's backoff ends once it has led for as long as its timeout. If winning were enough, a node whose link keeps
-   * breaking would win every election with a short timeout, and lose its quorum before slow disks have stored a write.
-   */
-  #tickBackoff(): void {
-    this.#ticksAsLeader += 1;
-    if (this.#ticksAsLeader >= this.#effectiveTimeout) this.#termsWithoutLeader = 0;
-  }
-
-  /** The election timeout, as the extensions lengthen or shorten it. */
-  get #effectiveTimeout(): number {
-    return this.#isSoleVoter ? 0 : this.#electionTimeout * this.#backoffFactor;
+  /** The election timer, in ticks, as the lab's page shows it. */
+  get timer(): { readonly elapsed: number; readonly timeout: number } {
+    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout * this.#backoff.factor };
   }
 
   /** Repeats an unanswered RequestVote to a voter that has just connected, since the next election may be far off. */
@@ -342,40 +332,19 @@ export class Election {
     });
   }
 
-  /** The election timer, in ticks, as the lab's page shows it. */
-  get timer(): { readonly elapsed: number; readonly timeout: number } {
-    return { elapsed: this.#electionElapsed, timeout: this.#electionTimeout * this.#backoffFactor };
+  /** A leader has no election timer, but its backoff and its transfer end with time. */
+  #tickAsLeader(): void {
+    this.#backoff.tickAsLeader(this.#effectiveTimeout);
+    tickTransfer(this.#state, this.#timing);
   }
 
-  // Beyond Figure 2: leadership transfer.
-
-  /** Starts a leadership transfer (thesis §3.10). `advanceTransfer` completes it once the target has caught up. */
+  /** Starts a leadership transfer. `advanceTransfer` completes it once the target has caught up. */
   transferLeadership(to: string): void {
-    const { role, quorum, id } = this.#state;
-    if (role !== 'leader' || to === id || !quorum.has(to)) return;
-    // Repeating the request must not extend the deadline, or retries could block writes indefinitely.
-    if (this.#state.transfer?.to === to) return;
-    this.#state.transfer = { to, ticks: 0, isTimeoutNowSent: false };
+    startTransfer(this.#state, to);
   }
 
-  /**
-   * Sends TimeoutNow once the target has the whole log and all of it is committed, so that pending writes get their
-   * replies before the leader changes.
-   */
   advanceTransfer(): void {
-    const { transfer, progress, log, term, commitIndex } = this.#state;
-    if (transfer === undefined || transfer.isTimeoutNowSent || commitIndex < log.last.index) return;
-    if (progress.get(transfer.to)?.matchIndex !== log.last.index) return;
-    transfer.isTimeoutNowSent = true;
-    this.#state.send(transfer.to, { type: 'timeout-now', term });
-  }
-
-  /** Aborts a transfer that takes longer than an election timeout, which unblocks writes. */
-  #tickTransfer(): void {
-    const { transfer } = this.#state;
-    if (transfer === undefined) return;
-    transfer.ticks += 1;
-    if (transfer.ticks >= this.#timing.electionTicks) this.#state.transfer = undefined;
+    sendTimeoutNowIfDue(this.#state);
   }
 
   #onTimeoutNow(from: string): void {
@@ -387,15 +356,6 @@ export class Election {
   campaignNow(): void {
     if (this.#mayCampaign()) this.#campaign(true);
   }
-}
-
-/**
- * The backoff outlasts a restart. Otherwise a node that keeps crashing would raise its term in each short life, faster
- * than slow disks finish an election, and its higher term would end every one. Each leader appends an entry, so the
- * terms after the last entry are those without a known leader.
- */
-function termsSinceLastEntry({ term, log }: State): number {
-  return term - log.last.term;
 }
 
 /** A pre-vote and its grant refer to a term that has not started (thesis §9.6). */

@@ -27,7 +27,7 @@ export const TARGETS: readonly Target[] = [
     name: 'raft',
     // The other files of a stage are its small server, which runs only as a process.
     sources:
-      /^(src\/raft\/|stages\/[4-8]-[^/]+\/(raft|replication|flow-control|heartbeats|election|snapshots|membership|failover)\.)/,
+      /^(src\/raft\/|stages\/[4-8]-[^/]+\/(raft|replication|flow-control|heartbeats|election|backoff|leadership-transfer|snapshots|membership|failover)\.)/,
     testFiles: CORE_TEST_FILES,
     testImports: /\/(src\/raft|stages|sim\/core(?!\/rng))\//,
     includesSimulated: false,

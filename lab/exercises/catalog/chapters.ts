@@ -126,14 +126,14 @@ const ELECTION: ChapterExercise = {
       rule: 'restart `#electionElapsed`, and draw `#electionTimeout` with `#random`, between one and two times `#timing.electionTicks`.',
     },
     {
-      method: 'checkTerm',
+      method: '#compareTerms',
       rule: 'the message has an earlier, the same or a later term. `#rejectStaleTerm` is given. If the message comes from the current leader (see `isFromLeader`), call `#acceptLeader`.',
-      before: ['const { term', '#isDisruptive', 'isAboutFutureTerm'],
+      before: ['const { term'],
     },
     {
       method: '#becomeFollower',
       rule: 'update the term, the vote, the role and the leader in `this.#state`. `term` may also be the current term, when a leader steps down.',
-      before: ['#termsWithoutLeader', '#restartTimer', 'progress.clear', '.transfer', 'hasQuorum'],
+      before: ['#restartTimer', 'progress.clear', '.transfer', 'hasQuorum'],
     },
     { method: 'isUpToDate', rule: 'compare the ends of the two logs.' },
     {
@@ -143,12 +143,13 @@ const ELECTION: ChapterExercise = {
     {
       method: '#acceptLeader',
       rule: 'follow this leader, and record it in `this.#state.leader`.',
-      before: ['TwoLeadersError', '#termsWithoutLeader'],
+      before: ['TwoLeadersError'],
     },
     {
       method: 'tick',
-      rule: 'count the tick, and call `#onElectionTimeout` once `#effectiveTimeout` ticks have elapsed.',
-      before: ['#tickTransfer'],
+      rule: 'count the tick, and return unless `#effectiveTimeout` ticks have elapsed.',
+      before: ['#tickAsLeader'],
+      after: ['#mayCampaign'],
     },
     {
       method: '#requestVotes',
@@ -156,22 +157,26 @@ const ELECTION: ChapterExercise = {
     },
     {
       method: '#recordVote',
-      rule: 'count the response in `#votes`, and call `#onMajority` if this node has won. `state.quorum` knows what a majority is. A pre-candidate counts its pre-votes here too.',
+      rule: 'count the response in `#votes`, and return whether this node has won. `state.quorum` knows what a majority is. A pre-candidate counts its pre-votes here too.',
     },
     {
       method: '#campaign',
       rule: "the four steps on conversion to candidate. The last one is `#requestVotes`, without `pre`. Leave the counting of this node's own vote to `onDurable`.",
-      before: ['const state', '#termsWithoutLeader'],
+      before: ['const state'],
+      after: ['#backoff'],
     },
     {
       method: 'onDurable',
-      rule: 'this runs after every fsync, in any role. `state.isVoteDurable` says whether the term and the vote are on disk.',
+      rule: 'this runs after every fsync, in any role. `state.isVoteDurable` says whether the term and the vote are on disk. Count the vote with `#recordVote`, and call `#becomeLeader` if it wins the election.',
     },
-    { method: '#onVote', rule: "the response has this node's term, but the election may be over." },
+    {
+      method: '#onVote',
+      rule: "count this vote in the same way. The response has this node's term, but the election may be over.",
+    },
     {
       method: '#becomeLeader',
       rule: 'update the role and the leader in `this.#state`, and then call `#onElected`.',
-      before: ['.transfer', '#electionElapsed', '#ticksAsLeader'],
+      before: ['#electionElapsed'],
     },
   ],
   tests: testsIn('6-election', 'reactions', 'paper', 'stale-terms', 'election'),

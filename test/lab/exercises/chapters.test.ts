@@ -10,6 +10,7 @@ import { full, long } from '../../shared/long.ts';
 import { CHAPTER_MISTAKES, type ChapterMistake } from './chapter-mistakes.ts';
 import { OTHER_SOLUTIONS } from './other-solutions.ts';
 import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
+import { savedCopyOf } from './saved-copies.ts';
 
 const REPLICATION = CHAPTER_EXERCISES[0] as ChapterExercise;
 const ELECTION = CHAPTER_EXERCISES[2] as ChapterExercise;
@@ -73,6 +74,19 @@ describe('a whole chapter as an exercise', function () {
         expect(isSolved, output).to.equal(true);
       });
     }
+  }
+
+  for (const [chapter, release] of [
+    ['6/chapter', '0.12.0'],
+    ['6/chapter', '0.13.0'],
+    ['8/chapter', '0.13.0'],
+  ] as const) {
+    full.it(`${chapter} accepts a solution that was saved with ${release}`, async () => {
+      const exercise = exerciseNamed(chapter);
+      const attempt = { ...attemptWith(exercise), text: savedCopyOf(exercise.file, release) };
+      const { isSolved, output } = await grade(exercise, attempt);
+      expect(isSolved, output).to.equal(true);
+    });
   }
 
   it('every planted mistake fits the plain solution of its chapter', () => {

@@ -1,13 +1,14 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
 import { PROJECT_ROOT, type RuleExercise, rebaseImports } from '../../../lab/exercises/exercise.ts';
 import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
+import { savedCopyOf } from './saved-copies.ts';
 
 const DIRECTORY = `.raftline/exercises-${process.pid}`;
 const FILE = join(PROJECT_ROOT, DIRECTORY, '2-majority', 'naive-replication.ts');
@@ -183,7 +184,7 @@ long.describe('npm run learn', function () {
       const { code, stub } = EXERCISES.find(exercise => exercise.name === name) as RuleExercise;
       const directory = `${DIRECTORY}/${name.replace('/', '-')}`;
       const root = join(PROJECT_ROOT, directory);
-      const released = readFileSync(join(PROJECT_ROOT, 'test/lab/exercises/saved/server-0.12.0.txt'), 'utf8');
+      const released = savedCopyOf('stages/0-kv/server.ts', '0.12.0');
       const solved = rebaseImports(released, 'stages/0-kv', directory);
       mkdirSync(root, { recursive: true });
       // Without a tsconfig.json, the types of the wrong solution are not checked, which saves time.
@@ -199,6 +200,30 @@ long.describe('npm run learn', function () {
 
       await learn(name, '--again', '--hint').exit;
       expect(readdirSync(root)).to.have.members(['operations.ts', 'server.ts.old', 'tsconfig.json']);
+    });
+  }
+
+  for (const [name, release] of [
+    ['6/one-vote', '0.12.0'],
+    ['6/one-vote', '0.13.0'],
+    ['6/no-op', '0.13.0'],
+  ] as const) {
+    const { file, code, stub } = EXERCISES.find(exercise => exercise.name === name) as RuleExercise;
+
+    it(`a copy of ${basename(file)} that was saved for ${name} with ${release} is still graded`, async () => {
+      const directory = `${DIRECTORY}/${name.replace('/', '-')}`;
+      const root = join(PROJECT_ROOT, directory);
+      const solved = rebaseImports(savedCopyOf(file, release), dirname(file), directory);
+      mkdirSync(root, { recursive: true });
+      writeFileSync(join(root, basename(file)), solved.replace(code, stub));
+      const wrong = learn(name, '--once');
+      expect(await wrong.exit, wrong.output).to.equal(1);
+      expect(wrong.output).to.match(/\d+ of \d+ tests fail/);
+
+      writeFileSync(join(root, basename(file)), solved);
+      writeFileSync(join(root, 'tsconfig.json'), tsconfigFor(basename(file)));
+      const right = learn(name, '--once');
+      expect(await right.exit, right.output).to.equal(0);
     });
   }
 

@@ -84,7 +84,7 @@ export const OTHER_SOLUTIONS: Readonly<Record<string, Bodies>> = {
       const { electionTicks } = this.#timing;
       this.#electionTimeout = Math.round(electionTicks + this.#random() * electionTicks);
       this.#electionElapsed = 0;`,
-    checkTerm: `
+    '#compareTerms': `
       switch (Math.sign(message.term - term)) {
         case -1:
           this.#rejectStaleTerm(from, message);
@@ -113,8 +113,7 @@ export const OTHER_SOLUTIONS: Readonly<Record<string, Bodies>> = {
       this.#electionElapsed = 0;`,
     tick: `
       this.#electionElapsed += 1;
-      if (this.#electionElapsed < this.#effectiveTimeout) return;
-      this.#onElectionTimeout();`,
+      if (this.#electionElapsed < this.#effectiveTimeout) return;`,
     '#requestVotes': `
       const { id, quorum, log: { last } } = this.#state;
       const request = { type: 'request-vote', term, pre, transfer, lastIndex: last.index, lastTerm: last.term } as const;
@@ -124,7 +123,7 @@ export const OTHER_SOLUTIONS: Readonly<Record<string, Bodies>> = {
         else this.#state.sendWhenDurable(to, request);`,
     '#recordVote': `
       if (!this.#votes.get(voter)) this.#votes.set(voter, granted);
-      if (granted && this.#state.quorum.hasMajority(id => this.#votes.get(id) === true)) this.#onMajority();`,
+      return granted && this.#state.quorum.hasMajority(id => this.#votes.get(id) === true);`,
     '#campaign': `
       const term = state.term + 1;
       this.#restartTimer();
@@ -133,8 +132,9 @@ export const OTHER_SOLUTIONS: Readonly<Record<string, Bodies>> = {
       this.#requestVotes({ term, pre: false, transfer });`,
     onDurable: `
       const { role, isVoteDurable, votedFor } = this.#state;
-      if (isVoteDurable && role === 'candidate' && votedFor !== null) this.#recordVote(votedFor, true);`,
-    '#onVote': "if (this.#state.role === 'candidate') this.#recordVote(from, granted);",
+      if (isVoteDurable && role === 'candidate' && votedFor !== null && this.#recordVote(votedFor, true)) this.#becomeLeader();`,
+    '#onVote':
+      "if (this.#state.role === 'candidate' && this.#recordVote(from, granted)) this.#becomeLeader();",
     '#becomeLeader': `
       this.#votes.clear();
       Object.assign(this.#state, { role: 'leader', leader: this.#state.id });

@@ -78,7 +78,7 @@ export const PLAIN_SOLUTIONS: Readonly<Record<string, Bodies>> = {
     '#restartTimer': `
       this.#electionElapsed = 0;
       this.#electionTimeout = this.#timing.electionTicks * (1 + this.#random());`,
-    checkTerm: `
+    '#compareTerms': `
       if (message.term > term) this.#becomeFollower(message.term);
       if (message.term < term) this.#rejectStaleTerm(from, message);
       else if (isFromLeader(message)) this.#acceptLeader(from);
@@ -99,7 +99,7 @@ export const PLAIN_SOLUTIONS: Readonly<Record<string, Bodies>> = {
       }
       this.#state.sendWhenDurable(from, { type: 'vote', term, pre: false, granted });`,
     '#acceptLeader': "this.#state.role = 'follower'; this.#state.leader = leader; this.#restartTimer();",
-    tick: 'if (++this.#electionElapsed > this.#effectiveTimeout) this.#onElectionTimeout();',
+    tick: 'if (++this.#electionElapsed <= this.#effectiveTimeout) return;',
     '#requestVotes': `
       const { id, quorum, log: { last } } = this.#state;
       const fields = { term, pre, transfer, lastIndex: last.index, lastTerm: last.term };
@@ -107,15 +107,16 @@ export const PLAIN_SOLUTIONS: Readonly<Record<string, Bodies>> = {
       for (const to of quorum.voters) if (to !== id) this.#state.sendWhenDurable(to, { type: 'request-vote', ...fields });`,
     '#recordVote': `
       if (granted) this.#votes.set(voter, true);
-      if (this.#state.quorum.hasMajority(id => this.#votes.has(id))) this.#onMajority();`,
+      return this.#state.quorum.hasMajority(id => this.#votes.has(id));`,
     '#campaign': `
       state.setTermAndVote(state.term + 1, state.id);
       state.role = 'candidate';
       this.#restartTimer();
       this.#requestVotes({ term: state.term, pre: false, transfer });`,
     onDurable:
-      "if (this.#state.role === 'candidate' && this.#state.isVoteDurable) this.#recordVote(this.#state.id, true);",
-    '#onVote': "if (granted && this.#state.role === 'candidate') this.#recordVote(from, true);",
+      "if (this.#state.role === 'candidate' && this.#state.isVoteDurable && this.#recordVote(this.#state.id, true)) this.#becomeLeader();",
+    '#onVote':
+      "if (granted && this.#state.role === 'candidate' && this.#recordVote(from, true)) this.#becomeLeader();",
     '#becomeLeader': "this.#state.role = 'leader'; this.#state.leader = this.#state.id; this.#onElected();",
   },
   '7/chapter': {
