@@ -138,9 +138,17 @@ export class StallPoll {
     if (!state.quorum.hasMajority(voter => voter === state.id || wait.supporters.has(voter))) return;
     // The election takes the term after the latest one that a supporter has entered.
     const latestTerm = Math.max(...wait.supporters.values()) - 1;
-    if (latestTerm > state.term)
-      core.step(from, { type: 'vote', term: latestTerm, pre: true, granted: false });
+    if (latestTerm > state.term) this.#adoptTerm(latestTerm, from);
     core.election.campaignNow();
     scheduleReadyCycle();
+  }
+
+  /**
+   * Enters a term that a supporter has entered. The core learns of a later term only from a message (§5.1), and a
+   * supporter's answer does not qualify, since a granted pre-vote is about a term that has not started. So the core gets a
+   * denied pre-vote, which nobody has sent. It makes this node a follower in that term, and has no other effect.
+   */
+  #adoptTerm(term: number, from: string): void {
+    this.#context.core.step(from, { type: 'vote', term, pre: true, granted: false });
   }
 }
