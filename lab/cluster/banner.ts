@@ -1,10 +1,12 @@
 import { DEFAULT_ADDRESS } from '../../cli/program/command-spec.ts';
+import { STAGES } from '../../stages/stages.ts';
 import { isClone } from './clone.ts';
 import type { Cluster } from './cluster.ts';
 import { formatTable } from './commands.ts';
 import { DEFAULT_FIRST_PORT } from './lab-settings.ts';
 
 export interface BannerFacts {
+  readonly isProduction: boolean;
   /** The port that was asked for. */
   readonly firstPort: number;
   /** The node for `nc` and `telnet`, which follow no redirect. It must accept writes. */
@@ -27,12 +29,26 @@ export function formatTitle({ stage, nodes }: Cluster, server: string): string {
 /** What a lab prints below its title. Scripts wait for the last line, so its wording in a pipe is fixed. */
 export function formatBanner(
   { stage, nodes, addresses }: Cluster,
-  { firstPort, contact, isInteractive, dataLine, pageUrl, consoleUrl, certificate }: BannerFacts,
+  {
+    isProduction,
+    firstPort,
+    contact,
+    isInteractive,
+    dataLine,
+    pageUrl,
+    consoleUrl,
+    certificate,
+  }: BannerFacts,
 ): string {
   const rows = nodes.map(node => [node.id, node.address, String(node.pid)]);
   const etcd = nodes.flatMap(({ etcdAddress = [] }) => etcdAddress).join(',');
   const ports = `the ${firstPort === DEFAULT_FIRST_PORT ? 'default ' : ''}ports from ${firstPort}`;
+  // Whoever chooses an earlier stage is reading its lesson, and may expect to run the lesson's code.
+  const isLesson = isInteractive && isClone() && stage.number < STAGES.length - 1;
   return [
+    ...(isProduction && isLesson
+      ? [`to run the lesson's small server instead: npm run cluster ${stage.number}`]
+      : []),
     ...(addresses.includes(`127.0.0.1:${firstPort}`)
       ? []
       : [`${ports} are in use, so the nodes use other ports`]),

@@ -157,6 +157,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
         formatTitle(cluster, kind.describeServer(stage)),
         formatBanner(cluster, {
           ...urls,
+          isProduction: kind.isProduction,
           firstPort,
           contact,
           isInteractive,

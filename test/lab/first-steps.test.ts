@@ -113,6 +113,14 @@ long.describe('the first steps in a fresh clone', function () {
       expect(await lab.quit()).to.equal(0);
     });
 
+    it("the lab of an earlier stage names the command that runs the lesson's server", async () => {
+      const production = await start('npm start 0');
+      const [command = ''] = /npm run cluster.*/.exec(production.output) ?? [];
+      expect(command).to.equal('npm run cluster 0');
+      const small = await start(command);
+      expect(small.output).to.include('stages/0-kv/server.ts').and.not.to.include('instead');
+    });
+
     for (const netcat of NETCATS)
       it(`the README's request works where nc is ${netcat}`, async function () {
         if (!isInstalled(netcat)) skip(this, `needs ${netcat}`);
