@@ -7,8 +7,22 @@ export interface ObservedView extends NodeView {
   readonly sentSnapshot?: number;
 }
 
+/** The step of Raft that causes a change. The page shows its line of code. */
+export type Decision =
+  | 'pre-vote'
+  | 'campaign'
+  | 'vote'
+  | 'become-leader'
+  | 'step-down'
+  | 'truncate'
+  | 'take-snapshot'
+  | 'install-snapshot'
+  | 'enter-joint'
+  | 'leave-joint';
+
 export interface ViewChange {
   readonly kind: 'stands' | 'vote' | 'leader' | 'log' | 'snapshot' | 'members';
+  readonly decision: Decision;
   readonly text: string;
   /** The term of the election that this change belongs to. */
   readonly election?: number;
@@ -21,17 +35,24 @@ export function* diffViews(id: string, before: ObservedView, after: ObservedView
     if (after.votedFor === id)
       yield {
         kind: 'stands',
+        decision: 'campaign',
         text: `${id} is a candidate and asks for votes in term ${term}`,
         election: term,
       };
-    else yield { kind: 'vote', text: `${id} votes for ${after.votedFor} in term ${term}`, election: term };
+    else
+      yield {
+        kind: 'vote',
+        decision: 'vote',
+        text: `${id} votes for ${after.votedFor} in term ${term}`,
+        election: term,
+      };
   }
   if (after.role === 'pre-candidate' && before.role !== 'pre-candidate')
-    yield { kind: 'stands', text: `${id} asks whether it would get votes` };
+    yield { kind: 'stands', decision: 'pre-vote', text: `${id} asks whether it would get votes` };
   if (after.role === 'leader' && (before.role !== 'leader' || term !== before.term))
-    yield { kind: 'leader', text: `${id} leads term ${term}`, election: term };
+    yield { kind: 'leader', decision: 'become-leader', text: `${id} leads term ${term}`, election: term };
   if (before.role === 'leader' && after.role !== 'leader')
-    yield { kind: 'leader', text: `${id} no longer leads` };
+    yield { kind: 'leader', decision: 'step-down', text: `${id} no longer leads` };
   yield* diffLogs(id, before, after);
   if (after.role === 'leader') yield* diffVoters(id, before, after);
 }
@@ -53,8 +74,10 @@ export function* diffProcesses(
 function* diffVoters(id: string, before: NodeView, after: NodeView): Generator<ViewChange> {
   const appended = after.log?.configurations?.filter(({ index }) => index > (before.log?.last ?? 0)) ?? [];
   let previous = votersOf(before);
-  for (const voters of [...appended, after].map(votersOf)) {
-    if (voters !== previous) yield { kind: 'members', text: `${id} needs a majority of ${voters}` };
+  for (const configuration of [...appended, after]) {
+    const voters = votersOf(configuration);
+    const decision = configuration.old === undefined ? 'leave-joint' : 'enter-joint';
+    if (voters !== previous) yield { kind: 'members', decision, text: `${id} needs a majority of ${voters}` };
     previous = voters;
   }
 }
@@ -73,17 +96,30 @@ function* diffLogs(
   const replaced = firstReplacedIndex(before, after);
   if (replaced !== undefined) {
     const range = replaced === before.last ? `entry ${replaced}` : `entries ${replaced} to ${before.last}`;
-    yield { kind: 'log', text: `${id} removes ${range}, which its leader does not have` };
+    yield {
+      kind: 'log',
+      decision: 'truncate',
+      text: `${id} removes ${range}, which its leader does not have`,
+    };
   }
   if (after.snapshot <= before.snapshot) return;
   const isInstalled =
     sentSnapshot === undefined
       ? after.snapshot > before.commit && after.base === after.snapshot
       : sentSnapshot > before.snapshot;
-  if (isInstalled) yield { kind: 'snapshot', text: `${id} is sent a snapshot up to entry ${after.snapshot}` };
+  if (isInstalled)
+    yield {
+      kind: 'snapshot',
+      decision: 'install-snapshot',
+      text: `${id} is sent a snapshot up to entry ${after.snapshot}`,
+    };
   // All nodes take snapshots about equally often, so only the leader's are shown.
   else if (role === 'leader')
-    yield { kind: 'snapshot', text: `${id} makes a snapshot up to entry ${after.snapshot}` };
+    yield {
+      kind: 'snapshot',
+      decision: 'take-snapshot',
+      text: `${id} makes a snapshot up to entry ${after.snapshot}`,
+    };
 }
 
 /** The term of an entry, if the view still has it. */

@@ -185,7 +185,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
         id,
         isRunning ? 'running' : 'killed',
         view,
-        this.#decisionTracer.stackOfNode(id),
+        this.#decisionTracer.stacksOfNode(id),
         diskLog,
       );
     }

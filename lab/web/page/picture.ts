@@ -1,7 +1,6 @@
 import { truncateText } from '../../../src/wire/text.ts';
 import { describeLeadership, type Scene, type SceneEvent, type SceneSource } from '../sandbox/scene.ts';
 import type { Table } from '../tour.ts';
-import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
 import { ActionBar, SET_KEY_COMMAND, TimeBar } from './controls.ts';
 import { elementById, setText } from './dom.ts';
 import { EventsPane, KeysPane, LogsPane } from './panes.ts';
@@ -195,9 +194,7 @@ export class Picture {
       goTo: history && (time => this.#goTo(time)),
       show: event => void this.#showRule(event),
     });
-    const latest = scene.events.findLast(
-      ({ rule, kind }) => rule !== undefined || kind in DEFAULT_RULE_LOCATIONS,
-    );
+    const latest = scene.events.findLast(({ decision }) => decision !== undefined);
     elementById('rule-card').hidden = latest === undefined;
     if (latest !== undefined && !this.#isBeginnerMode) void this.#showRule(latest);
     setText(elementById('truth'), describeLeadership(scene));

@@ -1,5 +1,6 @@
-import type { DecisionStack, EventKind, SceneEvent } from '../sandbox/scene.ts';
-import { DEFAULT_RULE_LOCATIONS } from '../usual-rules.ts';
+import type { Decision } from '../../cluster/view-changes.ts';
+import type { DecisionStack, SceneEvent } from '../sandbox/scene.ts';
+import { DEFAULT_RULE_LOCATIONS, findLine } from '../usual-rules.ts';
 import { elementById, html } from './dom.ts';
 import { type SourceLine, SourceMap } from './source-map.ts';
 
@@ -40,8 +41,8 @@ export class RulePane {
   async show(event: SceneEvent): Promise<void> {
     if (event === this.#shownEvent) return;
     this.#shownEvent = event;
-    const { rule, kind, text } = event;
-    const location = (await locationFromStack(rule)) ?? (await defaultLocationOf(kind));
+    const { rule, decision, text } = event;
+    const location = (await locationFromStack(rule)) ?? (decision && (await defaultLocationOf(decision)));
     if (this.#shownEvent !== event || location === undefined) return; // a newer event may have been selected meanwhile
     const { file, line, lines } = location;
     const directory = /^stages\/([^/]+)\//.exec(file)?.[1];
@@ -97,13 +98,13 @@ async function locationFromStack(rule: DecisionStack | undefined): Promise<Sourc
   return undefined;
 }
 
-/** The default source line for a kind of event, used because real nodes send no stack trace. */
-async function defaultLocationOf(kind: EventKind): Promise<SourceLocation | undefined> {
-  const [file, snippet] = DEFAULT_RULE_LOCATIONS[kind] ?? [];
-  if (file === undefined || snippet === undefined) return undefined;
+/** The default source line of a decision, used because real nodes send no stack trace. */
+async function defaultLocationOf(decision: Decision): Promise<SourceLocation | undefined> {
+  const location = DEFAULT_RULE_LOCATIONS[decision];
+  const [file] = location;
   const lines = (await linesOf(file)) ?? [];
-  const line = lines.findIndex(sourceLine => sourceLine.includes(snippet)) + 1;
-  return line === 0 ? undefined : { file, line, lines };
+  const line = findLine(lines, location);
+  return line === undefined ? undefined : { file, line, lines };
 }
 
 /** The build copies the sources under `stages/` into the page. */

@@ -1,6 +1,6 @@
 import type { LogView, MessageView, NodeView } from '../../../src/replica/view.ts';
 import type { ErrorCode } from '../../../src/wire/errors.ts';
-import { diffViews } from '../../cluster/view-changes.ts';
+import { type Decision, diffViews } from '../../cluster/view-changes.ts';
 
 /** The process states that the lab's `status` command prints. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
@@ -31,6 +31,9 @@ export interface InFlightMessage extends MessageView {
 export interface DecisionStack {
   readonly stack: string | undefined;
 }
+
+/** Where a node has last made each kind of decision. */
+export type DecisionStacks = Partial<Record<Decision, DecisionStack>>;
 
 /** The page has an icon for each kind. */
 export type EventKind =
@@ -64,6 +67,8 @@ export interface SceneEvent {
   readonly kind: EventKind;
   readonly text: string;
   readonly node?: string | undefined;
+  /** Set if a step of Raft has caused the event. */
+  readonly decision?: Decision;
   readonly rule?: DecisionStack | undefined;
   /** The term of the election that this event belongs to. */
   readonly election?: number | undefined;
@@ -146,7 +151,7 @@ export class Scene {
     id: string,
     process: ProcessState,
     view: NodeView | undefined,
-    rule?: DecisionStack,
+    stacks?: DecisionStacks,
     diskLog?: LogView,
   ): void {
     const before = this.nodes.get(id);
@@ -155,8 +160,8 @@ export class Scene {
     const storedLog = view === undefined ? (diskLog ?? before?.view?.log ?? before?.storedLog) : undefined;
     this.nodes.set(id, { id, process, view, storedLog, seenAt });
     if (before?.view !== undefined && view !== undefined) {
-      for (const { kind, text, election } of diffViews(id, before.view, view))
-        this.addEvent(kind, text, { node: id, rule, election });
+      for (const { kind, text, decision, election } of diffViews(id, before.view, view))
+        this.addEvent(kind, text, { node: id, decision, rule: stacks?.[decision], election });
     }
     this.version += 1;
   }

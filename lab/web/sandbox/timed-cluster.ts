@@ -185,7 +185,7 @@ export class TimedCluster {
       id,
       slot.process,
       view,
-      this.#tracer.stackOfNode(id),
+      this.#tracer.stacksOfNode(id),
       this.#nodes.storedLogOf?.(id),
     );
   }

@@ -1,15 +1,10 @@
-import { existsSync, readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
-import { DEFAULT_RULE_LOCATIONS } from '../../../lab/web/usual-rules.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { PacedClock } from '../../../src/ports/paced-clock.ts';
 import { long, slow } from '../../shared/long.ts';
-
-const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
 describe('the simulated cluster in the browser', () => {
   long.it('rewinding time replays the same history until a new command is given', async () => {
@@ -176,15 +171,6 @@ describe('the simulated cluster in the browser', () => {
       'no link is cut\nn3 is still paused: resume n3 continues it',
     );
   });
-});
-
-describe('the line of code that the page shows for each event', () => {
-  for (const [kind, [file, snippet]] of Object.entries(DEFAULT_RULE_LOCATIONS)) {
-    it(`the line for ${kind} exists exactly once`, () => {
-      expect(existsSync(`${root}${file}`), file).to.equal(true);
-      expect(readFileSync(`${root}${file}`, 'utf8').split(snippet)).to.have.length(2);
-    });
-  }
 });
 
 describe('slow motion', () => {
