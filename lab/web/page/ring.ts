@@ -1,6 +1,7 @@
 import type { InFlightMessage, Scene, SceneNode } from '../sandbox/scene.ts';
 import { elementById, html, setAttributes, setText, svg, termClass } from './dom.ts';
 
+const DRAWING_WIDTH_PX = 520;
 /** The area for the centres of the nodes. The rest of the drawing is for their labels. */
 const LAYOUT_BOX = { left: 76, right: 444, top: 78, bottom: 372 };
 /** The distance from the centre of a node to the end of its links. */
@@ -45,7 +46,11 @@ interface Lane {
 }
 
 export class Ring {
-  readonly #svg = svg('svg', { id: 'ring', viewBox: '0 0 520 448', 'aria-label': 'Nodes and their links' });
+  readonly #svg = svg('svg', {
+    id: 'ring',
+    viewBox: `0 0 ${DRAWING_WIDTH_PX} 448`,
+    'aria-label': 'Nodes and their links',
+  });
   readonly #actions: RingActions;
   readonly #links = svg('g', { class: 'links' });
   readonly #messageLayer = svg('g', { class: 'flights' });
@@ -65,6 +70,8 @@ export class Ring {
     this.#svg.append(this.#links, this.#messageLayer, this.#nodes, this.#partitionLine);
     elementById('ring').replaceWith(this.#svg);
     this.#listenForPartitionStroke();
+    // The captions have a larger font on a narrow screen.
+    new ResizeObserver(() => this.#keepCaptionsInside()).observe(document.body);
   }
 
   get selectedId(): string | undefined {
@@ -132,6 +139,7 @@ export class Ring {
       this.#nodeElements.delete(id);
     }
     for (const node of scene.nodes.values()) this.#drawNode(scene, node);
+    this.#keepCaptionsInside();
     const lanes = new Set(ids.flatMap(from => ids.filter(to => to !== from).map(to => `${from} ${to}`)));
     for (const [name, { group }] of this.#lanes) {
       if (lanes.has(name)) continue;
@@ -167,6 +175,16 @@ export class Ring {
     setText(elements.term, `${term} `);
     setText(elements.caption, caption);
     setAttributes(elements.caption, { y: y === LAYOUT_BOX.top && !isLeader ? -52 : 62 });
+  }
+
+  /** A caption is centred on its node, unless it would then stick out of the drawing. */
+  #keepCaptionsInside(): void {
+    for (const [id, { caption }] of this.#nodeElements) {
+      const { x } = this.#positionOf(id);
+      const halfWidth = (caption.getComputedTextLength() * this.#scale) / 2;
+      const centre = Math.max(halfWidth, Math.min(x, DRAWING_WIDTH_PX - halfWidth));
+      setAttributes(caption, { x: Math.round((centre - x) / this.#scale) });
+    }
   }
 
   #makeNode(id: string): NodeElements {
