@@ -3,7 +3,6 @@ import { isIP, type LookupFunction, type Server, type Socket, type TcpNetConnect
 import { replacePlatform } from '../../client/connection/platform.ts';
 import { type Clock, sleep } from '../../src/ports/clock.ts';
 import type { Network, Platform } from '../../src/ports/platform.ts';
-import type { Rng } from '../core/rng.ts';
 import type { EventLoop } from '../world/event-loop.ts';
 import { NameLookups } from './name-lookups.ts';
 import { type Endpoint, SimListener, type SimNetwork } from './network.ts';
@@ -27,12 +26,16 @@ export class SimHost implements Platform, Endpoint {
   readonly #network: SimNetwork;
   readonly #lookup: LookupFunction;
 
-  constructor({ name, ip, loop }: Endpoint, network: SimNetwork, rng: Rng) {
+  constructor(
+    { name, ip, loop }: Endpoint,
+    network: SimNetwork,
+    { clock, random }: Pick<Platform, 'clock' | 'random'>,
+  ) {
     this.name = name;
     this.ip = ip;
     this.loop = loop;
-    this.clock = loop.clock;
-    this.random = () => rng.next();
+    this.clock = clock;
+    this.random = random;
     this.#network = network;
     this.#lookup = new NameLookups(network, loop).lookup;
     // The casts are for the members that nobody uses, such as those for Unix sockets.

@@ -16,6 +16,7 @@ import type { Preemption } from '../world/tuning.ts';
 import { SimHost } from './host.ts';
 import { SimNetwork } from './network.ts';
 import { hasRealWork, observeRealWork } from './real-work.ts';
+import { SpinGuard } from './spin-guard.ts';
 
 const START_DATE = Date.UTC(2026, 0, 15, 12);
 /** Node.js drains promises and `nextTick` callbacks between two immediates, and polls for I/O only after a batch. */
@@ -51,6 +52,7 @@ export class Simulation {
   readonly network: SimNetwork;
   /** The process of the code that drives the simulation. It is the current platform while time runs. */
   readonly main: SimHost;
+  readonly #spinGuard = new SpinGuard();
   #realPlatform: Platform | undefined;
   #queuedSteps = 0;
   #holds = 0;
@@ -77,7 +79,10 @@ export class Simulation {
       preemption,
       onThrow,
     });
-    return new SimHost({ name, ip, loop }, this.network, rng.fork());
+    const hostRng = rng.fork();
+    const clock = this.#spinGuard.wrapClock({ name, onThrow }, loop.clock);
+    const random = this.#spinGuard.wrap({ name, onThrow }, () => hostRng.next());
+    return new SimHost({ name, ip, loop }, this.network, { clock, random });
   }
 
   /** Lets time run until `stop`. Only one simulation can run at a time. */
@@ -117,6 +122,7 @@ export class Simulation {
       if (this.#polls > POLLS_BEFORE_SLEEP) Atomics.wait(NEVER_NOTIFIED, 0, 0, POLL_SLEEP_MS);
       this.#queueBatch();
     }
+    this.#spinGuard.recordTurn();
     if (!mayAdvance) return;
     STEP_CHANNEL.publish(this);
     if (!this.timeline.isEmpty) this.timeline.step(Number.POSITIVE_INFINITY);
