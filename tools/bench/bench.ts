@@ -9,6 +9,7 @@ import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet, userCountOf } from './
 import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
 import { FLEET_PARTS, type FleetPart, fleetSubjects } from './fleet-subjects.ts';
 import { GRPC_TABLE, grpcTable } from './grpc-table.ts';
+import { LEADER_LOSS_TABLE, leaderLossFigure } from './leader-loss.ts';
 import { LEASES_TABLE, leasesFigure } from './leases.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
@@ -54,6 +55,8 @@ const QUICK_FLEET = {
   fleetRestSeconds: 10,
   leaseSeconds: 10,
 };
+/** The kills of each kind in the table `leader-loss`. */
+const LEADER_LOSS_KILLS = { full: 15, quick: 3 };
 /** For the time estimate, summed over all subjects. */
 const FLEET_SECONDS = { round: 25, application: 0.005, kill: 5, hang: 7, user: 1, rest: 10 };
 
@@ -69,10 +72,11 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
-                   discovery, workloads, fleet, leases
+                   discovery, workloads, fleet, leases, leader-loss
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
-  --rounds N       the number of rounds for the tables "workloads" (default 1) and "fleet" (default 3). Both need Go
+  --rounds N       the number of rounds for the tables "workloads" (default 1), "fleet" (default 3) and "leader-loss"
+                   (default ${LEADER_LOSS_KILLS.full}). They need Go
   --applications N the size of the fleet (default 5000, or 500 with --quick)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
@@ -83,7 +87,8 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 Each of these flags measures something else instead:
 
   --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
-                   and "beside-values", and it adds that version to the tables "fleet", "leases" and "grpc"
+                   and "beside-values", and it adds that version to the tables "fleet", "leases", "leader-loss"
+                   and "grpc"
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
@@ -220,10 +225,12 @@ async function main(): Promise<void> {
   const hasFleet = flags.tables?.includes(FLEET_TABLE) ?? isDefaultSuite;
   const hasGrpc = flags.tables?.includes(GRPC_TABLE) ?? isDefaultSuite;
   const hasLeases = flags.tables?.includes(LEASES_TABLE) ?? isDefaultSuite;
+  const hasLeaderLoss = flags.tables?.includes(LEADER_LOSS_TABLE) ?? isDefaultSuite;
   const needsEtcd =
     hasFleet ||
     hasGrpc ||
     hasLeases ||
+    hasLeaderLoss ||
     (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
@@ -234,15 +241,19 @@ async function main(): Promise<void> {
       : values.transports
         ? [[transportsTable()], [transportBytes]]
         : [allTables(etcd), [...FIGURES, slowFigure(etcd)]];
-  const goTable = flags.tables?.find(name => [FLEET_TABLE, GRPC_TABLE, LEASES_TABLE].includes(name));
+  const goTable = flags.tables?.find(name =>
+    [FLEET_TABLE, GRPC_TABLE, LEASES_TABLE, LEADER_LOSS_TABLE].includes(name),
+  );
   if (goTable !== undefined && !etcd?.hasGoClient)
     throw new Error(`the table ${goTable} needs Go, to build its load generator`);
   const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
   const applications = parseCount('--applications', values.applications, fleetDefaults.applications);
   const subjects = etcd ? fleetSubjects(etcd, values.beside && resolve(values.beside)) : [];
+  const kills = parseCount('--rounds', values.rounds, LEADER_LOSS_KILLS[values.quick ? 'quick' : 'full']);
   const suiteFigures = [
     ...otherFigures,
     ...(hasLeases && etcd?.hasGoClient ? [leasesFigure(subjects, applications)] : []),
+    ...(hasLeaderLoss && etcd?.hasGoClient ? [leaderLossFigure(subjects, kills)] : []),
   ];
   const grpcTables = etcd?.hasGoClient ? [grpcTable(etcd, values.beside && resolve(values.beside))] : [];
   const tables = selectTables([...suiteTables, ...grpcTables], suiteFigures, flags);

@@ -125,7 +125,7 @@ function stepRunner(column: FleetColumn, generators: LoadGenerators): Trial['run
   };
 }
 
-const pause = () => sleep(PAUSE_MS * (0.5 + Math.random() / 2));
+export const pause = () => sleep(PAUSE_MS * (0.5 + Math.random() / 2));
 
 async function measureStart(column: FleetColumn, trial: Trial, plan: FleetPlan): Promise<void> {
   // A smaller fleet compares with the others only in its CPU time per application.

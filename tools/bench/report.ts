@@ -82,7 +82,7 @@ export function printRemarks(tables: readonly MeasuredTable[]): void {
 
 export function printFigure(measured: FigureLine): void {
   const value = formatFigure(measured, measured.value.median).padStart(14);
-  console.log(`${measured.name.padEnd(56)}${value}  ${formatFigureRange(measured)}`);
+  console.log(`${measured.name.padEnd(58)}${value}  ${formatFigureRange(measured)}`);
 }
 
 function formatFigure({ unit, digits }: FigureLine, value: number): string {

@@ -99,6 +99,9 @@ export interface FleetTask {
     | 'stop'
     | 'change'
     | 'failover'
+    | 'probe'
+    | 'connectCallers'
+    | 'call'
     | 'grant'
     | 'renew'
     | 'hold'
@@ -135,6 +138,8 @@ export interface FleetResult {
   readonly errors: readonly string[];
   /** The renewals per second of the step `renewInTurn`. */
   readonly rate?: number;
+  /** The duration of each call of the step `call`. */
+  readonly callsMs?: readonly number[];
 }
 
 /** A command for a load generator: run a measurement, write all keys for the reads that follow, or drive a fleet. */

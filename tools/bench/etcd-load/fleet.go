@@ -40,18 +40,20 @@ type fleetTask struct {
 	CAPath       string   `json:"caPath"`
 	Leases       int      `json:"leases"`
 	Rate         int      `json:"rate"`
-	// rate is what the step has measured, if anything.
-	rate float64
+	// rate and callsMs are what the step has measured, if anything.
+	rate    float64
+	callsMs []float64
 	// tls is nil without a CA.
 	tls *tls.Config
 }
 
 // fleetResult mirrors FleetResult in requests.ts.
 type fleetResult struct {
-	Ms     float64  `json:"ms"`
-	CPUMs  float64  `json:"cpuMs"`
-	Errors []string `json:"errors"`
-	Rate   float64  `json:"rate"`
+	Ms      float64   `json:"ms"`
+	CPUMs   float64   `json:"cpuMs"`
+	Errors  []string  `json:"errors"`
+	Rate    float64   `json:"rate"`
+	CallsMs []float64 `json:"callsMs,omitempty"`
 }
 
 // connection is an application's connection to one node. Both protocols do the same work for it: they count the keys of
@@ -109,6 +111,7 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 	step := map[string]func() ([]error, error){
 		"seed": t.seed, "start": t.start, "change": t.change, "failover": t.failover, "grant": t.grant, "renew": t.renew,
 		"hold": t.hold, "write": t.write, "check": t.check, "renewInTurn": t.renewInTurn,
+		"probe": t.probe, "connectCallers": t.connectCallers, "call": t.call,
 	}[t.Step]
 	if step == nil {
 		return nil, fmt.Errorf("unknown step %q", t.Step)
@@ -123,7 +126,7 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 	}
 	began, cpu := time.Now(), processorTime()
 	failures, err := step()
-	result := &fleetResult{time.Since(began).Seconds() * 1_000, (processorTime() - cpu).Seconds() * 1_000, []string{}, t.rate}
+	result := &fleetResult{time.Since(began).Seconds() * 1_000, (processorTime() - cpu).Seconds() * 1_000, []string{}, t.rate, t.callsMs}
 	for _, failure := range failures {
 		if failure != nil {
 			result.Errors = append(result.Errors, failure.Error())
@@ -207,11 +210,8 @@ func (t *fleetTask) change() ([]error, error) {
 	}), nil
 }
 
-// failover kills or suspends the leader, and returns when another node has acknowledged a write. Attempts start at a fixed
-// rate, each on a new connection, and none waits for another. So no client's timeout or backoff affects the result.
+// failover kills or suspends the leader, and returns when another node has acknowledged a write.
 func (t *fleetTask) failover() ([]error, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
 	if t.Pid <= 0 {
 		return nil, errors.New("the leader has no process id")
 	}
@@ -222,6 +222,14 @@ func (t *fleetTask) failover() ([]error, error) {
 	if err := syscall.Kill(t.Pid, signal); err != nil {
 		return nil, err
 	}
+	return t.probe()
+}
+
+// probe returns when a node has acknowledged a write. Attempts start at a fixed rate, each on a new connection, and none
+// waits for another. So no client's timeout or backoff affects the result.
+func (t *fleetTask) probe() ([]error, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
 	ticker := time.NewTicker(failoverInterval)
 	defer ticker.Stop()
 	for n := 0; ctx.Err() == nil; n++ {
