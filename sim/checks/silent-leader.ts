@@ -1,5 +1,5 @@
 /*
- * "A silent leader" in docs/design/health.md: a request at a follower that is safe to repeat waits for one election, and
+ * The mechanism "silent leader" in docs/design/health.md: a request at a follower that is safe to repeat waits for one election, and
  * for nothing else. That is promised for default settings and fast machines, so the check has a short-lived cluster of its
  * own. The usual checks of a `World` notice a write that is applied twice or out of order.
  */
