@@ -135,8 +135,11 @@ describe(
 
       slow.it('lets its process exit at once, and is removed soon after the outage otherwise', async () => {
         const client = await withdrawLate();
-        await advance(1_000);
-        const openSockets = socketsOf(client).filter(socket => !socket.destroyed).length;
+        let openSockets = 0;
+        for (let second = 0; second < 4; second += 1) {
+          await advance(1_000);
+          openSockets += socketsOf(client).filter(socket => !socket.destroyed).length;
+        }
         cluster.heal();
         await advance(15_000);
         const { size: services } = await cluster.client().serviceCounts();
