@@ -66,7 +66,7 @@ long.describe('a command whose output cannot be written', function () {
     for (const command of ['lock', 'elect'])
       it(`${command} runs its command, although it has a debug log`, async () => {
         const args = [command, 'job', '--ttl=600', '--', 'sh', '-c', 'exit 7'];
-        expect(await start(args, 'full', 'full', { DEBUG: 'raftline' }).closed).to.equal(7);
+        expect(await start(args, 'full', 'full', { DEBUG: 'raftline*' }).closed).to.equal(7);
       });
 
     it('render runs its hook after each write, and warns once', async () => {
@@ -102,7 +102,7 @@ long.describe('a command whose output cannot be written', function () {
   it('env exits with its command although its cache file can never be written', async () => {
     for (const flags of [[], ['--watch']]) {
       const args = ['env', '/app/', '--cache-file=/dev/full/cache', ...flags, '--', 'sh', '-c', 'exit 7'];
-      expect(await start(args).closed, flags.join()).to.equal(7);
+      expect(await start(args, 'pipe', 'pipe').closed, flags.join()).to.equal(7);
     }
   });
 
