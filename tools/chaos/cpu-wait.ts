@@ -1,13 +1,12 @@
 import { readOptionalFile } from '../../cli/program/optional-file.ts';
-import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 
 /** Milliseconds that each process has waited for a CPU, by its process id. Only Linux reports them. */
 export type CpuWaits = ReadonlyMap<number, number>;
 
-/** How long each node has been runnable but waiting for a CPU. */
-export function readCpuWaits(nodes: readonly NodeProcess[]): CpuWaits {
+/** How long each process has been runnable but waiting for a CPU. */
+export function readCpuWaits(processes: readonly { readonly pid: number | undefined }[]): CpuWaits {
   const waits = new Map<number, number>();
-  for (const { pid } of nodes) {
+  for (const { pid } of processes) {
     if (pid === undefined) continue;
     // The second number is nanoseconds spent waiting on a run queue.
     const [, waitNanos] = readOptionalFile(`/proc/${pid}/schedstat`).split(' ');

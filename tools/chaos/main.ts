@@ -1,11 +1,13 @@
 import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { findStage } from '../../lab/cluster/cluster.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { STAGES } from '../../stages/stages.ts';
 import { FAULTS, type FaultKind, kindsFor } from './faults.ts';
+import { Build, findMissingPrograms } from './hosts/build.ts';
+import { HOST_FAULTS, type HostFaultName } from './hosts/faults.ts';
 import { formatReport } from './report.ts';
 import {
   type RunOptions,
@@ -14,6 +16,7 @@ import {
   runCrashPoints,
   runDurability,
   runFaults,
+  runHosts,
   runSuccessors,
 } from './run.ts';
 import { runWithMounts } from './small-disk.ts';
@@ -21,6 +24,11 @@ import { runWithMounts } from './small-disk.ts';
 const LAST_STAGE = STAGES.at(-1)?.number ?? 0;
 /** The first stage with elections. In earlier stages, a cluster is unavailable when its leader fails. */
 const FIRST_ELECTION_STAGE = OPS['transfer-leader'].stage;
+
+const listFaults = (faults: Readonly<Record<string, { readonly description: string }>>) =>
+  Object.entries(faults)
+    .map(([kind, { description }]) => `                       ${kind.padEnd(17)}${description}`)
+    .join('\n');
 
 const USAGE = `usage: npm run chaos -- [FLAGS]
 
@@ -35,9 +43,7 @@ must say why.
   --stage N          the stage to run, from ${FIRST_ELECTION_STAGE} on (default ${LAST_STAGE})
   --transport NAME   how nodes talk to each other: lines (default) or grpc
   --only KIND,…      only these kinds of faults:
-${Object.entries(FAULTS)
-  .map(([kind, { description }]) => `                       ${kind.padEnd(17)}${description}`)
-  .join('\n')}
+${listFaults(FAULTS)}
   --json FILE        also writes the report to this file
   --help             shows this help
 
@@ -50,6 +56,10 @@ Each of these flags runs another test instead:
   --crash-points     crashes a node before and after each write, fsync, rename and removal of a file. If many writes
                      to one file follow each other, it tries the first, the last, and some between
   --most N           with --crash-points: tries at most N points of each kind, chosen by the seed
+  --hosts            runs every kind of application at once, and checks that each recovers from these faults, or from
+                     those of --only:
+${listFaults(HOST_FAULTS)}
+  --build DIR        with --hosts: tests the commands, clients and nodes of another built clone
 
 Disk faults are simulated inside each node's process. Only the full disk is a real one, if this machine can mount it.`;
 
@@ -78,6 +88,28 @@ function parseFaultKinds(
   });
 }
 
+/** Validates the flags of `--hosts`, and returns the function that runs it. */
+function planHostCheck(root: string | undefined, only: string | undefined) {
+  const missing = findMissingPrograms();
+  if (missing.length > 0) throw new Error(`--hosts needs ${missing.join(' and ')}`);
+  const build = new Build(root);
+  const allFaults = Object.keys(HOST_FAULTS) as HostFaultName[];
+  const names: readonly string[] = only?.split(',') ?? allFaults;
+  const unknown = names.find(name => !Object.hasOwn(HOST_FAULTS, name));
+  if (unknown !== undefined)
+    throw new Error(`unknown fault "${unknown}"; expected one of ${allFaults.join(', ')}`);
+  return (options: RunOptions) => {
+    // The applications are killed when this process exits, but not when it dies of a signal.
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+      process.on(signal, () => process.exit(128 + constants.signals[signal]));
+    return runHosts(
+      options,
+      build,
+      allFaults.filter(name => names.includes(name)),
+    );
+  };
+}
+
 async function main(): Promise<number> {
   const { values: flags } = parseArgs({
     options: {
@@ -92,6 +124,8 @@ async function main(): Promise<number> {
       durability: { type: 'boolean' },
       'crash-points': { type: 'boolean' },
       most: { type: 'string' },
+      hosts: { type: 'boolean' },
+      build: { type: 'string' },
       json: { type: 'string' },
       help: { type: 'boolean' },
     },
@@ -116,20 +150,22 @@ async function main(): Promise<number> {
   }
   const durationMs = parseNumberFlag('minutes', flags.minutes, 2) * 60_000;
   const maxPoints = flags.most === undefined ? undefined : parseNumberFlag('most', flags.most, 0);
-  const kinds = parseFaultKinds(flags.only, plan);
+  if (flags.build !== undefined && !flags.hosts) throw new Error('--build requires --hosts');
+  const runHostCheck = flags.hosts ? planHostCheck(flags.build, flags.only) : undefined;
+  const kinds = flags.hosts ? [] : parseFaultKinds(flags.only, plan);
   const status = await runWithMounts();
   if (status !== undefined) return status;
   print(`chaos: seed ${plan.seed}`);
   const options = { ...plan, directory: mkdtempSync(join(tmpdir(), 'raftline-chaos-')) };
-  const result = await (flags.durability
-    ? runDurability(options)
-    : flags.successors !== undefined
-      ? runSuccessors(options, parseNumberFlag('successors', flags.successors, 0))
-      : flags['crash-points']
-        ? runCrashPoints(options, maxPoints)
-        : lines === undefined
-          ? runFaults(options, kinds, durationMs)
-          : runCorruptLines(options, lines));
+  const run = () => {
+    if (runHostCheck !== undefined) return runHostCheck(options);
+    if (flags.durability) return runDurability(options);
+    if (flags.successors !== undefined)
+      return runSuccessors(options, parseNumberFlag('successors', flags.successors, 0));
+    if (flags['crash-points']) return runCrashPoints(options, maxPoints);
+    return lines === undefined ? runFaults(options, kinds, durationMs) : runCorruptLines(options, lines);
+  };
+  const result = await run();
   print(`\n${formatReport(result, flagsToRepeat(flags, plan.seed))}`);
   if (flags.json !== undefined) writeFileSync(flags.json, `${jsonOf(result)}\n`);
   return result.verdicts.allPassed ? 0 : 1;

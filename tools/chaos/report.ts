@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { formatTable } from '../../lab/cluster/commands.ts';
 import type { FaultCount } from './fault-runner.ts';
 import { FAULTS, type FaultKind } from './faults.ts';
+import { formatOutcomes } from './hosts/check.ts';
 import type { RunResult } from './run.ts';
 import type { Verdict } from './verdicts.ts';
 
@@ -10,13 +11,15 @@ const formatSeconds = (milliseconds: number) => `${(milliseconds / 1_000).toFixe
 
 /** Formats the one-page report of a run. `flags` reproduce its fault schedule. */
 export function formatReport(result: RunResult, flags = ''): string {
-  const { title, seed, nodes, milliseconds, faults, outcomes, notes, verdicts } = result;
+  const { title, seed, nodes, milliseconds, faults, outcomes, notes, verdicts, applications } = result;
   const parts = [
     [`chaos: ${title}, ${nodes} nodes, seed ${seed}, ${formatSeconds(milliseconds)}`, ...notes].join('\n'),
     ...(faults === undefined ? [] : [formatTable(['fault', 'times', 'skipped', ''], faultRows(faults))]),
     ...(outcomes === undefined ? [] : [formatTable(['operation', ''], outcomeRows(outcomes))]),
     ...describeAvailability(result),
-    formatTable(['check', 'times', 'failed'], verdicts.all.map(checkRow)),
+    applications === undefined
+      ? formatTable(['check', 'times', 'failed'], verdicts.all.map(checkRow))
+      : formatOutcomes(applications),
     ...verdicts.all.flatMap(({ name, failures }) => failures.map(message => `FAILED ${name}: ${message}`)),
     verdicts.allPassed ? 'nothing was violated' : debuggingHints(result, flags),
   ];

@@ -5,6 +5,10 @@ import { auditDurability } from './durability.ts';
 import { type FaultCount, runFaultSchedule } from './fault-runner.ts';
 import type { FaultKind } from './faults.ts';
 import { sendHostileLines } from './hostile-lines.ts';
+import type { Build } from './hosts/build.ts';
+import { canApply, checkHosts, type Outcomes } from './hosts/check.ts';
+import type { HostFaultName } from './hosts/faults.ts';
+import { NODE_COUNT } from './hosts/store.ts';
 import { drawSchedule, type Episode } from './schedule.ts';
 import { CAN_MOUNT } from './small-disk.ts';
 import { replaceClusters } from './successors.ts';
@@ -39,6 +43,7 @@ export interface RunResult {
   /** The longest time without service, and the time from each repair to service, in milliseconds. */
   readonly longestWithout?: number;
   readonly recoveries?: readonly number[];
+  readonly applications?: Outcomes;
 }
 
 type Findings = Partial<
@@ -176,6 +181,27 @@ export function runSuccessors(options: RunOptions, count: number): Promise<RunRe
       return {};
     },
   );
+}
+
+/** Applies passing faults to every kind of application of a build, and checks that each one recovers. */
+export async function runHosts(
+  options: RunOptions,
+  build: Build,
+  chosenFaults: readonly HostFaultName[],
+): Promise<RunResult> {
+  const skipped = chosenFaults.filter(name => !canApply(name));
+  const notes =
+    skipped.length === 0 ? [] : [`this machine cannot mount a small disk: skipped ${skipped.join(', ')}`];
+  const applications: Outcomes = {};
+  const result = await runWithReport(
+    'faults of applications',
+    { ...options, nodes: NODE_COUNT },
+    async verdicts => {
+      await checkHosts({ ...options, build, faults: chosenFaults.filter(canApply), verdicts }, applications);
+      return {};
+    },
+  );
+  return { ...result, notes, applications };
 }
 
 /** Checks that each reply is sent after the fsync that it depends on. */

@@ -1,0 +1,253 @@
+/* The passing faults. Each function returns once its fault is repaired. */
+import { spawnSync } from 'node:child_process';
+import { rmSync, writeFileSync } from 'node:fs';
+import { setTimeout as pause } from 'node:timers/promises';
+import { poll } from '../../../lab/cluster/poll.ts';
+import { type ExitReason, serviceKeyOf } from './applications.ts';
+import type { Fleet } from './fleet.ts';
+import type { Disk } from './host.ts';
+import { listLeases } from './leases.ts';
+import { type Login, PASSWORD, ROLE, USER } from './store.ts';
+
+/** Longer than the time between two renewals of a lease, and than three health checks. */
+const FAULT_MS = 4_000;
+/** The limit of a wait for an application to notice a fault. If it does not, the fault goes on without that. */
+const NOTICE_TIMEOUT_MS = 30_000;
+const HOLDERS = ['lock', 'elect'];
+
+export interface HostFault {
+  readonly description: string;
+  readonly apply: (fleet: Fleet) => Promise<void>;
+  /** `password` by default. */
+  readonly login?: Login;
+  readonly needsMounts?: true;
+  /** The reasons that it gives an application to exit. */
+  readonly causes?: readonly ExitReason[];
+  /** No lease is renewed while it lasts, which is too short for a loss unless the machine is busy. */
+  readonly delaysRenewals?: true;
+  /** The instance of `register` must stay registered throughout. */
+  readonly keepsRegistration?: true;
+}
+
+export const HOST_FAULTS = {
+  'full-log': {
+    description: 'the disk of the logs is full, while a health check fails and passes again',
+    needsMounts: true,
+    async apply(fleet) {
+      fleet.host.fill('log');
+      await failHealthChecks(fleet);
+      await changeAndWait(fleet);
+      fleet.host.empty('log');
+    },
+  },
+  'full-tmp': fullDisk('tmp', 'the temporary directory'),
+  'full-cache': fullDisk('cache', 'the disk of the cache files'),
+  'full-output': { ...fullDisk('output', 'the disk of the rendered file'), causes: ['file error'] },
+  descriptors: {
+    description: 'no application has a free file descriptor',
+    causes: ['file error'],
+    async apply(fleet) {
+      const undoSteps = fleet.instances.map(({ pid }) => exhaustDescriptors(pid));
+      await changeAndWait(fleet);
+      for (const undo of undoSteps) undo();
+    },
+  },
+  suspension: {
+    description: 'the applications are suspended until their leases have expired',
+    causes: ['lost lease'],
+    async apply(fleet) {
+      const { store } = fleet;
+      await whileSuspended(fleet, async () => {
+        await store.change();
+        await waitFor(async () => (await listLeases(store.operator)).length === 0);
+      });
+    },
+  },
+  restart: {
+    description: 'the commands are restarted, while the hook of render fails',
+    async apply(fleet) {
+      const render = fleet.instanceOf('render');
+      const failures = render.lines('failed-hooks').length;
+      writeFileSync(fleet.host.hookFailureFile, '');
+      await fleet.store.change();
+      // The second run shows that render has seen the first one fail.
+      await waitFor(() => render.lines('failed-hooks').length >= failures + 2);
+      await restart(fleet, ['env', 'register', 'lock', 'elect', 'render', 'mirror']);
+      rmSync(fleet.host.hookFailureFile);
+    },
+  },
+  'same-password': {
+    description: 'the user is set again with the same password',
+    keepsRegistration: true,
+    async apply({ store }) {
+      await store.operator.request('set-user', { user: USER, password: PASSWORD, roles: [ROLE.role] });
+      await store.change();
+    },
+  },
+  'new-user': {
+    description: 'the user is removed, and created again',
+    causes: ['lost lease', 'denial'],
+    async apply(fleet) {
+      const { operator } = fleet.store;
+      await operator.request('remove-user', { user: USER });
+      await changeAndWait(fleet);
+      await operator.request('set-user', { user: USER, password: PASSWORD, roles: [ROLE.role] });
+    },
+  },
+  'wrong-role': {
+    description: 'the role allows nothing, when a health check passes again',
+    causes: ['lost lease', 'denial'],
+    async apply(fleet) {
+      await failHealthChecks(fleet, () => setRole(fleet, { read: ['/other/'] }));
+      await changeAndWait(fleet);
+      await setRole(fleet, ROLE);
+    },
+  },
+  quota: {
+    description: 'the quotas of keys and leases are exceeded, when a health check passes again',
+    async apply(fleet) {
+      await failHealthChecks(fleet, () => setRole(fleet, { limits: { keys: 1, leases: 1 } }));
+      await changeAndWait(fleet);
+      await setRole(fleet, { limits: { keys: 0, leases: 0 } });
+    },
+  },
+  'watch-quota': {
+    description: 'the quota of watches is full, while lock and elect start',
+    async apply(fleet) {
+      const { store } = fleet;
+      // With one watch at each node, the quota is full wherever the applications are connected.
+      const rivals = store.addresses.map(address => store.connect(USER, [address]));
+      await Promise.all(rivals.map(client => client.cached('/app/').ready));
+      await setRole(fleet, { limits: { watches: 1 } });
+      await restart(fleet, HOLDERS);
+      for (const name of HOLDERS) await waitFor(() => fleet.instanceOf(name).askServer());
+      await changeAndWait(fleet);
+      await setRole(fleet, { limits: { watches: 0 } });
+      await Promise.all(rivals.map(client => client.close()));
+    },
+  },
+  outage: {
+    description: 'all nodes are down, until lock and elect have given up',
+    causes: ['lost lease'],
+    async apply(fleet) {
+      await fleet.store.killNodes();
+      await waitFor(() => HOLDERS.every(name => fleet.instanceOf(name).exit !== undefined));
+      await fleet.store.startNodes();
+    },
+  },
+  restore: {
+    description: 'the cluster is restored from a backup that lacks the last change',
+    causes: ['lost lease'],
+    async apply(fleet) {
+      const restore = await fleet.store.backUp();
+      await changeAndWait(fleet);
+      await restore();
+    },
+  },
+  compaction: {
+    description: 'the history that the watches need in order to resume is compacted',
+    causes: ['denial'],
+    delaysRenewals: true,
+    async apply(fleet) {
+      const { store } = fleet;
+      await whileSuspended(fleet, async () => {
+        // The nodes end the watches, and the applications notice that only after the compaction.
+        await setRole(fleet, { write: ROLE.write });
+        await setRole(fleet, ROLE);
+        await store.change();
+        const { rev } = await store.operator.set('/other', '');
+        await store.operator.request('compact', { rev });
+      });
+    },
+  },
+  access: {
+    description: 'access control is turned off, and on again',
+    keepsRegistration: true,
+    async apply(fleet) {
+      await fleet.store.operator.request('access', { on: false });
+      await changeAndWait(fleet);
+      await fleet.store.operator.request('access', { on: true });
+    },
+  },
+  'renewed-cert': {
+    description: 'all certificates are renewed, and the nodes are restarted in turn',
+    login: 'certificate',
+    keepsRegistration: true,
+    async apply({ store, host }) {
+      await store.issueCertificates();
+      host.installCertificate(USER);
+      await store.restartInTurn();
+    },
+  },
+  'other-cert': {
+    description: 'the applications get the certificate of a new user, and the old user is removed',
+    login: 'certificate',
+    causes: ['lost lease', 'denial'],
+    async apply({ store, host }) {
+      const user = 'successor';
+      await store.issueCertificates('--user', user);
+      await store.operator.request('set-user', { user, roles: [ROLE.role] });
+      host.installCertificate(user);
+      await store.operator.request('remove-user', { user: USER });
+      await store.change();
+    },
+  },
+} satisfies Record<string, HostFault>;
+
+export type HostFaultName = keyof typeof HOST_FAULTS;
+
+function fullDisk(disk: Disk, subject: string): HostFault {
+  return {
+    description: `${subject} is full`,
+    needsMounts: true,
+    keepsRegistration: true,
+    async apply(fleet) {
+      fleet.host.fill(disk);
+      await changeAndWait(fleet);
+      fleet.host.empty(disk);
+    },
+  };
+}
+
+/** Gives the applications something to do while the fault lasts. */
+async function changeAndWait({ store }: Fleet): Promise<void> {
+  await Promise.all([store.change(), pause(FAULT_MS)]);
+}
+
+function waitFor(condition: () => unknown): Promise<unknown> {
+  return poll(condition, NOTICE_TIMEOUT_MS, 200);
+}
+
+async function restart(fleet: Fleet, names: readonly string[]): Promise<void> {
+  await Promise.all(names.map(name => fleet.instanceOf(name).restart()));
+}
+
+function setRole({ store }: Fleet, fields: object): Promise<unknown> {
+  return store.operator.request('set-role', { role: ROLE.role, ...fields });
+}
+
+/** Fails the health checks until `register` has withdrawn its instance, and `beforeRepair` has run. */
+async function failHealthChecks(fleet: Fleet, beforeRepair?: () => Promise<unknown>): Promise<void> {
+  const key = serviceKeyOf(fleet.instanceOf('register'));
+  writeFileSync(fleet.host.serverFailureFile, '');
+  await waitFor(async () => (await fleet.store.operator.get(key)).value === null);
+  await beforeRepair?.();
+  rmSync(fleet.host.serverFailureFile);
+}
+
+async function whileSuspended({ instances }: Fleet, action: () => Promise<void>): Promise<void> {
+  for (const instance of instances) instance.signal('SIGSTOP');
+  await action();
+  for (const instance of instances) instance.signal('SIGCONT');
+}
+
+/** Lowers the soft limit of a process to the three standard streams. Returns the function that undoes that. */
+function exhaustDescriptors(pid: number | undefined): () => void {
+  const prlimit = (...args: string[]) =>
+    spawnSync('prlimit', [`--pid=${pid}`, ...args], { encoding: 'utf8' });
+  const limit = prlimit('--nofile', '--output=SOFT', '--noheadings').stdout.trim();
+  const { status, stderr } = prlimit('--nofile=3:');
+  if (status !== 0) throw new Error(`cannot limit the descriptors of an application: ${stderr}`);
+  // The process may have exited by then.
+  return () => prlimit(`--nofile=${limit}:`);
+}
