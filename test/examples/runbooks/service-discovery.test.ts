@@ -1,8 +1,9 @@
 /* Follows docs/guides/service-discovery.md with real processes. Only addresses, ids and directories are replaced. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, existsSync, readFileSync } from 'node:fs';
-import { Agent, get } from 'node:http';
+import { chmodSync, existsSync, readFileSync, rmSync } from 'node:fs';
+import { Agent, createServer, get, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -24,11 +25,20 @@ const IDS = ['web-1', 'web-2', 'web-3'];
 const REQUEST_INTERVAL_MS = 40;
 /** Longer than the TTL of a registration. */
 const OUTAGE_MS = 11_000;
+/** haproxy can change its user only if root starts it. */
+const CAN_DROP_ROOT = process.getuid?.() === 0 && spawnSync('id', ['haproxy']).status === 0;
 
-/** The application. It answers with its address, and fails one check for each file that names its id. */
+/**
+ * The application. It answers with its address, and fails one check for each file that names its id. It does not know the
+ * path of haproxy's check.
+ */
 const SERVER = `const { existsSync, rmSync } = require('node:fs');
 const { ID, ADDRESS } = process.env;
 const server = require('node:http').createServer(({ url }, response) => {
+  if (url === '/alive') {
+    if (existsSync('overloaded')) return response.on('close', () => console.log('unanswered'));
+    response.statusCode = 404;
+  }
   if (url === '/health' && existsSync(ID + '.sick')) {
     rmSync(ID + '.sick');
     response.statusCode = 503;
@@ -98,6 +108,35 @@ class Traffic {
   }
 }
 
+/** A server in this process. Nothing withdraws it when it fails, so only haproxy can avoid it. */
+class Backend {
+  isHung = false;
+  /** The requests whose clients have given up. */
+  abandoned = 0;
+  readonly #unanswered = new Set<ServerResponse>();
+  readonly #server = createServer((_request, response) => {
+    if (!this.isHung) return void response.end(this.address);
+    this.#unanswered.add(response.on('close', () => (this.abandoned += 1)));
+  });
+  address = '';
+
+  async listen(): Promise<this> {
+    await once(this.#server.listen(0, '127.0.0.1'), 'listening');
+    this.address = `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+    return this;
+  }
+
+  resume(): void {
+    this.isHung = false;
+    for (const response of this.#unanswered) response.end(this.address);
+  }
+
+  close(): void {
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+}
+
 function request(address: string, agent: Agent | false): Promise<string> {
   return new Promise((resolve, reject) => {
     get(`http://${address}/`, { agent }, response => {
@@ -121,6 +160,8 @@ long.describe('the guide to service discovery', function () {
   let link: LoadBalancer | undefined;
   let traffic: Traffic;
   let renderer: Process;
+  let proxy: Process;
+  let proxyAddress = '';
   let admin: Client;
 
   function start(argv: readonly string[], env: object = {}, cwd = cluster.temporaryDirectory): Process {
@@ -181,12 +222,16 @@ long.describe('the guide to service discovery', function () {
     await Promise.all(IDS.map(id => startInstance(id)));
     expect(await cluster.run('backup', cluster.path('backup'))).to.include({ status: 0 });
 
-    const [proxyAddress = ''] = await freeAddresses(1);
+    [proxyAddress = ''] = await freeAddresses(1);
     const [template = '', command = ''] = blocksOf('Configure haproxy');
-    cluster.write('haproxy.liquid', template.replace('bind :80', `bind ${proxyAddress}`));
+    const local = template
+      .replace('bind :80', `bind ${proxyAddress}`)
+      .replaceAll('abns@web', `abns@web-${process.pid}`)
+      .replace('/var/lib/haproxy', cluster.temporaryDirectory);
+    cluster.write('haproxy.liquid', CAN_DROP_ROOT ? local : local.replace(/^ *(user|group|chroot) .*/gm, ''));
     renderer = startCommand(command);
     await eventually('the first reload has failed', () => renderer.errors.includes('is written, but'));
-    const proxy = start(['haproxy', '-W', '-f', 'haproxy.cfg']);
+    proxy = start(['haproxy', '-W', '-f', 'haproxy.cfg']);
     await eventually('haproxy answers', () => request(proxyAddress, false).catch(() => false));
     cluster.write('haproxy.pid', String(proxy.pid));
     await eventually('the reload was repeated', () => renderer.errors.includes('is up to date again'));
@@ -203,6 +248,74 @@ long.describe('the guide to service discovery', function () {
     await cluster.close();
   });
 
+  it('does not serve requests as root', function () {
+    if (!CAN_DROP_ROOT) skip(this, 'needs root, and the user that the template names');
+    const [, worker] = [...proxy.errors.matchAll(/New worker \((\d+)\)/g)].at(-1) ?? [];
+    expect(readFileSync(`/proc/${worker}/status`, 'utf8')).to.match(/^Uid:\s+[1-9]/m);
+  });
+
+  it('loses no request when all servers are too slow for the check of haproxy', async () => {
+    cluster.write('overloaded', '');
+    try {
+      for (const { process } of instances.values()) await process.waitForOutput(/(unanswered\n){2}/);
+      await traffic.reaches(addresses());
+    } finally {
+      rmSync(cluster.path('overloaded'));
+    }
+    expect(traffic.failures).to.deep.equal([]);
+  });
+
+  describe('with a second machine', () => {
+    const backends = Array.from({ length: 4 }, () => new Backend());
+    const addressesOf = (some: readonly Backend[]) => some.map(({ address }) => address);
+    let client: Client;
+
+    before(async () => {
+      client = cluster.client();
+      await Promise.all(backends.map(backend => backend.listen()));
+      // The C library rejects this name without asking a name server.
+      await client.register('web', { id: 'unresolved', address: '-web.invalid:8080' });
+      for (const [index, { address }] of backends.entries())
+        await client.register('web', { id: `web@${index}`, address });
+    });
+
+    after(async () => {
+      await client.close();
+      for (const backend of backends) backend.close();
+      await eventually('the machine has left', async () => (await listed()).length === IDS.length);
+    });
+
+    it('follows the list despite an id with @, and a name that does not resolve', async () => {
+      await traffic.reaches([...addresses(), ...addressesOf(backends)]);
+      expect(traffic.failures).to.deep.equal([]);
+    });
+
+    it('avoids a server that hangs with its port open, but not those that answer its check with 404', async () => {
+      const [hung, ...others] = backends as [Backend, ...Backend[]];
+      hung.isHung = true;
+      try {
+        await eventually('haproxy has given up three checks', () => hung.abandoned >= 3);
+        const replies = await Promise.all(Array.from({ length: 12 }, () => request(proxyAddress, false)));
+        expect([...addresses(), ...addressesOf(others)]).to.include.members(replies);
+      } finally {
+        hung.resume();
+      }
+      await traffic.reaches([...addresses(), ...addressesOf(backends)]);
+    });
+
+    it('loses no new request when that machine dies with its four instances', async () => {
+      for (const backend of backends) backend.close();
+      for (let count = 0; count < 12; count += 1)
+        expect(await request(proxyAddress, false)).to.be.oneOf(addresses());
+    });
+
+    it('says why an address without a port blocks the updates', async () => {
+      const registration = await client.register('web', { id: 'portless', address: '127.0.0.1' });
+      await eventually('render prints the reason', () => /ALERT.*port/.test(renderer.errors));
+      await registration.withdraw();
+    });
+  });
+
   it('loses no request, and withdraws no instance, when every check fails once', async () => {
     const { rev } = await admin.get('/services/');
     for (const id of IDS) cluster.write(`${id}.sick`, '');
@@ -215,13 +328,18 @@ long.describe('the guide to service discovery', function () {
     });
   });
 
-  it('loses no request in a rolling deployment, also of the Node.js program', async () => {
+  it('loses no request in a rolling deployment, also of the Node.js program, or of an idle client', async () => {
+    const idleClient = new Agent({ keepAlive: true });
+    await request(proxyAddress, idleClient);
     const steps = [['web-1', 'From Node.js'], ['web-2'], ['web-1', 'From Node.js'], ['web-3']];
     for (const [id = '', section] of steps) {
       expect(await instances.get(id)?.process.terminate()).to.deep.equal({ status: 0, signal: null });
       await startInstance(id, section);
     }
     await traffic.reaches(addresses());
+    expect(await request(proxyAddress, idleClient).finally(() => idleClient.destroy())).to.be.oneOf(
+      addresses(),
+    );
     expect(traffic.failures).to.deep.equal([]);
   });
 
@@ -268,10 +386,30 @@ long.describe('the guide to service discovery', function () {
   it('has a template that writes the targets of Prometheus', async () => {
     const [template = '', command = ''] = blocksOf('Targets for Prometheus');
     cluster.write('targets.liquid', template);
-    startCommand(command);
+    const targetRenderer = startCommand(command);
     await eventually('the file is written', () => read('web.json'));
+    await targetRenderer.terminate();
     expect(JSON.parse(read('web.json'))).to.deep.equal(
       sorted().map(([instance, { address }]) => ({ targets: [address], labels: { instance } })),
     );
+  });
+
+  it('keeps the targets of a dead service when their render restarts', async () => {
+    const [template = '', command = ''] = blocksOf('Targets for Prometheus').map(block =>
+      block.replace(/"web"|(?:web|prometheus)(?=\.json)/g, name => name.replace(/\w+/, 'batch-$&')),
+    );
+    cluster.write('targets.liquid', template);
+    const registration = await admin.register('batch-web', { id: 'one', address: '127.0.0.1:1' });
+    const first = startCommand(command);
+    await eventually('the file is written', () => read('batch-web.json'));
+    await registration.withdraw();
+    await eventually('the service is dead', () => first.errors.includes('has no instances'));
+    await first.terminate();
+    rmSync(cluster.path('batch-web.json'));
+    startCommand(command);
+    await eventually('the file is written again', () => read('batch-web.json'));
+    expect(JSON.parse(read('batch-web.json'))).to.deep.equal([
+      { targets: ['127.0.0.1:1'], labels: { instance: 'one' } },
+    ]);
   });
 });
