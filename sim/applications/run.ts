@@ -1,5 +1,6 @@
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import type { Operation } from '../checks/register.ts';
+import { timeLimitMs } from '../checks/time-limit.ts';
 import { Violation, violationFromError } from '../checks/violation.ts';
 import type { Rng } from '../core/rng.ts';
 import { Simulation } from '../system/simulation.ts';
@@ -93,10 +94,16 @@ export class Run {
     this.trace(`VIOLATED: ${this.violation.message}`);
   }
 
-  /** Waits until `unmet` returns nothing. If that takes too long, what it returns has broken the promise. */
-  async expectWithin(timeoutMs: number, promise: string, unmet: () => string[]): Promise<void> {
-    const deadline = this.now + timeoutMs;
-    while (this.violation === undefined && this.now < deadline && unmet().length > 0) await this.sleep(50);
-    this.check(promise, unmet().length === 0, `after ${timeoutMs} ms: ${unmet().join(', ')}`);
+  /** Waits until `unmet` returns nothing. If that takes longer than `timeLimitMs` allows, what it returns has broken the promise. */
+  async expectWithin(
+    promisedMs: number,
+    promise: string,
+    unmet: () => string[],
+    since = this.now,
+  ): Promise<void> {
+    const limitMs = timeLimitMs(promisedMs);
+    while (this.violation === undefined && this.now < since + limitMs && unmet().length > 0)
+      await this.sleep(50);
+    this.check(promise, unmet().length === 0, `after ${limitMs} ms: ${unmet().join(', ')}`);
   }
 }

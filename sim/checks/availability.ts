@@ -22,6 +22,10 @@ export class GapMeter {
     this.#firstServedAt = Math.min(this.#firstServedAt, this.#servedAt);
   }
 
+  get servedAt(): number {
+    return this.#servedAt;
+  }
+
   /** Whether service has returned, and was still there some seconds later. */
   get isSteady(): boolean {
     return this.#servedAt - this.#firstServedAt >= STEADY_AFTER_MS;

@@ -8,17 +8,14 @@ import type { Outcome } from '../../src/wire/reply.ts';
 import { EXTENSION_AHEAD_MS, type Model } from '../model/model.ts';
 import type { Expiring } from '../model/sessions.ts';
 import type { SimNode } from '../world/sim-node.ts';
+import { ALLOWANCES } from './allowances.ts';
 import type { CommandObserver } from './ledger.ts';
+import { timeLimitMs } from './time-limit.ts';
 import { violated } from './violation.ts';
 
 export const EXPIRY_CHECK_INTERVAL_MS = 50;
 /** A leader serves if it has applied the entries that it had this many checks ago. */
 const MAX_COMMIT_CHECKS = 4;
-/** The limits of "Leases" in docs/design/guarantees.md. */
-const MAX_LATENESS_MS = 2_000;
-const RESTART_EXTENSION_MS = 1_000;
-const LONG_LEASE_MS = 20_000;
-const LONG_LEASE_RESTART_EXTENSION_MS = 15_000;
 
 interface Countdown {
   /** The time of service at which the lease may last have been renewed. */
@@ -89,18 +86,8 @@ export class LeaseExpiryChecker implements CommandObserver {
       for (const lease of this.#model.leases.values())
         if (lease.renewedAt > this.#model.time) this.#restart(lease);
     }
-    if (command.op === 'time') return () => this.#onExpiry();
     const isRenewal = command.op === 'renew' && command.ahead !== EXTENSION_AHEAD_MS;
     return isRenewal ? () => this.onRequest(command) : undefined;
-  }
-
-  /** The leases that did not fit into an entry wait for the next one, which takes a round of replication. */
-  #onExpiry(): void {
-    if (this.#model.expired.length === 0) return;
-    for (const [, lease] of this.#model.dueLeases) {
-      const countdown = this.#countdowns.get(lease);
-      if (countdown !== undefined) countdown.extensionMs += MAX_COMMIT_CHECKS * EXPIRY_CHECK_INTERVAL_MS;
-    }
   }
 
   onStart({ id }: SimNode): void {
@@ -123,7 +110,8 @@ export class LeaseExpiryChecker implements CommandObserver {
 
   /** Whether so much more than `elapsedMs` has passed that no extension explains it. */
   #isLate({ startedAt, extensionMs }: Countdown, elapsedMs: number): boolean {
-    return (this.#servedMs - startedAt) * this.#minClockRate > elapsedMs + extensionMs + MAX_LATENESS_MS;
+    const latenessMs = (this.#servedMs - startedAt) * this.#minClockRate - elapsedMs;
+    return latenessMs > timeLimitMs(extensionMs + ALLOWANCES.lateExpiry.delayMs);
   }
 
   #describe(id: LeaseId, ttl: number, { startedAt, extensionMs }: Countdown): string {
@@ -149,8 +137,8 @@ export class LeaseExpiryChecker implements CommandObserver {
     for (const lease of this.#model.leases.values()) {
       const countdown = this.#countdowns.get(lease);
       if (countdown === undefined || (this.#startedAt.get(id) ?? 0) < countdown.startedAt) continue;
-      const isLong = lease.ttl * 1_000 > LONG_LEASE_MS;
-      countdown.extensionMs += isLong ? LONG_LEASE_RESTART_EXTENSION_MS : RESTART_EXTENSION_MS;
+      const { delayMs, longTtlMs, longTtlDelayMs } = ALLOWANCES.expiryAfterRestart;
+      countdown.extensionMs += lease.ttl * 1_000 > longTtlMs ? longTtlDelayMs : delayMs;
     }
   }
 }

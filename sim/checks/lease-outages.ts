@@ -1,10 +1,8 @@
 import type { Model } from '../model/model.ts';
 import type { SimNode } from '../world/sim-node.ts';
+import { ALLOWANCES } from './allowances.ts';
 import type { CommandObserver } from './ledger.ts';
 import { violated } from './violation.ts';
-
-/** The half second of "Leases" in docs/design/guarantees.md, and a margin for slow messages. */
-const MAX_COUNTED_OUTAGE_MS = 1_500;
 
 /** A time in which no leader was running, in simulated milliseconds. */
 interface Outage {
@@ -56,7 +54,8 @@ export class LeaseOutageChecker implements CommandObserver {
 
   #uncountedMsSince(time: number): number {
     return this.#outages.reduce(
-      (sum, { from, to }) => sum + Math.max(0, to - Math.max(from, time) - MAX_COUNTED_OUTAGE_MS),
+      (sum, { from, to }) =>
+        sum + Math.max(0, to - Math.max(from, time) - ALLOWANCES.countedOutage.durationMs),
       0,
     );
   }

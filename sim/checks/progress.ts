@@ -1,4 +1,5 @@
 import { quorumOf } from '../../src/raft/configuration.ts';
+import { isCommand } from '../../src/state/command-levels.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import type { World } from '../world/world.ts';
 import { Violation } from './violation.ts';
@@ -25,34 +26,15 @@ export function checkFailover(world: World, timeoutMs: number): void {
 }
 
 /**
- * Stops the clients, and waits for a condition that needs a quiet cluster. The time limit counts from the last step of
- * their backlog, which slow disks and tiny thresholds can stretch beyond any fixed limit.
+ * Whether every member has applied every committed entry, and no other is on its way. Entries that only log the time do
+ * not count: the leader adds one each second while a lease is about to expire, so a slow disk always has one to store.
  */
-export function settleAfterBacklog(world: World, isSettled: () => boolean, timeoutMs: number): boolean {
-  world.stopClients();
-  while (!isSettled()) {
-    const hasAdvanced = watchBacklog(world);
-    if (!world.runUntil(() => isSettled() || hasAdvanced(), timeoutMs)) return false;
-  }
-  return true;
-}
-
-/**
- * Returns a function that tells whether the backlog has advanced since now. It has three parts:
- * - Pending writes. A tiny window passes one in each round.
- * - Leases. While they are about to expire, the leader logs the time every second.
- * - Entries that wait for a member's disk. Each tiny segment takes two fsyncs. A member that waits for the leader does not count.
- */
-function watchBacklog(world: World): () => boolean {
-  const leaseCount = () => world.ledger.model.leases.size;
-  const [writes, leases] = [world.acknowledgedWrites, leaseCount()];
-  const disks = world.members.flatMap(({ raft }) =>
-    raft ? { state: raft.state, stored: raft.state.durableIndex } : [],
+export function isSettled({ leader, members, ledger: { lastIndex } }: World): boolean {
+  const log = leader?.raft?.state.log;
+  if (log === undefined || !members.every(({ raft }) => raft?.state.lastApplied === lastIndex)) return false;
+  const uncommitted = log.last.index > lastIndex ? log.range(lastIndex + 1, log.last.index) : [];
+  return (
+    uncommitted.every(({ command }) => isCommand(command) && command.op === 'time') &&
+    members.every(({ raft }) => raft?.state.log.last.term === log.last.term)
   );
-  return () =>
-    world.acknowledgedWrites > writes ||
-    leaseCount() !== leases ||
-    disks.some(
-      ({ state, stored }) => stored < state.durableIndex && state.durableIndex < state.log.last.index,
-    );
 }

@@ -32,7 +32,6 @@ interface PendingRequest {
 
 /** A connection for requests without ids. They must take effect in the order in which they are sent. */
 export class OrderedConnection {
-  acknowledgedWrites = 0;
   readonly #options: OrderedOptions;
   readonly #node: SimNode;
   readonly #incarnation: number;
@@ -81,7 +80,6 @@ export class OrderedConnection {
     const pending = this.#pending.shift();
     if (pending === undefined) return;
     const { request, minRev, sentAt, onReply } = pending;
-    if (outcome.ok && request.op === 'set') this.acknowledgedWrites += 1;
     trace(
       () => `${this.#node.id} replies to ${this.#options.name} ${request.op}: ${JSON.stringify(outcome)}`,
     );
@@ -133,10 +131,6 @@ export class OrderedClient {
   constructor(options: OrderedOptions) {
     this.#options = options;
     this.#scheduleNext();
-  }
-
-  get acknowledgedWrites(): number {
-    return this.#connections.reduce((sum, { acknowledgedWrites }) => sum + acknowledgedWrites, 0);
   }
 
   stop(): void {

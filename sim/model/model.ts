@@ -409,15 +409,11 @@ export class Model {
   }
 
   /** Expires leases in deadline order, then sessions. Each lease costs 1 of `budget`, plus 1 per key. */
-  /** The leases whose time is up, in the order in which they expire. One entry may expire only some of them. */
-  get dueLeases(): [LeaseId, Expiring][] {
-    const due = [...this.leases].filter(([, lease]) => deadlineOf(lease) <= this.time);
-    return due.sort(([idA, a], [idB, b]) => deadlineOf(a) - deadlineOf(b) || compareLeaseIds(idA, idB));
-  }
-
   #expire(budget = Number.POSITIVE_INFINITY): void {
+    const due = [...this.leases].filter(([, lease]) => deadlineOf(lease) <= this.time);
+    due.sort(([idA, a], [idB, b]) => deadlineOf(a) - deadlineOf(b) || compareLeaseIds(idA, idB));
     let cost = 0;
-    for (const [id, lease] of this.dueLeases) {
+    for (const [id, lease] of due) {
       if (cost >= budget) return;
       cost += 1 + this.#revoke(id);
       this.expired.push({ name: `lease ${id}`, ...lease });

@@ -6,6 +6,8 @@ export interface SeedSearch {
   readonly run: SeedRun;
   readonly property: string;
   readonly fromSeed: number;
+  /** For a bug that only causes a delay, which the longer limits of the other runs would accept. */
+  readonly needsDefaultThresholds?: true;
 }
 
 /**

@@ -1,10 +1,13 @@
 import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { Run } from '../applications/run.ts';
+import { hasDefaultThresholds } from '../checks/time-limit.ts';
 import { NO_EXCEPTION_PROPERTY } from '../checks/violation.ts';
 import { CORES, forEachConcurrently, TaskWorker } from '../runner/pool.ts';
 import type { Finding, Task, TaskResult } from '../runner/task.ts';
 import { SCENARIOS } from '../scenarios/scenarios.ts';
+import { tuningOfWorld } from '../world/simulate.ts';
 import type { Mutant } from './mutant.ts';
 import { DIST_DIR, makeVariant } from './variants.ts';
 
@@ -92,8 +95,13 @@ function testMutant(
 
 function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<Task> {
   if (typeof caughtBy === 'object' && 'fromSeed' in caughtBy) {
-    for (let seed = caughtBy.fromSeed; seed < caughtBy.fromSeed + MAX_SEARCHED_SEEDS; seed += 1)
-      yield { kind: 'seed', seed, only: caughtBy.run };
+    const { run, fromSeed, needsDefaultThresholds } = caughtBy;
+    for (let seed = fromSeed, count = 0; count < MAX_SEARCHED_SEEDS; seed += 1) {
+      const { thresholds } = run === 'world' ? tuningOfWorld(seed) : new Run(seed, undefined).tuning;
+      if (needsDefaultThresholds && !hasDefaultThresholds(thresholds)) continue;
+      count += 1;
+      yield { kind: 'seed', seed, only: run };
+    }
     return;
   }
   if (typeof caughtBy === 'string') yield { kind: 'scenario', name: caughtBy };

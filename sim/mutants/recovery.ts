@@ -15,7 +15,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: 'client/coordination/lock-queue.js',
     find: 'Lease.revokeLost(this.#lease)',
     replace: 'void 0',
-    caughtBy: { run: 'recovery', property: TURNS, fromSeed: 19 },
+    caughtBy: { run: 'recovery', property: TURNS, fromSeed: 19, needsDefaultThresholds: true },
   },
   {
     name: 'recovery: a waiter that cannot learn of its turn keeps its place',

@@ -10,14 +10,14 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: FRESHNESS_FILE,
     find: 'const isBehind = now > this.#dueAt;',
     replace: 'const isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 5 },
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 6 },
   },
   {
     name: 'timeliness: a view is current although its node is behind',
     file: 'client/views/watch.js',
     find: 'isBehind = push.behind === true;',
     replace: 'isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 11 },
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 14 },
   },
   {
     name: 'timeliness: a client stays with a node that is behind, as long as that knows a leader',
@@ -38,6 +38,6 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: 'src/api/etcd/call-dispatcher.js',
     find: 'if (behind !== true) this.#currentAt = now;',
     replace: 'this.#currentAt = now;',
-    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 27 },
+    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 42 },
   },
 ];

@@ -27,14 +27,14 @@ export class MajorityPhase {
    * Returns the longest time for which no node of the majority served writes, or reads. Undefined if these nodes ceased
    * to be a majority, through a membership change that was in flight.
    */
-  play(faultSchedule: FaultSchedule, maxGapMs: number): number | undefined {
+  play(faultSchedule: FaultSchedule, promisedGapMs: number): number | undefined {
     const [world, rng, healthy] = [this.#world, this.#rng, this.#healthy];
     faultSchedule.stopAndRepair(healthy);
     for (const node of world.members)
       if (!healthy.includes(node)) injectLastingFaults(world, node, rng, this.#every);
     if (rng.chance(0.4)) this.#repairOneLate();
     world.report(`the majority ${healthy.map(({ id }) => id).join(', ')} is healthy`);
-    const probes = new ServiceProbes(world, healthy, maxGapMs);
+    const probes = new ServiceProbes(world, healthy, promisedGapMs);
     probes.runUntil(() => probes.isSteady || !this.#isMajority(healthy));
     this.#isOver = true;
     return probes.isSteady ? probes.longestGapMs : undefined;

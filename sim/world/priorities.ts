@@ -1,6 +1,7 @@
 import { quorumOf } from '../../src/raft/configuration.ts';
 import { MAX_PREFERENCE_WAIT_MS } from '../../src/replica/cluster/leader-preference.ts';
 import { MAX_GAP_MS } from '../checks/availability.ts';
+import { timeLimitMs } from '../checks/time-limit.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
@@ -34,21 +35,20 @@ export function checkPreferredLeader(world: World, priorities: Priorities): void
   const isPreferred = (node: SimNode | undefined) =>
     node !== undefined && (priorities[node.id] ?? 0) === highest;
   // Twice the longest wait, since clocks may be slow.
-  if (!world.runUntil(() => isPreferred(world.leader), 2 * MAX_PREFERENCE_WAIT_MS))
+  if (!world.runUntil(() => isPreferred(world.leader), timeLimitMs(2 * MAX_PREFERENCE_WAIT_MS)))
     world.fail(new Violation('the preferred voter leads once all is repaired', world.description));
   const [preferred, ...equals] = voters.filter(isPreferred);
   const others = voters.filter(node => node !== preferred);
   const isDispensable = quorum.hasMajority(id => others.some(node => node.id === id));
   if (preferred === undefined || equals.length > 0 || !isDispensable) return;
   if (world.rng.chance(0.5)) checkBrokenLink(world, preferred, others);
-  const end = world.timeline.now + RELAPSE_PHASE_MS * MS;
   breakWheneverChosen(world, preferred, others);
-  new ServiceProbes(world, others, MAX_GAP_MS).runUntil(() => world.timeline.now >= end);
+  new ServiceProbes(world, others, MAX_GAP_MS).runFor(RELAPSE_PHASE_MS);
 }
 
 /** The link between the preferred node and a follower breaks, while a third node leads. That follower must go on serving. */
 function checkBrokenLink(world: World, preferred: SimNode, others: readonly SimNode[]): void {
-  const { rng, timeline } = world;
+  const { rng } = world;
   const [leader, follower] = rng.shuffled(others);
   if (leader === undefined || follower === undefined) return;
   const paths = [world.path(preferred.id, follower.id), world.path(follower.id, preferred.id)];
@@ -57,8 +57,7 @@ function checkBrokenLink(world: World, preferred: SimNode, others: readonly SimN
   if (!world.runUntil(() => world.leader === leader, MAX_GAP_MS)) return;
   world.report(`${broken.length} of the paths between ${preferred.id} and ${follower.id} are cut`);
   for (const path of broken) path.cut(rng.chance(0.5));
-  const end = timeline.now + BROKEN_LINK_PHASE_MS * MS;
-  new ServiceProbes(world, [follower], MAX_GAP_MS).runUntil(() => timeline.now >= end);
+  new ServiceProbes(world, [follower], MAX_GAP_MS).runFor(BROKEN_LINK_PHASE_MS);
   for (const path of broken) path.heal();
 }
 

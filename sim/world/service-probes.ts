@@ -1,9 +1,9 @@
 import type { Request } from '../../src/wire/ops.ts';
 import { AVAILABILITY, GapMeter } from '../checks/availability.ts';
+import { timeLimitMs } from '../checks/time-limit.ts';
 import { Violation } from '../checks/violation.ts';
 import { MS } from './event-loop.ts';
 import type { SimNode } from './sim-node.ts';
-import { widenWindows } from './tuning.ts';
 import type { World } from './world.ts';
 
 const PROBE_INTERVAL_MS = 250;
@@ -20,10 +20,10 @@ export class ServiceProbes {
   readonly #maxGapMs: number;
   readonly #probes: readonly { readonly request: Request; readonly meter: GapMeter }[];
 
-  constructor(world: World, nodes: readonly SimNode[], maxGapMs: number) {
+  constructor(world: World, nodes: readonly SimNode[], promisedGapMs: number) {
     this.#world = world;
     this.#nodes = nodes;
-    this.#maxGapMs = maxGapMs;
+    this.#maxGapMs = timeLimitMs(promisedGapMs);
     this.#probes = REQUESTS.map(request => ({ request, meter: new GapMeter(() => world.timeline.now / MS) }));
   }
 
@@ -35,10 +35,15 @@ export class ServiceProbes {
     return Math.max(...this.#probes.map(({ meter }) => meter.longestMs));
   }
 
+  /** Lets this much time pass, and then waits for the end of the current gap, since the limit may be longer. */
+  runFor(durationMs: number): void {
+    const end = this.#world.timeline.now / MS + durationMs;
+    this.runUntil(() => this.#probes.every(({ meter }) => meter.servedAt >= end));
+  }
+
   /** Lets time pass until the condition holds, or something is violated. */
   runUntil(condition: () => boolean): void {
     const [world, timeout] = [this.#world, this.#maxGapMs];
-    const restoreWindows = widenWindows();
     while (world.violation === undefined && !condition()) {
       for (const { request, meter } of this.#probes)
         for (const node of this.#nodes)
@@ -50,6 +55,5 @@ export class ServiceProbes {
       if (op !== undefined)
         world.fail(new Violation(AVAILABILITY, `no ${op} for ${timeout} ms, ${world.description}`));
     }
-    restoreWindows();
   }
 }

@@ -17,7 +17,7 @@ import { OWNER_LOGIN } from '../../src/state/access.ts';
 import type { HistoryBounds } from '../../src/state/history.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import { failure } from '../../src/wire/errors.ts';
-import { OPS, type Request } from '../../src/wire/ops.ts';
+import type { Request } from '../../src/wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import type { Raft } from '../../stages/8-membership/raft.ts';
 import type { Rng } from '../core/rng.ts';
@@ -117,8 +117,6 @@ export class SimNode implements LinkEnd {
   lostDisk: DurableLog | undefined;
   process: SimProcess | undefined;
   incarnation = 0;
-  /** Without those of ordered connections, which count their own. */
-  acknowledgedWrites = 0;
   isDecommissioned = false;
   /** The disk was lost, and the node has a new, empty one. */
   isWiped = false;
@@ -307,7 +305,6 @@ export class SimNode implements LinkEnd {
         certificateName: undefined,
         reply: (outcome, onSent) => {
           if (!process.pending.delete(pendingRequest) || this.process !== process) return;
-          if (outcome.ok && OPS[request.op]?.kind === 'change') this.acknowledgedWrites += 1;
           this.#options.events.onReply(this, request, outcome);
           onReply(outcome);
           onSent?.();

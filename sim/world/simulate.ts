@@ -1,11 +1,16 @@
+import { MAX_VOTE_FILE_BYTES } from '../../src/disk/journal.ts';
+import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
+import { DEFAULT_COMPACTION_LIMITS } from '../../src/replica/snapshots/compaction.ts';
 import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import type { Request } from '../../src/wire/ops.ts';
+import { ALLOWANCES } from '../checks/allowances.ts';
 import { MAX_GAP_MS } from '../checks/availability.ts';
 import { unfinishedWorkOf } from '../checks/derived-state.ts';
 import type { OutcomeCounts } from '../checks/history.ts';
-import { checkFailover, settleAfterBacklog } from '../checks/progress.ts';
+import { checkFailover, isSettled } from '../checks/progress.ts';
 import { checkSilentLeader } from '../checks/silent-leader.ts';
+import { hasDefaultThresholds, timeLimitMs } from '../checks/time-limit.ts';
 import { Violation } from '../checks/violation.ts';
 import { Rng } from '../core/rng.ts';
 import { MS } from './event-loop.ts';
@@ -21,8 +26,6 @@ import { World } from './world.ts';
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
 const DEFAULT_FAULT_DURATION_MS = 60_000;
 const RECOVERY_TIMEOUT_MS = 10_000;
-/** Slow hardware extends that limit, and the longest gap in service, by this many rounds of replication, to about a minute with fsyncs of 2 s. */
-const RECOVERY_ROUNDS = 25;
 /** A busy cluster ends its fault phase early. More seeds try more combinations than a longer run of one does. */
 const MAX_FAULT_PHASE_CALLBACKS = 40_000;
 /**
@@ -37,6 +40,8 @@ const LEASE_TTLS = [
 ];
 /** These TTLs keep every lease more than 20 seconds from its end for a whole run, so the leader rarely logs the time. */
 const LONG_LEASE_TTLS = [90, 300];
+/** A run waits for the expiry of the leases up to this TTL. */
+const MAX_AWAITED_TTL_SECONDS = 3;
 const MIB = 1_048_576;
 /** The random client deletes open-ended ranges, so its keys must sort after those of all other clients. */
 const RANDOM_CLIENT_PREFIX = '/z/';
@@ -76,6 +81,11 @@ export interface SeedResult {
   readonly recoveryMs: number | undefined;
 }
 
+/** The tuning that `simulate` chooses. */
+export function tuningOfWorld(seed: number): Tuning {
+  return chooseTuning(new Rng(seed).fork());
+}
+
 /** Runs a seed: a cluster with faults, the repair of a majority, and then that of all nodes. */
 export function simulate(seed: number, options: SimulateOptions = {}): SeedResult {
   const rng = new Rng(seed);
@@ -101,6 +111,11 @@ function play(
   if (hardware !== undefined) trace?.(`slow hardware: ${JSON.stringify(hardware)}`);
   const priorities = choosePriorities(seed);
   if (priorities !== undefined) trace?.(`priorities: ${JSON.stringify(priorities)}`);
+  // No user can set these sizes either, so they count as thresholds.
+  const pickSize = (sizes: readonly number[], defaultSize: number): number => {
+    const size = rng.pick(sizes);
+    return hasDefaultThresholds() ? defaultSize : size;
+  };
   const world = new World({
     seed,
     priorities,
@@ -108,12 +123,12 @@ function play(
     size: rng.pick([3, 3, 3, 5, 5, 4, 2]),
     drift: rng.pick([0, 0.01, 0.1, 0.3]),
     deliversStaleMessages: rng.chance(0.5),
-    segmentBytes: rng.pick([2_000, 16_384, 200_000]),
-    voteFileBytes: rng.pick([200, 2_000]),
+    segmentBytes: pickSize([2_000, 16_384, 200_000], DEFAULT_SEGMENT_BYTES),
+    voteFileBytes: pickSize([200, 2_000], MAX_VOTE_FILE_BYTES),
     limits: {
       entries: rng.pick([25, 80, 300, 100_000]),
       tail: rng.pick([0, 3, 40]),
-      chunkBytes: rng.pick([300, 5_000, 131_072]),
+      chunkBytes: pickSize([300, 5_000, 131_072], DEFAULT_COMPACTION_LIMITS.chunkBytes),
       catchUp: rng.pick([0, 5_000, 1_000_000]),
     },
     history: { revisions: rng.pick([20, 60, 60, 250]), characters: 10_000_000 },
@@ -152,12 +167,12 @@ function play(
   upgrades?.finishUpgrade();
   // The recovery needs writes.
   if (isQuiet) world.addClient('c', { keys: ['/a'], maxPending: 1, meanPauseUs: 100 * MS, largeShare: 0 });
-  const allowanceMs = hardware ? RECOVERY_ROUNDS * replicationRoundMs(hardware) : 0;
+  const allowanceMs = hardware ? ALLOWANCES.slowHardware.replicationRounds * replicationRoundMs(hardware) : 0;
   const gapMs =
     world.violation === undefined
       ? new MajorityPhase(world, rng.fork()).play(faultSchedule, MAX_GAP_MS + allowanceMs)
       : undefined;
-  const timeoutMs = RECOVERY_TIMEOUT_MS + allowanceMs;
+  const timeoutMs = timeLimitMs(RECOVERY_TIMEOUT_MS + allowanceMs);
   if (world.violation === undefined) recover(world, faultSchedule, timeoutMs);
   if (world.violation === undefined && hardware !== undefined) checkFailover(world, timeoutMs);
   else if (world.violation === undefined && priorities !== undefined) checkPreferredLeader(world, priorities);
@@ -228,9 +243,10 @@ function recover(world: World, faultSchedule: FaultSchedule, timeoutMs: number):
   const { lastIndex } = world.ledger;
   const areWatchersCaughtUp = () => world.watchers.every(({ isCaughtUp }) => isCaughtUp);
   const isRecovered = () =>
-    world.ledger.lastIndex > lastIndex + 3 && world.isConverged && areWatchersCaughtUp();
+    world.ledger.lastIndex > lastIndex + 3 && isSettled(world) && areWatchersCaughtUp();
   world.runUntil(() => world.ledger.lastIndex > lastIndex + 3, timeoutMs);
-  if (!settleAfterBacklog(world, isRecovered, timeoutMs) && world.violation === undefined) {
+  world.stopClients();
+  if (!world.runUntil(isRecovered, timeoutMs) && world.violation === undefined) {
     world.fail(new Violation('a cluster recovers when its faults are repaired', world.description));
   }
   if (world.violation !== undefined) return;
@@ -238,6 +254,14 @@ function recover(world: World, faultSchedule: FaultSchedule, timeoutMs: number):
   world.finishClients();
   world.runFinalChecks();
   checkNothingIsLeft(world, timeoutMs);
+  outlastShortLeases(world, timeoutMs);
+}
+
+/** Gives `LeaseExpiryChecker` one leader for long enough. Under faults, each new one starts the TTL of an open lease again. */
+function outlastShortLeases(world: World, timeoutMs: number): void {
+  const { leases } = world.ledger.model;
+  const haveExpired = () => [...leases.values()].every(({ ttl }) => ttl > MAX_AWAITED_TTL_SECONDS);
+  world.runUntil(haveExpired, MAX_AWAITED_TTL_SECONDS * 1_000 + timeoutMs);
 }
 
 /** Without clients, all work ends. Each member must then still serve a read, a write and a snapshot. */

@@ -1,9 +1,4 @@
-import {
-  DEFAULT_THRESHOLDS,
-  setThresholds,
-  THRESHOLDS,
-  type Thresholds,
-} from '../../src/tuning/thresholds.ts';
+import { DEFAULT_THRESHOLDS, type Thresholds } from '../../src/tuning/thresholds.ts';
 import { Rng } from '../core/rng.ts';
 
 /** How a process is interrupted. The scheduler asks after each step of long work whether its time slice has ended. */
@@ -20,7 +15,7 @@ export interface Tuning {
 
 /**
  * Chooses the thresholds of a run, and where its time slices end. Tiny values make a small cluster do what a large one
- * does: evict entries, split batches and interrupt commands. A few seeds keep the defaults.
+ * does: evict entries, split batches and interrupt commands. A fifth of the runs keep all defaults.
  */
 export function chooseTuning(rng: Rng): Tuning {
   const changedShare = rng.pick([0, 0.5, 0.8, 1, 1]);
@@ -34,16 +29,4 @@ export function chooseTuning(rng: Rng): Tuning {
   });
   const preemption = { probability: rng.pick([0.02, 0.3, 1]), meanSliceUs: rng.pick([100, 2_000, 5_000]) };
   return { thresholds: Object.fromEntries(changed), preemption: rng.chance(0.75) ? preemption : undefined };
-}
-
-/**
- * Gives the windows of writes their default sizes, and returns a function that undoes this. A tiny window passes one
- * write in each round of replication. With a slow link or disk, a few clients then overload the cluster, which
- * would fail any check of timely service.
- */
-export function widenWindows(): () => void {
-  const tuned = { ...THRESHOLDS };
-  const { minProposalWindowBytes, forwardWindowBytes } = DEFAULT_THRESHOLDS;
-  setThresholds({ ...tuned, minProposalWindowBytes, forwardWindowBytes });
-  return () => setThresholds(tuned);
 }

@@ -363,14 +363,6 @@ export class World {
     for (const watcher of this.watchers) watcher.restrictTo(() => this.members);
   }
 
-  /** How many writes the clients and probes have had acknowledged. Their backlog still drains after `stopClients`. */
-  get acknowledgedWrites(): number {
-    return [...this.nodes, ...this.#orderedClients].reduce(
-      (sum, { acknowledgedWrites }) => sum + acknowledgedWrites,
-      0,
-    );
-  }
-
   stopClients(): void {
     for (const client of this.#clients) client.stop();
   }

@@ -361,7 +361,7 @@ export class Journal implements Storage<Store> {
 }
 
 /** When the vote file would exceed this size, it is replaced by a file with only the latest vote. */
-const MAX_VOTE_FILE_BYTES = 65_536;
+export const MAX_VOTE_FILE_BYTES = 65_536;
 
 /** The last vote in `vote.ndjson`, and where its last whole record ends. */
 export interface SavedVote {

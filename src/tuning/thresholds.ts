@@ -123,10 +123,7 @@ export type Thresholds = Readonly<typeof DEFAULT_THRESHOLDS>;
 /** The thresholds of all nodes in this thread. Read one where it is used, and do not copy it into a constant. */
 export const THRESHOLDS: Thresholds = { ...DEFAULT_THRESHOLDS };
 
-/**
- * For simulations and tests. Only the windows of writes may change while a node runs. The thresholds that are not given
- * return to their defaults.
- */
+/** For simulations and tests, before their nodes start. The thresholds that are not given return to their defaults. */
 export function setThresholds(thresholds: Partial<Thresholds> = {}): void {
   Object.assign(THRESHOLDS, DEFAULT_THRESHOLDS, thresholds);
 }

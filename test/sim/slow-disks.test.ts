@@ -1,10 +1,9 @@
 import { expect } from 'chai';
-import { checkFailover, settleAfterBacklog } from '../../sim/checks/progress.ts';
+import { checkFailover, isSettled } from '../../sim/checks/progress.ts';
 import { runScenario, ScenarioDriver } from '../../sim/scenarios/scenario-driver.ts';
 import { MS } from '../../sim/world/event-loop.ts';
 import { ServiceProbes } from '../../sim/world/service-probes.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
-import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
 import { slow } from '../shared/long.ts';
 import { withThresholds } from '../shared/thresholds.ts';
 
@@ -131,111 +130,52 @@ slow.describe('the failover check of slow seeds', () => {
 });
 
 slow.describe('the wait for convergence at the end of a seed', () => {
-  const TIMEOUT_MS = 2_000;
-  const BACKLOG_WRITES = 6;
-  // A follower then forwards one write at a time.
-  withThresholds({ forwardWindowBytes: 6 });
-
-  /** Returns whether the cluster has converged after a client's last request, and how long the wait took. */
-  function settle(disturb: (driver: ScenarioDriver) => void): { isSettled: boolean; waitedMs: number } {
-    const result = { isSettled: false, waitedMs: 0 };
-    playWithDisks([600, 600, 600], driver => {
-      const { world } = driver;
-      const connection = driver.connect(driver.node(2));
-      for (let count = 0; count < BACKLOG_WRITES; count += 1) connection.set('/a', `${count}`);
-      driver.elapse(100);
-      disturb(driver);
-      const startedAt = world.seconds;
-      result.isSettled = settleAfterBacklog(world, () => world.isConverged, TIMEOUT_MS);
-      result.waitedMs = (world.seconds - startedAt) * 1_000;
-    });
-    return result;
-  }
-
-  it('counts from the end of a backlog of writes', () => {
-    const { isSettled, waitedMs } = settle(() => {});
-    expect({ isSettled, outlastsTimeout: waitedMs > TIMEOUT_MS }).to.deep.equal({
-      isSettled: true,
-      outlastsTimeout: true,
-    });
-  });
-
-  it('counts from the end of the writes that are pending outside a pipeline, as those of the probes are', () => {
-    playWithDisks([600, 600, 600], driver => {
-      const { world } = driver;
-      for (let count = 0; count < BACKLOG_WRITES; count += 1)
-        driver.request(driver.node(2), { op: 'set', key: '/a', value: `${count}`, timeout: 60_000 });
-      driver.elapse(100);
-      const isDrained = () => world.isConverged && world.ledger.model.rev === BACKLOG_WRITES;
-      expect(settleAfterBacklog(world, isDrained, TIMEOUT_MS)).to.equal(true);
-    });
-  });
-
-  it('counts from the end of the leases that are about to expire, for which the leader logs the time without a pause', () => {
+  /** Returns whether the cluster settles within 7 s, with fsyncs of 1.3 s. */
+  function settles(disturb: (driver: ScenarioDriver) => void): boolean {
+    let hasSettled = false;
     playWithDisks([1_300, 1_300, 1_300], driver => {
       const { world } = driver;
-      for (const ttl of [4, 8, 12, 16]) driver.request(driver.node(1), { op: 'grant', ttl });
+      for (const ttl of [12, 16, 20]) driver.request(driver.node(1), { op: 'grant', ttl });
       driver.elapse(3_000);
-      const isQuiet = () => world.isConverged && world.ledger.model.leases.size === 0;
-      expect(settleAfterBacklog(world, isQuiet, 7_000)).to.equal(true);
-    });
-  });
-
-  /** Returns whether n3 catches up with entries that fill many segments. Each new segment costs it two fsyncs. */
-  function catchUp(disturb: (driver: ScenarioDriver) => void): boolean {
-    let isSettled = false;
-    const violation = runScenario(new ScenarioDriver({ size: 3, segmentBytes: 500 }), driver => {
-      const { world } = driver;
-      const [leader] = driver.startWithLeader();
       disturb(driver);
-      for (let count = 0; count < 30; count += 1) driver.expectOk(driver.set(leader, '/a', ''), 'a write');
-      const isStored = () => driver.node(3).raft?.state.durableIndex === world.ledger.lastIndex;
-      isSettled = settleAfterBacklog(world, isStored, TIMEOUT_MS);
-      driver.node(3).repairDisk();
+      driver.set(driver.node(1), '/a', 'last');
+      driver.elapse(100);
+      hasSettled = world.runUntil(() => isSettled(world), 7_000);
+      if (hasSettled) expect(world.ledger.model.rev, 'the revision once it has settled').to.equal(1);
     });
-    if (violation !== undefined) throw violation;
-    return isSettled;
+    return hasSettled;
   }
 
-  it('counts from the end of the entries that a slow disk is storing, but not if that disk hangs', () => {
-    const slowly = catchUp(driver => Object.assign(driver.node(3).disk, { throttleUs: 600 * MS }));
-    const never = catchUp(driver => Object.assign(driver.node(3).disk, { stalls: () => true }));
-    expect({ slowly, never }).to.deep.equal({ slowly: true, never: false });
+  it('waits for a write, but not for the leases for which the leader logs the time without a pause', () => {
+    expect(settles(() => {})).to.equal(true);
   });
 
   it('fails if a node does not catch up', () => {
-    expect(settle(driver => driver.world.kill(driver.node(3)))).to.include({ isSettled: false });
+    expect(settles(driver => driver.world.kill(driver.node(3)))).to.equal(false);
   });
 });
 
 slow.describe('the probes of a healthy majority', () => {
-  const TINY_WINDOWS = { forwardWindowBytes: 1, minProposalWindowBytes: 1 };
-  withThresholds(TINY_WINDOWS);
-
-  function probe(fsyncMs: number, disturb = (_: ScenarioDriver) => {}): void {
-    playWithDisks([fsyncMs, fsyncMs, fsyncMs], driver => {
-      const { world } = driver;
-      disturb(driver);
-      const end = world.seconds + 30;
-      new ServiceProbes(world, [driver.node(2)], 5_000).runUntil(() => world.seconds > end);
-    });
+  function probe(fsyncMs: number): void {
+    playWithDisks([fsyncMs, fsyncMs, fsyncMs], driver =>
+      new ServiceProbes(driver.world, [driver.node(2)], 5_000).runFor(10_000),
+    );
   }
 
-  it('do not time out behind each other in the tiny windows of a seed', () => {
-    expect(() => probe(500)).not.to.throw();
-  });
-
-  it('do not time out behind other clients either', () => {
-    expect(() => probe(600, keepWriting)).not.to.throw();
-  });
-
-  it('leave the tiny windows to the rest of the seed', () => {
-    probe(0);
-    expect(THRESHOLDS).to.include(TINY_WINDOWS);
-  });
-
-  it('fail if no write succeeds', () => {
+  it('fail if no write succeeds within the promised time', () => {
     expect(() => probe(60_000)).to.throw('no set for 5000 ms');
+  });
+
+  describe('with tiny windows', () => {
+    withThresholds({ forwardWindowBytes: 1, minProposalWindowBytes: 1 });
+
+    it('have time to queue behind each other', () => {
+      expect(() => probe(1_000)).not.to.throw();
+    });
+
+    it('fail after ten times as long, although their phase has ended by then', () => {
+      expect(() => probe(60_000)).to.throw('no set for 50000 ms');
+    });
   });
 });
 
@@ -256,7 +196,7 @@ slow.describe('the check for late expiry', () => {
     });
   }
 
-  it('allows a round of replication for each full entry that a lease waits for', () => {
+  it('leaves time for leases that expire one in each entry', () => {
     expect(() => expireTogether(() => {})).not.to.throw();
   });
 

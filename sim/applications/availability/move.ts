@@ -1,5 +1,6 @@
 import type { Client } from '../../../client/client.ts';
 import { MAX_GAP_MS } from '../../checks/availability.ts';
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine } from '../machine.ts';
 import type { Run } from '../run.ts';
@@ -11,7 +12,7 @@ export async function checkMove(run: Run, cluster: Cluster, administrator: Clien
   await cluster.move(administrator, moving);
   await cluster.insist(administrator, 'transfer-leader', { to: moving.options.id });
   await late.start();
-  await using client = run.connect([late.address], { timeout: MAX_GAP_MS });
+  await using client = run.connect([late.address], { timeout: timeLimitMs(MAX_GAP_MS) });
   await client
     .get('/started')
     .catch(({ message }: Error) =>

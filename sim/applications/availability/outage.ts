@@ -1,6 +1,9 @@
 /* A minority of the nodes breaks for good, perhaps together with the DNS. The others must serve every application. */
+
 import type { Address } from '../../../src/wire/address.ts';
+import { ALLOWANCES } from '../../checks/allowances.ts';
 import { AVAILABILITY, MAX_GAP_MS } from '../../checks/availability.ts';
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import { startBalancer } from '../../system/balancer.ts';
 import type { LookupFault } from '../../system/network.ts';
 import type { Cluster } from '../cluster.ts';
@@ -18,8 +21,6 @@ const LASTING_FAULTS: readonly NodeFault[] = [
 /** With the defaults of resolv.conf, a silent name server costs 5 s, and is asked twice. */
 const FIRST_SERVER_SILENT: LookupFault = { delayMs: 5_000, fails: false };
 const ALL_SERVERS_SILENT: LookupFault = { delayMs: 10_000, fails: true };
-/** A process that has just started looks up as many as five names, two at a time. */
-const LOOKUP_ROUNDS = 3;
 /** How many connections in a row the balancer may give to a silent node. */
 const MAX_UNLUCKY_CONNECTIONS = 3;
 const WARM_UP_MS = 1_000;
@@ -59,8 +60,8 @@ export class Outage {
     else if (rng.chance(0.5)) await this.#resetConnections();
     if (hasNewProcesses) probes.push(new Probe(run, NEW_APPLICATION, this.#cluster.addresses));
 
-    const allowanceMs = hasNewProcesses ? LOOKUP_ROUNDS * lookupDelayMs : 0;
-    const gapMs = await this.#observe(probes, MAX_GAP_MS + allowanceMs);
+    const allowanceMs = hasNewProcesses ? ALLOWANCES.slowLookups.lookupRounds * lookupDelayMs : 0;
+    const gapMs = await this.#observe(probes, timeLimitMs(MAX_GAP_MS + allowanceMs));
     return allowanceMs === 0 ? gapMs : undefined;
   }
 

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { hasCode } from '../../../client/errors.ts';
 import { MOVING_QUEUE } from '../../checks/recovery.ts';
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine } from '../machine.ts';
 import type { Run } from '../run.ts';
@@ -150,11 +151,15 @@ export class Fleet {
     const isExcused = this.#harms.has('denial') || this.#harms.has('limit');
     for (const contest of this.#contests) contest.startRound();
     const startedAt = run.now;
-    while (run.now < startedAt + durationMs && run.violation === undefined) {
+    // A queue that is overdue at the end is watched until it moves, since the limit may be longer than the phase.
+    let isOverdue = false;
+    while ((run.now < startedAt + durationMs || isOverdue) && run.violation === undefined) {
       await run.sleep(CHECK_INTERVAL_MS);
-      for (const { way, vacantMs } of this.#contests) {
-        const isMoving = Math.min(vacantMs, run.now - startedAt) <= 2 * this.ttlMs;
-        run.check(MOVING_QUEUE, isMoving || isExcused, `${way}: ${Math.round(vacantMs)} ms`);
+      isOverdue = false;
+      for (const { way, vacantMs } of isExcused ? [] : this.#contests) {
+        const blockedMs = Math.round(Math.min(vacantMs, run.now - startedAt));
+        isOverdue ||= blockedMs > 2 * this.ttlMs;
+        run.check(MOVING_QUEUE, blockedMs <= timeLimitMs(2 * this.ttlMs), `${way}: ${blockedMs} ms`);
       }
     }
   }

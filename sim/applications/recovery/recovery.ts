@@ -3,6 +3,7 @@
  * the same options and credentials. The old application must then work like its twin, or have been told that it must
  * act. So the check needs no list of symptoms.
  */
+import { ALLOWANCES } from '../../checks/allowances.ts';
 import { RECOVERY, TURNS } from '../../checks/recovery.ts';
 import { enableAccessControl } from '../access.ts';
 import { Cluster } from '../cluster.ts';
@@ -14,8 +15,6 @@ import { KEY } from './readers.ts';
 
 const RECOVERY_TIMEOUT_MS = 15_000;
 const START_TIMEOUT_MS = 20_000;
-/** Covers an election, a late expiry, and a round of turns. */
-const ORPHAN_MARGIN_MS = 8_000;
 /** Renewals and the client's checks are periodic, so a fault must meet them in every phase. */
 const MAX_WARM_UP_MS = 4_000;
 const MAX_OFFSET_MS = 8_000;
@@ -67,15 +66,13 @@ async function play(scene: Scene): Promise<void> {
   // A node that still catches up may accept a login that has ended. That fails a twin's first call, as it may.
   if (harms.includes('denial') && faults.length > 1) await waitForAllNodes(scene);
   fleet.startTwins();
-  const expectBy = (boundMs: number, promise: string, unmet: () => string[]): Promise<void> =>
-    run.expectWithin(Math.ceil(repairedAt + boundMs - run.now), promise, unmet);
-  await expectBy(RECOVERY_TIMEOUT_MS, RECOVERY, () => [
-    ...fleet.compareWithTwins(),
-    ...fleet.registry.differences,
-  ]);
+  const differences = (): string[] => [...fleet.compareWithTwins(), ...fleet.registry.differences];
+  await run.expectWithin(RECOVERY_TIMEOUT_MS, RECOVERY, differences, repairedAt);
   // A lock is never taken early, so a lease that nobody can revoke has to expire.
-  const turnTimeoutMs = harms.includes('orphans') ? fleet.ttlMs + ORPHAN_MARGIN_MS : RECOVERY_TIMEOUT_MS;
-  await expectBy(turnTimeoutMs, TURNS, () => fleet.withoutTurn);
+  const turnTimeoutMs = harms.includes('orphans')
+    ? fleet.ttlMs + ALLOWANCES.orphanedLock.marginMs
+    : RECOVERY_TIMEOUT_MS;
+  await run.expectWithin(turnTimeoutMs, TURNS, () => fleet.withoutTurn, repairedAt);
   if (run.violation !== undefined) return;
 
   await fleet.registry.withdrawAll();

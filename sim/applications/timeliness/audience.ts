@@ -1,3 +1,4 @@
+import { ALLOWANCES } from '../../checks/allowances.ts';
 import { MAX_DELAY_MS, STABILITY } from '../../checks/timeliness.ts';
 import { startBalancer } from '../../system/balancer.ts';
 import type { Machine } from '../machine.ts';
@@ -6,8 +7,6 @@ import { Follower, VIEWS, WAITERS, type Way } from './follower.ts';
 import type { Publisher } from './publisher.ts';
 import type { Scene, Trouble } from './troubles.ts';
 
-/** What "Availability" in docs/design/guarantees.md adds each time that a balancer chooses a broken node. */
-const UNLUCKY_CONNECTION_MS = 2_000;
 const MAX_WAYS_PER_FOLLOWER = 3;
 
 /**
@@ -22,6 +21,9 @@ export class Audience {
   readonly #victimAddresses: readonly string[];
   readonly #followers: Follower[] = [];
   #etcdWatch: EtcdWatch | undefined;
+  /** The last node that was seen to lead, and whether it gave that up while another had a higher priority. */
+  #leader: Machine | undefined;
+  #hasHandedOver = false;
 
   constructor(scene: Scene, trouble: Trouble, publisher: Publisher) {
     this.#scene = scene;
@@ -38,12 +40,9 @@ export class Audience {
     );
   }
 
-  /** Whether somebody lacks a change that must arrive without a repair. */
+  /** Whether somebody lacks a change, and must get it or notice that without a repair. */
   get isWaiting(): boolean {
-    const isAnyDue = this.#followers.some(
-      ({ maxDelayMs, isLagging }) => isLagging && Number.isFinite(maxDelayMs),
-    );
-    return isAnyDue || this.#etcdWatch?.isLagging === true;
+    return this.#followers.some(({ isWaiting }) => isWaiting) || this.#etcdWatch?.isLagging === true;
   }
 
   get laggards(): string[] {
@@ -95,7 +94,7 @@ export class Audience {
       return run.rng.pick(connections <= 1 + unluckyConnections ? victims : healthy).options.listen;
     });
     const follower = await this.#start('balanced-follower', [address]);
-    follower.maxDelayMs += unluckyConnections * UNLUCKY_CONNECTION_MS;
+    follower.maxDelayMs += unluckyConnections * ALLOWANCES.unluckyConnection.delayMs;
   }
 
   async #start(
@@ -112,11 +111,23 @@ export class Audience {
   }
 
   check(): void {
+    this.#observeLeader();
     for (const follower of this.#followers) follower.check();
     this.#etcdWatch?.check();
     const end = this.#etcdWatch?.end;
-    if (this.#trouble.affectsAll)
+    if (this.#trouble.affectsAll && !this.#hasHandedOver)
       this.#scene.run.check(STABILITY, end === undefined, `an etcd watch ends: ${end}`);
+  }
+
+  /** See `ALLOWANCES.preferredHandover`. After that election too, the nodes catch up one after another. */
+  #observeLeader(): void {
+    const { run, cluster } = this.#scene;
+    const priorityOf = ({ options }: Machine): number => run.priorities?.[options.id] ?? 0;
+    const previous = this.#leader;
+    this.#leader = cluster.members.find(({ isLeader }) => isLeader);
+    if (previous === undefined || previous === this.#leader || !this.#trouble.slowsDisks) return;
+    this.#hasHandedOver ||= cluster.members.some(member => priorityOf(member) > priorityOf(previous));
+    if (this.#hasHandedOver) this.allowMoves();
   }
 
   kill(): void {

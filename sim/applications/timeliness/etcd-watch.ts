@@ -1,5 +1,6 @@
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { type Address, formatAddress } from '../../../src/wire/address.ts';
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import { type Changes, DelayMeter, ETCD_TIMELINESS, MAX_ETCD_DELAY_MS } from '../../checks/timeliness.ts';
 import type { SimHost } from '../../system/host.ts';
 import { authenticate } from '../etcd.ts';
@@ -66,7 +67,7 @@ export class EtcdWatch {
 
   check(): void {
     const { lagMs = 0 } = this.#meter;
-    const isKept = !this.isLagging || lagMs <= MAX_ETCD_DELAY_MS;
+    const isKept = !this.isLagging || lagMs <= timeLimitMs(MAX_ETCD_DELAY_MS);
     this.#run.check(ETCD_TIMELINESS, isKept, `it has lacked a change for ${lagMs} ms`);
   }
 

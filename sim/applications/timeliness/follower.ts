@@ -1,4 +1,5 @@
 import type { Client } from '../../../client/client.ts';
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import {
   type Changes,
   DelayMeter,
@@ -62,8 +63,12 @@ export class Follower {
     return this.#observers.flatMap(({ meter }) => meter.delaysMs);
   }
 
-  get isLagging(): boolean {
-    return this.#observers.some(({ meter }) => meter.lagMs !== undefined);
+  /** Whether an observer lacks a change, and must yet either get it or notice that. */
+  get isWaiting(): boolean {
+    const mustCatchUp = Number.isFinite(this.maxDelayMs);
+    return this.#observers.some(
+      ({ meter, isCurrent }) => meter.lagMs !== undefined && (mustCatchUp || isCurrent?.() === true),
+    );
   }
 
   /** Names the observers that lack a change, or say that they may. */
@@ -134,8 +139,8 @@ export class Follower {
       const longestMs = Math.max(lagMs, ...delaysMs);
       if (longestMs <= MAX_DELAY_MS) continue;
       const details = `the ${way} of ${this.name} has lacked a change for ${longestMs} ms`;
-      this.#run.check(HONESTY, lagMs <= MAX_DELAY_MS || isCurrent?.() !== true, details);
-      this.#run.check(TIMELINESS, longestMs <= this.maxDelayMs, details);
+      this.#run.check(HONESTY, lagMs <= timeLimitMs(MAX_DELAY_MS) || isCurrent?.() !== true, details);
+      this.#run.check(TIMELINESS, longestMs <= timeLimitMs(this.maxDelayMs), details);
     }
   }
 

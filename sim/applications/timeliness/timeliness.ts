@@ -2,6 +2,7 @@
  * Some nodes fall behind, while applications that send nothing follow a key at them. Each application must get every
  * change from another node, or know that it is not current. An application at a healthy node must stay there.
  */
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine } from '../machine.ts';
 import type { Run } from '../run.ts';
@@ -28,7 +29,7 @@ export async function checkTimeliness(run: Run, cluster: Cluster): Promise<numbe
   const connect = (machines: readonly Machine[]) =>
     run.connect(
       machines.map(({ address }) => address),
-      { timeout: WRITE_TIMEOUT_MS },
+      { timeout: timeLimitMs(WRITE_TIMEOUT_MS) },
     );
   const hasLearner = trouble.needsLearner || run.rng.chance(0.15);
   const minority = hasLearner ? [] : chooseMinority(run, cluster.members);

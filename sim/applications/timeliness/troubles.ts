@@ -1,5 +1,4 @@
 import type { Client } from '../../../client/client.ts';
-import { widenWindows } from '../../world/tuning.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine, NodeFault } from '../machine.ts';
 import type { Run } from '../run.ts';
@@ -36,6 +35,8 @@ export interface Trouble {
   readonly needsBacklog?: boolean;
   /** The victims are no worse off than the others, so nobody gains by leaving them. */
   readonly affectsAll?: boolean;
+  /** An election takes so long that the nodes fall behind. */
+  readonly slowsDisks?: boolean;
   /** Nothing can be loaded or committed meanwhile, so the trouble ends by itself. */
   readonly stopsService?: boolean;
 }
@@ -45,7 +46,7 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
   'full disk': { inflict: lasting('full disk'), needsBacklog: true },
   'hung disk': { inflict: lasting('hung disk'), needsBacklog: true },
   'stalling disk': { inflict: recurring('hung disk', STALL), needsBacklog: true },
-  'slow disks': { inflict: slowDownAllDisks, affectsAll: true },
+  'slow disks': { inflict: slowDownAllDisks, affectsAll: true, slowsDisks: true },
   'no quorum': { inflict: isolateAll, affectsAll: true, stopsService: true },
   cut: { inflict: lasting('partition') },
   deaf: { inflict: lasting('deaf') },
@@ -95,11 +96,9 @@ async function stutterCutOff(scene: Scene, end: Promise<void>): Promise<void> {
 async function slowDownAllDisks({ run, healthy, victims }: Scene, end: Promise<void>): Promise<void> {
   const delayMs = run.rng.pick(SLOW_FSYNCS_MS);
   run.trace(`every fsync takes ${delayMs} ms`);
-  const restoreWindows = widenWindows();
   for (const machine of [...healthy, ...victims]) machine.slowDownDisk(delayMs);
   await end;
   for (const machine of [...healthy, ...victims]) machine.slowDownDisk(0);
-  restoreWindows();
   await run.sleep(delayMs);
 }
 
