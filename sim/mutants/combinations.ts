@@ -60,6 +60,13 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 27 },
   },
   {
+    name: 'a full batch of leases is never closed',
+    file: RENEWALS_FILE,
+    find: 'this.#hasClosingBacklog = due.length === THRESHOLDS.leasesPerMessage;',
+    replace: 'if (due.length === THRESHOLDS.leasesPerMessage) return [];',
+    caughtBy: { run: 'world', property: 'no lease expires late', fromSeed: 6 },
+  },
+  {
     name: 'a registry that is over maxProperties accepts every leased key',
     file: 'src/schema/document-validation.js',
     find: 'includesLeased && hasGrown(earlier, finding)',
