@@ -5,3 +5,4 @@ export const TURNS = 'after a repair, every contender gets its turn';
 export const MOVING_QUEUE = 'a blocked queue moves within two TTLs';
 export const STEADY_REGISTRATION = 'a live instance keeps its key and its lease through an outage';
 export const TIME_TO_STOP = 'aborted work has time to stop before its lock passes on';
+export const EVICTION = 'a holder notices that its key is removed, even if its watch was refused';

@@ -8,6 +8,7 @@ import { RECOVERY, TURNS } from '../../checks/recovery.ts';
 import { enableAccessControl } from '../access.ts';
 import { Cluster } from '../cluster.ts';
 import type { Run } from '../run.ts';
+import { checkEviction } from './eviction.ts';
 import { type Fault, MISTAKES, OUTAGES, type Scene } from './faults.ts';
 import { Fleet } from './fleet.ts';
 import { Operator } from './operator.ts';
@@ -20,6 +21,8 @@ const MAX_WARM_UP_MS = 4_000;
 const MAX_OFFSET_MS = 8_000;
 /** Long enough for an earlier registration to put its key back. */
 const WITHDRAWAL_MS = 1_500;
+/** The share of the seeds that end with the removal of a leader's key. */
+const EVICTION_SHARE = 0.25;
 
 export async function checkRecovery(run: Run): Promise<void> {
   const cluster = new Cluster(run);
@@ -35,6 +38,8 @@ export async function checkRecovery(run: Run): Promise<void> {
     const fleet = new Fleet(run, cluster, operator);
     await play({ run, cluster, operator, fleet });
     fleet.kill();
+    if (run.violation === undefined && run.rng.chance(EVICTION_SHARE))
+      await checkEviction(run, cluster, operator);
   }
   await cluster.stop();
 }
