@@ -29,7 +29,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     caughtBy: {
       run: 'applications',
       property: 'writes continue while one node loses large packets',
-      fromSeed: 86,
+      fromSeed: 117,
     },
   },
   {

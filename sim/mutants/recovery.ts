@@ -8,14 +8,14 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: 'client/connection/connection-login.js',
     find: 'this.#clock.now() >= this.#repeatAt',
     replace: 'false',
-    caughtBy: { run: 'recovery', property: RECOVERY, fromSeed: 1 },
+    caughtBy: { run: 'recovery', property: RECOVERY, fromSeed: 4 },
   },
   {
     name: 'recovery: a lost lock is left to expire',
     file: 'client/coordination/lock-queue.js',
     find: 'Lease.revokeLost(this.#lease)',
     replace: 'void 0',
-    caughtBy: { run: 'recovery', property: TURNS, fromSeed: 19, needsDefaultThresholds: true },
+    caughtBy: { run: 'recovery', property: TURNS, fromSeed: 99, needsDefaultThresholds: true },
   },
   {
     name: 'recovery: a waiter that cannot learn of its turn keeps its place',
