@@ -11,7 +11,7 @@ import { isLargerThan } from '../state/result-budget.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { failure, UNKNOWN_OUTCOME } from '../wire/errors.ts';
-import { isMutating, type Request } from '../wire/ops.ts';
+import { isMutating, isOfKind, type Request } from '../wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
 import type { ForwardMessage } from './forward-messages.ts';
@@ -74,7 +74,7 @@ interface ForwardedRequest {
   bytes: number;
 }
 
-/** A request that was sent to a former leader, which has fallen silent. */
+/** A write that was sent to a former leader, which has fallen silent. */
 export interface StrandedRequest {
   readonly formerLeader: string;
   readonly responder: Responder;
@@ -276,16 +276,18 @@ export class RequestForwarder {
   }
 
   /**
-   * Keeps silent former leaders from holding up the requests for `leader`: what was sent to them no longer counts against
-   * the window, and what is still queued for them is rejected. Returns the sent requests, in order.
+   * Keeps silent former leaders from holding up the requests for `leader`: the writes that were sent to them no longer count
+   * against the window, and those still queued for them are rejected. Returns the sent writes, in order.
    */
   bypassSilentLeaders(leader: string): StrandedRequest[] {
     const silentSince = this.#clock.now() - this.#deposedTimeoutMs * SILENCE_RATIO;
     const stranded: StrandedRequest[] = [];
     const rejected: ForwardedRequest[] = [];
     for (const [number, forwarded] of this.#pending) {
-      const { to, responder } = forwarded;
-      if (to.id === leader || (this.#heardAt.get(to.id) ?? silentSince) > silentSince) continue;
+      const { to, request, responder } = forwarded;
+      // Only writes are always meant for a leader. `hold-level` also goes to followers, which are normally silent.
+      if (to.id === leader || !isOfKind(request, 'change')) continue;
+      if ((this.#heardAt.get(to.id) ?? silentSince) > silentSince) continue;
       if (this.#unsent.has(number)) {
         this.#removePending(number);
         rejected.push(forwarded);

@@ -99,12 +99,12 @@ describe('requests that this node forwarded to the leader', () => {
     );
   });
 
-  function forward(request: Request): Outcome[] {
+  function forward(request: Request, to = LEADER): Outcome[] {
     const outcomes: Outcome[] = [];
     forwarding.forward(
       request,
       responderOf({ deadline: 30_000, reply: outcome => void outcomes.push(outcome) }),
-      LEADER,
+      to,
     );
     return outcomes;
   }
@@ -139,6 +139,15 @@ describe('requests that this node forwarded to the leader', () => {
     expect(sent).to.have.length(5);
     deliverReply(2);
     expect(sent.map(({ number }) => number)).to.deep.equal([1, 2, 3, 4, 5, 6]);
+  });
+
+  it('a queued request for another follower is kept, although followers are silent towards each other', () => {
+    for (let n = 0; n < 4; n += 1) forward({ op: 'remove', prefix: '/large/', prev: true });
+    const hold = forward({ op: 'hold-level', on: true }, { id: 'n3', address: '127.0.0.1:3' });
+    forwarding.bypassSilentLeaders('n2');
+    expect(hold).to.deep.equal([]);
+    forwarding.step('n2', { type: 'forwarded', number: 1, op: 'remove', outcome: { ok: true, rev: 1 } });
+    expect(sent.at(-1)).to.have.nested.property('request.op', 'hold-level');
   });
 
   slow.it('with a heap of 128 MiB, the window holds 8,192 requests, however small they are', () => {
