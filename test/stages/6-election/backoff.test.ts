@@ -49,6 +49,8 @@ function lead(node: Node, ticks: number): void {
   grantPreVote(node);
   node.runReady();
   node.receive('n2', { type: 'vote', pre: false, granted: true });
+  // A message from a follower must not count as hearing from a leader.
+  node.receive('n2', { type: 'heartbeat-answer', round: 0 });
   for (let tick = 0; tick < ticks; tick += 1) node.raft.election.tick();
   node.raft.election.stepDown();
 }
