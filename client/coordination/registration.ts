@@ -426,7 +426,7 @@ export class Registration {
 }
 
 /** Whether an error passes by itself. An exceeded quota does, since a lost lease may still count. */
-function isTemporary(error: unknown): boolean {
+export function isTemporary(error: unknown): boolean {
   if (!(error instanceof ClientError)) return false;
   return error.retry || isQuotaExceeded(error) || RETRYABLE_CODES.has(error.code);
 }

@@ -1,5 +1,6 @@
 import type { Client, Instance, Registration, Services } from '../../../client/client.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
+import { isTemporary } from '../../../client/coordination/registration.ts';
 import { ClientError, isDenial } from '../../../client/errors.ts';
 import { retriesDenied } from '../../../client/views/denials.ts';
 import { parseJson } from '../../../src/wire/json.ts';
@@ -233,8 +234,8 @@ class ManagedRegistration {
   }
 
   /**
-   * Registers the instance, or leaves that to the next check. An error that a retry cannot cure ends the command only
-   * before the first registration. After it, only a denial does, unless the client has `retryDenied`.
+   * Registers the instance. If no node is reachable, the command keeps running and the next check retries. An instance
+   * that was registered before also outlasts a quota or a restore, and with `retryDenied` a denial.
    */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
@@ -244,8 +245,8 @@ class ManagedRegistration {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ClientError)) throw error;
-      const isFatal = this.#hasRegistered ? isDenial(error) && !retriesDenied(this.#client) : !error.retry;
-      if (isFatal) throw error;
+      const mayPass = isTemporary(error) || (isDenial(error) && retriesDenied(this.#client));
+      if (!error.retry && !(this.#hasRegistered && mayPass)) throw error;
       this.#reportProblem(`is not registered yet: ${error.message}`);
     }
   }

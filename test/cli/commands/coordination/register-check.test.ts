@@ -130,6 +130,17 @@ describe(
       expect(await isListed()).to.equal(true);
     });
 
+    slow.it('any other rejection ends the command, also after a failed check', async () => {
+      const program = register(['--every', '1s']);
+      await advance(500);
+      cluster.write('broken', '');
+      await advance(1_000);
+      const schema = { type: 'object', additionalProperties: false };
+      await cluster.client().request('set-policy', { prefix: '/services/', schema });
+      rmSync(cluster.path('broken'));
+      expect(await Promise.race([program.exit, advance(2_000)]), program.errors).to.include({ status: 2 });
+    });
+
     for (const [flags, message] of [
       [['--failures=2'], '--failures requires --check'],
       [['--check=true', '--failures=0'], '--failures'],
