@@ -263,12 +263,11 @@ export class ChildCommand {
   #signalTargets(): number[] {
     const { pid, exitCode = null, signalCode = null } = this.#child ?? {};
     if (pid === undefined) return [];
-    if (process.platform !== 'linux') {
-      if (!this.#isAtTerminal && !IS_WINDOWS) return tryKill(-pid, 0) ? [-pid] : [];
-      return exitCode === null && signalCode === null ? [pid] : [];
-    }
-    if (!this.#isAtTerminal) return tryKill(-pid, 0) && processesInGroup(pid).length > 0 ? [-pid] : [];
-    return processesInGroup(processGroupOf('self'))
+    if (!this.#isAtTerminal && !IS_WINDOWS)
+      return tryKill(-pid, 0) && processesInGroup(pid)?.length !== 0 ? [-pid] : [];
+    const members = processesInGroup(processGroupOf('self'));
+    if (members === undefined) return exitCode === null && signalCode === null ? [pid] : [];
+    return members
       .filter(member => readOptionalFile(`/proc/${member}/environ`).includes(this.#marker))
       .map(Number);
   }
@@ -385,13 +384,14 @@ export function tryKill(target: number, signal: NodeJS.Signals | 0): boolean {
  * If this process is killed between spawning the child and writing that line, the child keeps running. Node.js cannot
  * run code between fork and exec, and a wrapper shell would change the child's environment and its spawn errors.
  */
-function spawnWatchdog(stopTimeout: number): ChildProcess {
+function spawnWatchdog(stopTimeout: number): ChildProcess | undefined {
   const script = `read -r it || exit; read -r _; kill -TERM "$it"; left=$1
     while [ "$left" -gt 0 ] && kill -0 "$it"; do sleep 0.1; left=$((left - 1)); done; kill -KILL "$it"`;
   const args = ['-c', script, 'sh', String(Math.ceil(stopTimeout / 100))];
   const shell = spawn('sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
-  // If there is no shell, run without a watchdog.
+  // If there is no shell or no free descriptor, run without a watchdog.
   shell.on('error', () => {});
+  if (shell.pid === undefined) return undefined;
   shell.stdin.on('error', () => {});
   shell.unref();
   // In Bun, the child's stdin has no `unref`, and does not keep this process alive.
@@ -399,10 +399,14 @@ function spawnWatchdog(stopTimeout: number): ChildProcess {
   return shell;
 }
 
-/** The running processes of a group, on Linux. */
-function processesInGroup(group: number | undefined): string[] {
-  if (group === undefined) return [];
-  return readdirSync('/proc').filter(name => /^\d+$/.test(name) && processGroupOf(name) === group);
+/** The running processes of a group. Undefined if they cannot be listed: that takes Linux, and a free descriptor. */
+function processesInGroup(group: number | undefined): string[] | undefined {
+  if (process.platform !== 'linux' || group === undefined) return undefined;
+  try {
+    return readdirSync('/proc').filter(name => /^\d+$/.test(name) && processGroupOf(name) === group);
+  } catch {
+    return undefined;
+  }
 }
 
 /** The group of a running process; undefined for a zombie. */
