@@ -93,8 +93,8 @@ export const allSpecs = () =>
  */
 const NEEDED_BY = [
   ['program', /^dist\/test\/(examples|repository|tools|windows)\//],
-  ['page', /^dist\/test\/(lab\/|repository\/package|windows\/)/],
-  ['console', /^dist\/test\/(cli\/(console|commands\/ui)\/|repository\/package)/],
+  ['page', /^dist\/test\/(lab\/|cli\/program\/wrapped-commands|repository\/package|windows\/)/],
+  ['console', /^dist\/test\/(cli\/(console\/|commands\/ui\/|program\/wrapped-commands)|repository\/package)/],
   ['package', /^dist\/test\/(repository\/(package|bundlers)|tools\/docs)/],
 ];
 
