@@ -162,6 +162,8 @@ long.describe('the guide to service discovery', function () {
   let renderer: Process;
   let proxy: Process;
   let proxyAddress = '';
+  /** Stands for port 80. */
+  const portless = new Backend();
   let admin: Client;
 
   function start(argv: readonly string[], env: object = {}, cwd = cluster.temporaryDirectory): Process {
@@ -223,9 +225,12 @@ long.describe('the guide to service discovery', function () {
     expect(await cluster.run('backup', cluster.path('backup'))).to.include({ status: 0 });
 
     [proxyAddress = ''] = await freeAddresses(1);
+    await portless.listen();
     const [template = '', command = ''] = blocksOf('Configure haproxy');
+    expect(template).to.include('%}:80{%');
     const local = template
       .replace('bind :80', `bind ${proxyAddress}`)
+      .replace('%}:80{%', `%}:${portless.address.split(':')[1]}{%`)
       .replaceAll('abns@web', `abns@web-${process.pid}`)
       .replace('/var/lib/haproxy', cluster.temporaryDirectory);
     cluster.write('haproxy.liquid', CAN_DROP_ROOT ? local : local.replace(/^ *(user|group|chroot) .*/gm, ''));
@@ -244,6 +249,7 @@ long.describe('the guide to service discovery', function () {
   after(async () => {
     await (traffic as Traffic | undefined)?.stop();
     await Promise.all(processes.map(each => each.terminate()));
+    portless.close();
     await link?.close();
     await cluster.close();
   });
@@ -309,8 +315,14 @@ long.describe('the guide to service discovery', function () {
         expect(await request(proxyAddress, false)).to.be.oneOf(addresses());
     });
 
-    it('says why an address without a port blocks the updates', async () => {
+    it('uses port 80 for an address without a port', async () => {
       const registration = await client.register('web', { id: 'portless', address: '127.0.0.1' });
+      await traffic.reaches([...addresses(), portless.address]);
+      await registration.withdraw();
+    });
+
+    it('says why a malformed address blocks the updates', async () => {
+      const registration = await client.register('web', { id: 'malformed', address: '127.0.0.1:http' });
       await eventually('render prints the reason', () => /ALERT.*port/.test(renderer.errors));
       await registration.withdraw();
     });
