@@ -22,6 +22,7 @@ import {
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { hasInterpolation, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
+import { waitOutShortage } from './shortage.ts';
 import { Environment, type Variables } from './variables.ts';
 
 /** The grace period of the child before a restart. */
@@ -188,7 +189,9 @@ async function runWithRestarts(
       const splayMs = currentPlatform().random() * (invocation.flags.splay ?? 0);
       await changeTracker.waitForChange(exitController.signal, splayMs);
       if (exitController.signal.aborted) return child.waitForExit();
-      next = latestVariables(keys, invocation.childArgv) ?? variables;
+      // Changes that arrive during a shortage must settle too.
+      if (await waitOutShortage(keys.name, exitController.signal)) changeTracker.record();
+      else next = latestVariables(keys, invocation.childArgv) ?? variables;
     }
     if (!invocation.flags.quiet) {
       const command = quoteIfNeeded(invocation.childArgv[0] ?? '');
