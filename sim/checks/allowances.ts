@@ -18,9 +18,11 @@ export const ALLOWANCES = {
     statement:
       'A load balancer sends a new connection to a broken node. | one request timeout each time, usually 2 s or less',
   },
-  /** The timeout of the writes that continue meanwhile bounds the election. */
+  /** With fsyncs of 2 s. */
   preferredHandover: {
-    statement: 'With slow disks it can take several fsyncs, so etcd watches that require a leader can end.',
+    delayMs: 50_000,
+    statement:
+      'With slow disks it can take up to 25 fsyncs, so watchers can move to another node, and etcd watches that require a leader can end.',
   },
   lateExpiry: {
     delayMs: 2_000,

@@ -1,4 +1,6 @@
 import { ALLOWANCES } from '../../checks/allowances.ts';
+import { AVAILABILITY, MAX_GAP_MS } from '../../checks/availability.ts';
+import { timeLimitMs } from '../../checks/time-limit.ts';
 import { MAX_DELAY_MS, STABILITY } from '../../checks/timeliness.ts';
 import { startBalancer } from '../../system/balancer.ts';
 import type { Machine } from '../machine.ts';
@@ -21,9 +23,9 @@ export class Audience {
   readonly #victimAddresses: readonly string[];
   readonly #followers: Follower[] = [];
   #etcdWatch: EtcdWatch | undefined;
-  /** The last node that was seen to lead, and whether it gave that up while another had a higher priority. */
   #leader: Machine | undefined;
-  #hasHandedOver = false;
+  /** When a leader last gave way on slow disks, while another node had a higher priority. */
+  #handedOverAt: number | undefined;
 
   constructor(scene: Scene, trouble: Trouble, publisher: Publisher) {
     this.#scene = scene;
@@ -112,10 +114,11 @@ export class Audience {
 
   check(): void {
     this.#observeLeader();
+    this.#checkHandover();
     for (const follower of this.#followers) follower.check();
     this.#etcdWatch?.check();
     const end = this.#etcdWatch?.end;
-    if (this.#trouble.affectsAll && !this.#hasHandedOver)
+    if (this.#trouble.affectsAll && this.#handedOverAt === undefined)
       this.#scene.run.check(STABILITY, end === undefined, `an etcd watch ends: ${end}`);
   }
 
@@ -126,8 +129,17 @@ export class Audience {
     const previous = this.#leader;
     this.#leader = cluster.members.find(({ isLeader }) => isLeader);
     if (previous === undefined || previous === this.#leader || !this.#trouble.slowsDisks) return;
-    this.#hasHandedOver ||= cluster.members.some(member => priorityOf(member) > priorityOf(previous));
-    if (this.#hasHandedOver) this.allowMoves();
+    if (!cluster.members.some(member => priorityOf(member) > priorityOf(previous))) return;
+    this.#handedOverAt = run.now;
+    this.allowMoves();
+  }
+
+  #checkHandover(): void {
+    if (this.#handedOverAt === undefined || this.#leader !== undefined) return;
+    const { run } = this.#scene;
+    const elapsedMs = Math.round(run.now - this.#handedOverAt);
+    const limitMs = timeLimitMs(MAX_GAP_MS + ALLOWANCES.preferredHandover.delayMs);
+    run.check(AVAILABILITY, elapsedMs <= limitMs, `no leader ${elapsedMs} ms after a handover`);
   }
 
   kill(): void {
