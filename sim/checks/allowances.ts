@@ -46,6 +46,6 @@ export const ALLOWANCES = {
   orphanedLock: {
     marginMs: 8_000,
     statement:
-      'A lock also has to expire if its holder is in a restored backup, or if its user was removed and created again.',
+      'A lost lock blocks its queue until its lease expires if its client was closed, its holder is in a restored backup, or its user was removed and created again.',
   },
 } as const satisfies Record<string, { statement: string; [amount: string]: number | string }>;
