@@ -222,7 +222,7 @@ async function renderOnChanges(
     if (isFirst && !stopSignal.aborted) dueHook?.resume();
     if (dueHook?.isDue || outcome?.isReplaced) {
       const status = await runThen(invocation);
-      dueHook?.recordRun({ hasSucceeded: status === 0, isStopping: stopSignal.aborted });
+      dueHook?.recordRun({ status, isStopping: stopSignal.aborted });
     }
     const mustRetry = retry === true && (dueHook?.isDue === true || (outcome?.status ?? 0) !== 0);
     if (failures > 0 && !mustRetry && outcome !== undefined)

@@ -137,6 +137,11 @@ describe(
             },
           );
 
+        slow.it('a hook is not due if its stop signal came before that of the command', async () => {
+          expect(await countRuns(cached(`${hook()}; kill $$`), 'SIGTERM')).to.equal(1);
+          expect(await countRuns(cached())).to.equal(0);
+        });
+
         slow.it('says when it stops that the hook is due, unless a cache file notes that', async () => {
           const errorsOf = async (flags: readonly string[]) => {
             cluster.write('out', 'outdated');
