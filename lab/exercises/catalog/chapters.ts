@@ -127,6 +127,7 @@ const ELECTION: ChapterExercise = {
     },
     {
       method: '#compareTerms',
+      formerMethod: 'checkTerm',
       rule: 'the message has an earlier, the same or a later term. `#rejectStaleTerm` is given. If the message comes from the current leader (see `isFromLeader`), call `#acceptLeader`.',
       before: ['const { term'],
     },

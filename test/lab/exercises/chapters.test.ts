@@ -54,6 +54,21 @@ describe('a whole chapter as an exercise', function () {
     expect(linesToWrite(source, [{ method: '#vote', rule: '', before: ['skip'] }])).to.deep.equal([4]);
   });
 
+  it('a chapter that was started with 0.13.0 keeps the names and the rules of its open tasks', () => {
+    const tasks = [
+      { method: 'checkTerm', rule: 'compare the terms.' },
+      { method: '#recordVote', rule: `${'count the response, '.repeat(8)}and call \`#onMajority\`.` },
+    ];
+    const text = withoutMethods(savedCopyOf(ELECTION.file, '0.13.0'), tasks);
+    const open = openTasks(text, ELECTION.tasks);
+    expect(open.map(({ method, rule }) => ({ method, rule }))).to.deep.equal(tasks);
+  });
+
+  it('an open task whose comment was deleted still has a rule', () => {
+    const open = openTasks("// My note.\nnotWritten('tick');", [{ method: 'tick', rule: 'count.' }]);
+    expect(open).to.deep.equal([{ method: 'tick', rule: 'count.', line: 2 }]);
+  });
+
   for (const exercise of CHAPTER_EXERCISES) {
     it(`${exercise.name} starts with every task open`, () => {
       expect(openTasks(brokenSourceOf(exercise), exercise.tasks)).to.have.length(exercise.tasks.length);
