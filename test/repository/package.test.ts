@@ -533,9 +533,10 @@ describe('the client-only package', function () {
       const installed = installAlone();
       const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
       expect(dependencies).to.deep.equal({});
-      const sizes = readdirSync(installed, { recursive: true, encoding: 'utf8' }).map(
-        path => statSync(join(installed, path)).size,
-      );
+      // As in npm's unpacked size, directories do not count. Their size depends on the file system.
+      const sizes = readdirSync(installed, { recursive: true, encoding: 'utf8' })
+        .map(path => statSync(join(installed, path)))
+        .flatMap(stats => (stats.isFile() ? [stats.size] : []));
       expect(sizes.reduce((sum, size) => sum + size, 0)).to.be.below(1_500_000);
       const store = await startStore();
       try {
