@@ -3,6 +3,7 @@
  * application must install them, and tools/build/client-package.mjs hides these imports from bundlers.
  */
 import { closeSync, openSync } from 'node:fs';
+import { isOutOfDescriptors } from '../../src/files/system-errors.ts';
 import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { type ClientError, localError } from '../errors.ts';
 
@@ -48,13 +49,11 @@ const starvedPackages = new Set<string>();
 
 /** Without a descriptor to read its package.json, Node.js says that a package is missing. So try to open a file. */
 function lacksDescriptors(cause: unknown): boolean {
-  const isExhausted = (error: unknown) =>
-    ['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '');
   try {
     closeSync(openSync(process.execPath, 'r'));
-    return isExhausted(cause);
+    return isOutOfDescriptors(cause);
   } catch (error) {
-    return isExhausted(error) || isExhausted(cause);
+    return isOutOfDescriptors(error) || isOutOfDescriptors(cause);
   }
 }
 

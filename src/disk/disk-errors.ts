@@ -59,9 +59,3 @@ export function isNoSpace(error: unknown): boolean {
 export function diskFull(disk: string): Failure {
   return failure('NO_SPACE', `${disk} is full; free some space there, and writes resume automatically`);
 }
-
-/** Whether a file could not be opened because the process or the system has too many open files. */
-export function isOutOfDescriptors(error: unknown): boolean {
-  const code = errorCodeOf(error);
-  return code === 'EMFILE' || code === 'ENFILE';
-}

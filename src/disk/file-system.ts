@@ -1,8 +1,9 @@
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
+import { isOutOfDescriptors } from '../files/system-errors.ts';
 // biome-ignore lint/style/noRestrictedImports: the real file system paces its work in real time
 import { systemClock } from '../ports/system-clock.ts';
-import { errorCodeOf, isNoSpace, isOutOfDescriptors } from './disk-errors.ts';
+import { errorCodeOf, isNoSpace } from './disk-errors.ts';
 
 export type DoneCallback = (error: Error | null) => void;
 

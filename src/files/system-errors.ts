@@ -29,6 +29,12 @@ export function isSystemError(error: unknown): error is SystemError {
   return error instanceof Error && 'syscall' in error && 'code' in error;
 }
 
+/** Whether a file could not be opened because the process or the system has too many open files. */
+export function isOutOfDescriptors(error: unknown): boolean {
+  const code = (error as NodeJS.ErrnoException | undefined)?.code;
+  return code === 'EMFILE' || code === 'ENFILE';
+}
+
 /** What failed, why, and what to do. `path` is used if the error names no path. */
 export function describeSystemError(error: SystemError, path: string): string {
   const [reason, hint] = SYSTEM_ERROR_MESSAGES[error.code ?? ''] ?? [];

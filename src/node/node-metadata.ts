@@ -1,5 +1,6 @@
 import type { DataDirectory, DirectoryIdentity } from '../disk/data-directory.ts';
-import { diskFull, isNoSpace, isOutOfDescriptors } from '../disk/disk-errors.ts';
+import { diskFull, isNoSpace } from '../disk/disk-errors.ts';
+import { isOutOfDescriptors } from '../files/system-errors.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 
