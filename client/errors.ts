@@ -1,5 +1,5 @@
-import { CONCLUSIVE_CODES } from '../src/wire/conclusive-codes.ts';
 import {
+  CONCLUSIVE_CODES,
   type ErrorCode,
   type Failure,
   failure,

@@ -47,6 +47,15 @@ export const ERRORS = {
 
 export type ErrorCode = keyof typeof ERRORS;
 
+/** Errors that prove that a write was not applied, not even by an earlier attempt that got no reply. */
+export const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
+  'CONFLICT',
+  'KEY_NOT_FOUND',
+  'LEASE_NOT_FOUND',
+  'BAD_REQUEST',
+  'TOO_LARGE',
+]);
+
 /** The `error` field of a reply: the code, `definite`, `retry`, a human-readable message, and details. */
 export interface Failure {
   readonly code: ErrorCode;

@@ -1,8 +1,7 @@
 /* Which writes a follower may send to a new leader although the old one may have applied them, and what it then replies. */
 import { withReply } from '../../ports/requests.ts';
 import type { Sessions } from '../../state/sessions.ts';
-import { CONCLUSIVE_CODES } from '../../wire/conclusive-codes.ts';
-import { type Failure, failure, UNKNOWN_OUTCOME } from '../../wire/errors.ts';
+import { CONCLUSIVE_CODES, type Failure, failure, UNKNOWN_OUTCOME } from '../../wire/errors.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import { failed } from '../../wire/reply.ts';
 import type { WriteInLane } from './lanes.ts';
