@@ -67,7 +67,7 @@ describe(
         expect(read('runs')).to.equal('xx');
       });
 
-      describe('and a restart', () => {
+      describe('when render restarts after its hook has failed', () => {
         const cached = (then = hook()) => ['--retry', '--cache-file', cluster.path('cache'), '--then', then];
 
         /** Starts the command, and stops it before its first retry. Resolves with the runs of its hook. */
