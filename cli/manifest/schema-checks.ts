@@ -105,10 +105,10 @@ export function hasDeclaredType({ policy }: Layer, place: Place): boolean {
 
 /** Warns of those of these keys that are JSON in a properties file, and have no type. */
 export function describeUntypedJson(
-  { file, prefix, policy, values }: LayerFile,
+  { file, prefix, policy, source, values }: LayerFile,
   keys: readonly string[],
 ): string[] {
-  if (formatOf(file) !== 'properties') return [];
+  if (formatOf(file) !== 'properties' || source.texts.size === 0) return [];
   const shape = policy.schema === undefined ? undefined : schemaOf({ ...policy, isStandard: true }).shape;
   return describeJsonProperties(
     keys.map(key => [key.slice(prefix.length), values.get(key) ?? '']),

@@ -17,6 +17,8 @@ import { isObject, parseJson } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 
 export const OUTLINE_NAME = '.raftline-outline';
+/** The outline of an object without members. */
+export const EMPTY_OUTLINE = '{}';
 
 /** `yaml` is an unquoted scalar that JSON would spell differently, such as `0644` or `True`. */
 const MEMBER_TYPES = ['string', 'number', 'boolean', 'array', 'object', 'null', 'yaml'] as const;

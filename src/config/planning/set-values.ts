@@ -1,7 +1,7 @@
 /* Plans the goals that give keys new values: an import, an edit, an update, a promotion and a rollback. */
 
 import { isPinned } from '../../document/encrypted.ts';
-import { isOutline } from '../../document/outline.ts';
+import { directoriesOf, EMPTY_OUTLINE, isOutline, outlineKeyOf } from '../../document/outline.ts';
 import { PathPatterns } from '../../document/path-patterns.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import { layerOf, READERS, read } from '../read.ts';
@@ -14,6 +14,7 @@ import { findRespelledNumbers } from './respelled-numbers.ts';
 import { findingsOfHidden, type PlanFinding } from './warnings.ts';
 
 export function planValues(target: Target, goal: ValuesGoal): Draft {
+  if (goal.kind === 'rollback') return compare(target, keepEmptyLayers(target, goal));
   if (goal.kind !== 'import' || goal.keepSecrets === undefined)
     return compare(target, keepHiddenKeys(target, goal));
   const keeper = new SecretKeeper(target, goal);
@@ -76,6 +77,17 @@ function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal
   const stays = (key: string) => goal.values.has(key) || goal.keeps?.(key) === true;
   const hidden = new Set([...hiders].flatMap(([key, hiddenBy]) => (stays(hiddenBy) ? key : [])));
   return { ...goal, keeps: key => hidden.has(key) || goal.keeps?.(key) === true };
+}
+
+/** `apply` gives each layer a policy, and an empty one an outline, without which readers take it for missing. */
+function keepEmptyLayers({ entries, policies }: Target, goal: CopyGoal): CopyGoal {
+  const pastDirectories = new Set([...unleasedTextsOf(goal.values).keys()].flatMap(directoriesOf));
+  const outlines = policies
+    .filter(({ prefix }) => !pastDirectories.has(prefix))
+    .map(({ prefix }) => outlineKeyOf(prefix))
+    .filter(key => goal.selects(key) && entries.get(key)?.value === EMPTY_OUTLINE)
+    .map(key => [key, { value: EMPTY_OUTLINE }] as const);
+  return outlines.length === 0 ? goal : { ...goal, values: new Map([...goal.values, ...outlines]) };
 }
 
 function isCopy(goal: ValuesGoal): goal is CopyGoal {

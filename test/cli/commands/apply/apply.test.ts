@@ -242,6 +242,35 @@ describe(
       expect(await client.get('/canary/a')).to.include({ value: null });
     });
 
+    describe('with an empty layer', () => {
+      const outlineOf = async (prefix: string) => (await client.get(`${prefix}.raftline-outline`)).value;
+
+      long.it('leaves an outline in it, whatever its format', async () => {
+        const files = Object.keys(FORMATS);
+        for (const file of files) repo.write({ [file]: file.endsWith('json') ? '{}' : '# empty\n' });
+        const layers = files.map(file => `  /${file}/: { file: ${file} }\n`);
+        repo.write({ 'raftline.yaml': `layers:\n${layers.join('')}` });
+        await repo.apply();
+        for (const file of files) expect(await outlineOf(`/${file}/`), file).to.equal('{}');
+        expect(await repo.apply()).to.include('nothing was written');
+      });
+
+      for (const prefix of ['/canary/', '/'])
+        long.it(`keeps that outline through a rollback of ${prefix} to before it`, async () => {
+          const { mod } = await client.set('/first', '');
+          repo.write({ 'prod.yaml': 'db: { host: pg }\ncache: {}' });
+          await repo.apply();
+          await client.set('/canary/size', '5');
+          for (const layer of ['/common/', '/prod/']) await client.setPolicy(layer, { schema: null });
+          expect(await cluster.run('rollback', prefix, `--rev=${mod}`, '--yes')).to.include({ status: 0 });
+          expect({
+            size: (await client.get('/canary/size')).value,
+            emptyLayer: await outlineOf('/canary/'),
+            emptyObject: await outlineOf('/prod/cache/'),
+          }).to.deep.equal({ size: null, emptyLayer: '{}', emptyObject: prefix === '/' ? null : '{}' });
+        });
+    });
+
     describe('with many layers', () => {
       /** The layers /0/, /1/, … over /common/. */
       function writeLayers(count: number): string[] {
