@@ -1,4 +1,5 @@
 import type { Client, StatusReply } from '../../../client/client.ts';
+import { isSuccessorOf } from '../../../client/tooling/lineage.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';
@@ -65,21 +66,9 @@ export function hasSameClusterAndOrigin(
   return first.cluster === other.cluster && first.origin === other.origin;
 }
 
-/**
- * Whether the source is the checkpoint's cluster, descends from it, or shares an ancestor with it, as when one backup
- * is restored twice. False if the source is itself an ancestor of the checkpoint's cluster: such a source may have kept
- * running after the restore or recovery, and lacks everything written to its descendant.
- */
+/** Whether the source is the checkpoint's cluster, or a successor of it. */
 export function sharesLineage(position: MirrorPosition, source: SourceIdentity): boolean {
-  if (hasSameClusterAndOrigin(position, source)) return true;
-  if (descendsFrom(position, source)) return false;
-  const lineage = [position.origin, ...(position.ancestors ?? [])];
-  return (source.ancestors ?? []).some(origin => lineage.includes(origin));
-}
-
-/** Whether the cluster recorded in the checkpoint descends from the source. */
-export function descendsFrom({ ancestors = [] }: MirrorPosition, source: SourceIdentity): boolean {
-  return ancestors.some(origin => origin === source.origin);
+  return hasSameClusterAndOrigin(position, source) || isSuccessorOf(source, position);
 }
 
 export function hasSamePrefixes({ from, to }: MirrorPosition, mapping: PrefixMapping): boolean {

@@ -35,7 +35,7 @@ const MIRROR_FLAGS = {
   compare: { type: 'boolean', about: 'list the keys that differ and exit' },
   overwrite: {
     type: 'boolean',
-    about: 'replace existing keys under the target prefix, even if they were mirrored from another source',
+    about: 'let the source found at the start replace keys that were not copied from it',
   },
   'to-user': {
     type: 'string',
@@ -69,9 +69,9 @@ export const mirror = clientCommand({
   about: 'copies a prefix into another cluster, and follows its changes',
   usage: 'mirror PREFIX --to ADDRESS [--as PREFIX] [--status | --compare]',
   details: `Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
-cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history or
-was restored from one of its own backups, the mirror compares all keys and writes the differences. It rejects an unrelated source
-cluster unless --overwrite is given.
+cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history, the
+mirror compares all keys and writes the differences. It follows a restored or recovered source only if no key of the copy would
+change or be removed. Otherwise, and at an unrelated source, it exits with 1 unless --overwrite is given.
 
 Keys with a lease, such as locks and services, are not copied, because nothing would remove their copies while the mirror is down.
 A key that gets a lease is removed from the copy. A leased key never removes a key that the target has written itself.

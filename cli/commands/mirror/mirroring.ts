@@ -17,6 +17,7 @@ import { clusterIdOf } from '../../../client/connection/cluster-identity.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
 import { isDenial, isQuotaExceeded } from '../../../client/errors.ts';
+import { descendsFrom } from '../../../client/tooling/lineage.ts';
 import { retriesDenied } from '../../../client/views/denials.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
@@ -29,7 +30,6 @@ import { compareWithEntries, type SourceEntry } from './mirror-compare.ts';
 import { checkOverlap } from './mirror-overlap.ts';
 import {
   canResume,
-  descendsFrom,
   hasSameClusterAndOrigin,
   hasSamePrefixes,
   MirrorConfigError,
@@ -78,7 +78,7 @@ export interface MirrorOptions {
   readonly source: Client;
   readonly target: Client;
   readonly mapping: PrefixMapping;
-  /** Whether keys that this mirror has not written may be replaced. */
+  /** Whether the source that the mirror finds at its start may replace keys that were not copied from it. */
   readonly overwrites: boolean;
   readonly events: MirrorEvents;
 }
@@ -102,6 +102,8 @@ export class Mirror {
   #hasBeenCurrent = false;
   #hasEndedTurn = false;
   #needsResync = false;
+  /** The source to which `overwrites` applies. */
+  #overwritingSource: StatusReply | undefined;
 
   constructor(options: MirrorOptions) {
     this.#options = options;
@@ -119,6 +121,11 @@ export class Mirror {
 
   /** Copies until the signal is aborted. Mirrors with the same target elect one leader, and the others stand by. */
   async run(stopSignal: AbortSignal): Promise<void> {
+    // A standby must ask now too, since the source may be replaced before it takes over.
+    if (this.#options.overwrites)
+      this.#overwritingSource = await this.#retryUntilAborted(stopSignal, () =>
+        this.#identifySource(stopSignal),
+      );
     for (;;) {
       const ending = await this.#retryUntilAborted(stopSignal, onProgress =>
         this.#takeTurn(stopSignal, onProgress),
@@ -166,6 +173,18 @@ export class Mirror {
     if (lost.aborted) events.onLost(lost.reason);
     else events.onResigned(LEADER_TTL_SECONDS);
     return check.failed.aborted ? 'resigned' : 'lost';
+  }
+
+  async #identifySource(signal: AbortSignal): Promise<StatusReply> {
+    const { source } = this.#options;
+    const status = await source.status({ signal });
+    if (clusterIdOf(status) === undefined)
+      throw new TransientMirrorError(`${source.address} does not know its cluster yet`);
+    return status;
+  }
+
+  #mayOverwrite(source: StatusReply): boolean {
+    return this.#overwritingSource !== undefined && hasSameClusterAndOrigin(this.#overwritingSource, source);
   }
 
   /** A linearizable read at each cluster. On slow disks, it may take longer than other requests. */
@@ -217,7 +236,7 @@ export class Mirror {
     const { source, target, mapping, events } = this.#options;
     const { position, mod: positionMod } = await readPosition(target, mapping);
     const targetStatus = await target.status({ signal });
-    const sourceStatus = await source.status({ signal });
+    const sourceStatus = await this.#identifySource(signal);
     this.#checkSource(sourceStatus, targetStatus, position);
     const { cluster, origin, ancestors } = sourceStatus;
     const writer = new MirrorWriter({
@@ -270,15 +289,13 @@ export class Mirror {
 
   /** Throws unless it is safe to overwrite the target prefix from this source. */
   #checkSource(status: StatusReply, targetStatus: StatusReply, position: MirrorPosition | undefined): void {
-    const { source, mapping, overwrites } = this.#options;
+    const { source, mapping } = this.#options;
     const [from, to] = [quoteIfNeeded(mapping.from), quoteIfNeeded(mapping.to)];
-    if (clusterIdOf(status) === undefined)
-      throw new TransientMirrorError(`${source.address} does not know its cluster yet`);
     if (hasSameClusterAndOrigin(targetStatus, status) && prefixesOverlap(mapping.from, mapping.to))
       throw new MirrorConfigError(
         `the source and the target are the same cluster, and ${to} overlaps ${from}: correct --to or --as`,
       );
-    if (position === undefined || overwrites) return;
+    if (position === undefined || this.#mayOverwrite(status)) return;
     if (!hasSamePrefixes(position, mapping)) {
       const message = `the checkpoint for ${to} belongs to a mirror of ${quoteIfNeeded(position.from)} to ${quoteIfNeeded(position.to ?? mapping.to)}`;
       throw new MirrorConfigError(
@@ -317,18 +334,12 @@ export class Mirror {
     rev: number,
     status: StatusReply,
   ): Promise<void> {
-    const { target, mapping, overwrites, events } = this.#options;
+    const { target, mapping, events } = this.#options;
     const seesAllMirrors = await checkOverlap(target, mapping, status);
     const { expected, leased, different } = await compareWithEntries(entries.values(), target, mapping);
-    const foreignEntry = different.find(({ state }) => state !== 'missing');
-    if (foreignEntry !== undefined && !writer.hasPosition && !overwrites) {
-      const message = `the target prefix ${quoteIfNeeded(mapping.to)} already has other keys, such as ${quoteIfNeeded(foreignEntry.key)}`;
-      const hint = 'choose another prefix with --as, or replace them with --overwrite';
-      const caveat = `which may belong to another mirror: let this user read ${MIRRORS_PREFIX} to find out`;
-      throw new MirrorConfigError(
-        seesAllMirrors ? `${message}: ${hint}` : `${message}, ${caveat}; or ${hint}`,
-      );
-    }
+    const lostKey = different.find(({ state }) => state !== 'missing')?.key;
+    if (lostKey !== undefined && !this.#mayOverwrite(status))
+      await this.#checkCopiedFrom(status, lostKey, seesAllMirrors);
     const removals: MirrorWrite[] = [];
     const sets: MirrorWrite[] = [];
     for (const { key } of different) {
@@ -341,6 +352,25 @@ export class Mirror {
     await writer.writeDifferences([...removals, ...sets], rev);
     this.#needsResync = false;
     events.onResynced({ keys: expected.size, leased, written: sets.length, removed: removals.length });
+  }
+
+  /** Throws unless the copy is from this very source. Otherwise it may have the only copy of `lostKey`'s value. */
+  async #checkCopiedFrom(status: StatusReply, lostKey: string, seesAllMirrors: boolean): Promise<void> {
+    const { target, mapping } = this.#options;
+    const { position } = await readPosition(target, mapping);
+    const [to, key] = [quoteIfNeeded(mapping.to), quoteIfNeeded(lostKey)];
+    if (position === undefined) {
+      const message = `the target prefix ${to} already has other keys, such as ${key}`;
+      const hint = 'choose another prefix with --as, or replace them with --overwrite';
+      const caveat = `which may belong to another mirror: let this user read ${MIRRORS_PREFIX} to find out`;
+      throw new MirrorConfigError(
+        seesAllMirrors ? `${message}: ${hint}` : `${message}, ${caveat}; or ${hint}`,
+      );
+    }
+    if (hasSameClusterAndOrigin(position, status)) return;
+    const message = `the source is a restored or recovered cluster, and would change or remove keys of the copy in ${to}, such as ${key}`;
+    const hint = 'list them with --compare, save what you need, and run the mirror once with --overwrite';
+    throw new MirrorConfigError(`${message}: ${hint}`);
   }
 
   /**

@@ -2,12 +2,11 @@ import { expect } from 'chai';
 import { connect } from '../../../../client/client.ts';
 import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { startFromBackup } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { InProcessProgram, runInProcess } from '../../../shared/program.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
-import { backUp, contentOf, type Store, startStore, useMirrors } from './mirror-helpers.ts';
+import { contentOf, type Store, startStore, useMirrors } from './mirror-helpers.ts';
 
 describe(
   'raftline mirror',
@@ -372,28 +371,5 @@ describe(
         }
       },
     );
-
-    long.it('a mirror resyncs after its source is restored from a backup', async () => {
-      const first = await startStore();
-      try {
-        await first.client.set('/app/a', 'old');
-        const backup = await backUp(first);
-        await first.client.set('/app/a', 'new');
-        await first.client.set('/app/b', 'new');
-        const started = mirror(first, target);
-        await waitForCopy({ '/app/a': 'new', '/app/b': 'new' });
-        first.cluster.node('n1').kill();
-        await startFromBackup(first.cluster, backup);
-        await waitForCopy({ '/app/a': 'old' });
-        await eventually('it has compared', () => started.events.at(-1) === '1 written, 1 removed');
-        await eventually('a client that knew the earlier cluster writes again', async () => {
-          const written = await first.client.set('/app/c', '1').catch(({ code }) => code);
-          return written !== 'CLUSTER_MISMATCH';
-        });
-        await waitForCopy({ '/app/a': 'old', '/app/c': '1' });
-      } finally {
-        await first.cluster.close();
-      }
-    });
   }),
 );
