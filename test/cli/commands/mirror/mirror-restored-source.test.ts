@@ -44,12 +44,12 @@ describe(
       });
 
     slow.it('keeps running if the copy loses nothing, and then copies removals too', async () => {
-      const { rev } = await source.client.remove({ key: '/app/a' });
+      const { rev } = await source.client.remove('/app/a');
       const running = startMirror(source, target);
       await running.reach(rev);
       await restore(source, backup);
       await eventually('the key is back', async () => (await target.client.get('/app/a')).value === 'old');
-      await running.reach((await source.client.remove({ key: '/app/a' })).rev);
+      await running.reach((await source.client.remove('/app/a')).rev);
       expect(await contentOf(target.client)).to.deep.equal({});
     });
 
