@@ -51,6 +51,7 @@ import { ClientError, errorAfterWrite, hasCode } from './errors.ts';
 import { type Diff, diff } from './keys/diff.ts';
 import { changes, getAt, history, listAt, warnIfIncomplete } from './keys/history.ts';
 import type { KeySelection } from './keys/key-selection.ts';
+import { listPages } from './keys/list.ts';
 import type { SelectionOptions } from './keys/name-neighbours.ts';
 import { type Transaction, type TransactionOptions, transaction } from './keys/transaction.ts';
 import {
@@ -315,7 +316,8 @@ export class Client implements StoreMethods {
    *
    *     for await (const { key, value } of client.list('/app/', { values: true })) …
    *
-   * Keys are fetched in pages, and `timeout` applies to each page. Later pages reflect concurrent writes.
+   * Keys are fetched in pages, and `timeout` applies to each page. All pages are read at one revision, except with
+   * `depth`, or once the history of that revision has been compacted.
    */
   list(prefix: string, options: ListOptions & { readonly values: true }): AsyncGenerator<Entry, void, void>;
   list(
@@ -324,13 +326,8 @@ export class Client implements StoreMethods {
   ): AsyncGenerator<string, void, void>;
   list(prefix?: string, options?: ListOptions): AsyncGenerator<string | Entry, void, void>;
   async *list(prefix = '', options: ListOptions = {}): AsyncGenerator<string | Entry, void, void> {
-    const { timeout, signal, ...fields } = options;
-    let after: string | undefined;
-    do {
-      const page = await this.#send('list', { prefix, ...fields, after }, { timeout, signal });
-      yield* page.entries ?? page.keys ?? [];
-      after = page.next ?? undefined;
-    } while (after !== undefined);
+    const source = { request: this.#send.bind(this), clusterReplaced: this.#context.clusterReplaced };
+    for await (const page of listPages(source, prefix, options)) yield* page;
   }
 
   /**
