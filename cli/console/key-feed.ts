@@ -1,5 +1,6 @@
 import { setMaxListeners } from 'node:events';
 import type { Client } from '../../client/client.ts';
+import { WITH_OUTLINES } from '../../client/context/outlines.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { sleep } from '../program/clock.ts';
 import { pagesOf } from '../program/command-context.ts';
@@ -39,7 +40,7 @@ export async function feedKeys(
   const follow = async ([prefix, rev]: [string, number]) => {
     const onCurrent = (isCurrent: boolean) =>
       isCurrent ? stalePrefixes.delete(prefix) : stalePrefixes.add(prefix);
-    for await (const update of client.watch(prefix, { from: rev + 1, onCurrent, signal })) {
+    for await (const update of client.watch(prefix, { from: rev + 1, onCurrent, signal, ...WITH_OUTLINES })) {
       if (update.type === 'reset') return;
       for (const { key, type } of update.events) pending.set(key, type === 'set');
     }

@@ -1,4 +1,5 @@
 import type { Client, Entry } from '../../client/client.ts';
+import { WITH_OUTLINES } from '../../client/context/outlines.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 
 /* Prefixes on the command line: `/app` names a directory of keys, like a path, and `/app/web_` is a plain prefix. */
@@ -27,9 +28,9 @@ export function containsName(prefix: string): boolean {
   return /[^/\s]/.test(prefix);
 }
 
-/** Reads all entries with a prefix into memory. */
+/** Reads all entries with a prefix, outlines included, into memory. */
 export async function listEntries(client: Client, prefix: string): Promise<readonly Entry[]> {
   const entries: Entry[] = [];
-  for await (const entry of client.list(prefix, { values: true })) entries.push(entry);
+  for await (const entry of client.list(prefix, { values: true, ...WITH_OUTLINES })) entries.push(entry);
   return entries;
 }

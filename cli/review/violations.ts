@@ -1,4 +1,5 @@
 import type { Client, Diff, Violation } from '../../client/client.ts';
+import { WITH_OUTLINES } from '../../client/context/outlines.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
 import { unwrapTokens } from '../../src/config/secrets.ts';
 import { hasOutlineName } from '../../src/document/outline-changes.ts';
@@ -89,7 +90,7 @@ async function checkDocument(
   const before = new Store();
   try {
     const rootKey = rootKeyOf(policy.prefix);
-    for await (const { key, value, lease } of client.list(policy.prefix, { values: true }))
+    for await (const { key, value, lease } of client.list(policy.prefix, { values: true, ...WITH_OUTLINES }))
       if (lease === undefined) before.put(key, value ?? '');
     const root = rootKey === '' ? undefined : await client.get(rootKey).catch(ignoring('DENIED'));
     if (typeof root?.value === 'string' && root.lease === undefined) before.put(rootKey, root.value);

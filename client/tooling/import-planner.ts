@@ -19,6 +19,7 @@ import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import { byKey, contextOfClient, withoutReencryptions } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
+import { WITH_OUTLINES } from '../context/outlines.ts';
 import { hasCode } from '../errors.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { rangeOfPrefix } from '../keys/key-selection.ts';
@@ -234,7 +235,8 @@ export class ImportPlanner {
     const segments: string[] = [];
     try {
       for (const start of new Set(names.flatMap(name => /^.*?\[(?=\d+\])/s.exec(name) ?? [])))
-        for await (const key of this.#client.list(base + start)) segments.push(firstSegmentAfter(base, key));
+        for await (const key of this.#client.list(base + start, WITH_OUTLINES))
+          segments.push(firstSegmentAfter(base, key));
     } catch (error) {
       if (!hasCode(error, 'DENIED')) throw error;
     }
@@ -251,7 +253,7 @@ export class ImportPlanner {
     const [kept, lost]: [string[], string[]] = [[], []];
     const comparedKeys = new Set(compared.map(({ key }) => key));
     let [storedCount, secretChars] = [0, 0];
-    for await (const entry of this.#client.list(base, { values: true })) {
+    for await (const entry of this.#client.list(base, { values: true, ...WITH_OUTLINES })) {
       const { key, value, lease } = entry;
       if (lease !== undefined) continue;
       storedCount += 1;

@@ -4,6 +4,7 @@ import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { notifyListeners } from '../connection/notifications.ts';
 import type { ClientContext } from '../context/context.ts';
+import { keyFilterOf } from '../context/outlines.ts';
 import { warnOfFindings } from '../context/report.ts';
 import type { Entry } from '../results.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
@@ -23,6 +24,8 @@ export class Cached {
   readonly #view: View;
   readonly #ready: Promise<void>;
   readonly #entries: ReadonlyMap<string, Entry>;
+  /** The outlines among the entries. Only a read of their own key shows them. */
+  readonly #hiddenKeys = new Set<string>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   /** The entries that `get` has searched for ciphertext. */
   readonly #checkedEntries = new WeakSet<Entry>();
@@ -30,17 +33,19 @@ export class Cached {
   #isReadyAwaited = false;
 
   /** `failsOnTimeout`: whether the timeout of the client limits the wait for `ready`. */
-  constructor(
-    context: ClientContext,
-    prefix: string,
-    failsOnTimeout = false,
-    { cacheFile }: CacheOptions = {},
-  ) {
+  constructor(context: ClientContext, prefix: string, failsOnTimeout = false, options: CacheOptions = {}) {
+    const { cacheFile } = options;
+    const isShown = keyFilterOf(context, prefix, options);
     const timesOut = () => failsOnTimeout && this.#isReadyAwaited;
     const view = new View(context, { subject: excerpt(prefix), cacheFile, timesOut });
     view.onChange(changes => {
       view.checkpoint()();
-      if (changes.length > 0) notifyListeners(this.#listeners, changes);
+      for (const { key, entry } of changes) {
+        if (entry === undefined) this.#hiddenKeys.delete(key);
+        else if (!isShown(key)) this.#hiddenKeys.add(key);
+      }
+      const shown = changes.filter(isShown);
+      if (shown.length > 0) notifyListeners(this.#listeners, shown);
     });
     const { ready, entries } = view.follow([prefix]);
     this.prefix = prefix;
@@ -80,12 +85,12 @@ export class Cached {
 
   /** All entries, in the order of keys. */
   entries(): readonly Entry[] {
-    return sortByKey(this.#entries.values());
+    return sortByKey(this.#entries.values()).filter(({ key }) => !this.#hiddenKeys.has(key));
   }
 
   /** The number of keys. */
   get size(): number {
-    return this.#entries.size;
+    return this.#entries.size - this.#hiddenKeys.size;
   }
 
   /** The latest revision that the cache contains. */

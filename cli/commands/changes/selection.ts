@@ -1,4 +1,5 @@
 import type { Client, Diff, KeySelection } from '../../../client/client.ts';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { baseOf } from '../../../client/keys/key-selection.ts';
 import { selectionsOf } from '../../../client/tooling/states.ts';
 import { describePast } from '../../options/past.ts';
@@ -21,7 +22,10 @@ export async function selectKeys(
 export async function areBothEmpty(client: Client, keys: KeySelection, diff: Diff): Promise<boolean> {
   if (diff.differences.length > 0 || diff.leased.length > 0) return false;
   if (typeof keys !== 'string' && (await client.get(keys.key)).value !== null) return false;
-  for await (const _ of client.list(typeof keys === 'string' ? keys : `${keys.key}/`, { limit: 1 }))
+  for await (const _ of client.list(typeof keys === 'string' ? keys : `${keys.key}/`, {
+    limit: 1,
+    ...WITH_OUTLINES,
+  }))
     return false;
   return true;
 }

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../../client/keys/history.ts';
 import { decryptEach } from '../../../client/tooling/secret-keys.ts';
@@ -105,7 +106,7 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   flags: EXPORT_FLAGS,
   arity: [0, 1],
   async perform(invocation, { client, signal }) {
-    const options = signal === undefined ? {} : { signal };
+    const options = { signal, ...WITH_OUTLINES };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
     const readPolicies = () => policiesOf(client);
     async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {

@@ -1,4 +1,5 @@
 import type { Client, Entry } from '../../../client/client.ts';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { listEntries } from '../../options/prefix.ts';
 import { sleep } from '../../program/clock.ts';
 import { positionKeyOf } from './mirror-position.ts';
@@ -52,7 +53,7 @@ export async function compareWithEntries(
   const missing = new Set(expected.keys());
   const different: Difference[] = [];
   const entriesLeasedAtSource: Entry[] = [];
-  for await (const entry of target.list(mapping.to, { values: true })) {
+  for await (const entry of target.list(mapping.to, { values: true, ...WITH_OUTLINES })) {
     const { key, value, lease } = entry;
     if (missing.delete(key)) {
       if (value !== expected.get(key) || lease !== undefined) different.push({ key, state: 'different' });

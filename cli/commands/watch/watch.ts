@@ -1,4 +1,6 @@
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
+import { listingFilter } from '../../../src/document/listing.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { EXIT_NOT_FOUND, runHook } from '../../program/child-command.ts';
 import {
@@ -90,7 +92,9 @@ async function runOnChanges(
   signal: AbortSignal,
 ): Promise<number> {
   const argv = invocation.childArgv;
-  const cache = client.cached(prefix);
+  // A new outline changes a type, which the command may read with `export`.
+  const cache = client.cached(prefix, WITH_OUTLINES);
+  const isListed = listingFilter(prefix);
   await Promise.race([cache.ready, whenAborted(signal)]);
   // With RAFTLINE_RETRY_DENIED, a cache that goes on may have a failure too.
   let fatalError: Error | undefined;
@@ -104,6 +108,7 @@ async function runOnChanges(
     const { rev } = cache;
     const lines = cache
       .entries()
+      .filter(({ key }) => isListed(key))
       .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
     const input = lines.map(line => `${line}\n`).join('');
     const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
