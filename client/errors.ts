@@ -123,22 +123,6 @@ export function withTotalTimeout(call: PendingRequest, error: ClientError): Clie
   return new ClientError(corrected, { op: call.op, address, line });
 }
 
-/** The request fields that 0.4.0 added, and how older nodes reject them over the line protocol and over gRPC. */
-const NEW_FIELD_REJECTIONS: readonly (readonly [field: string, rejection: RegExp])[] = [
-  ['"window" in add', /\badd has no field "window"|^Add(?:Request|Step) has no field number 6:/],
-  ['"ttl" in set', /\bset has no field "ttl"|^Set(?:Request|Step) has no field number 7:/],
-];
-
-/** Adds a hint to the error of a node that is too old to know a field of the request. */
-export function withUpgradeHint(error: ClientError): ClientError {
-  const { code, op, address, line, failure } = error;
-  if (code !== 'BAD_REQUEST') return error;
-  const [field] = NEW_FIELD_REJECTIONS.find(([, rejection]) => rejection.test(failure.message)) ?? [];
-  if (field === undefined) return error;
-  const message = `${failure.message}; to use ${field}, upgrade every node to 0.4.0 or later`;
-  return new ClientError({ ...failure, message }, { op, address, line });
-}
-
 function describeLastError({ lastError }: PendingRequest): string {
   if (lastError === undefined) return '';
   return `; earlier, ${lastError.address} replied ${lastError.code}: ${lastError.message}`;
@@ -336,7 +320,7 @@ export function ignoring(...codes: readonly ErrorCode[]): (error: unknown) => un
   };
 }
 
-/** For a request that nodes of earlier versions or stages do not have. */
+/** For a request that the nodes of early stages do not have. */
 export const ignoreUnsupported = ignoring('UNKNOWN_OP', 'WRONG_STAGE');
 
 /** The `name` of the library's process warnings. */

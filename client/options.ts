@@ -100,7 +100,7 @@ export interface ReadOptions extends CallOptions {
 }
 
 export interface WriteOptions extends CallOptions {
-  /** Why the write is made, in at most 1,024 bytes. `history` and `changes` return it. Requires feature level 8. */
+  /** Why the write is made, in at most 1,024 bytes. `history` and `changes` return it. */
   readonly message?: string | undefined;
 }
 
@@ -137,7 +137,7 @@ export interface AddOptions extends ChangeOptions {
    * keeps its lease, or stays without one.
    */
   readonly ttl?: number | undefined;
-  /** Like `ttl`, but an existing key without a lease also starts to expire. Requires feature level 7. */
+  /** Like `ttl`, but an existing key without a lease also starts to expire. */
   readonly window?: number | undefined;
 }
 
@@ -259,7 +259,7 @@ export interface Txn {
   readonly then: readonly TxnOp[];
   /** Runs if a condition fails; at most 128 operations. */
   readonly else?: readonly TxnOp[] | undefined;
-  /** Allows values of up to 2 MiB, such as those that etcd clients write. Requires feature level 8. */
+  /** Allows values of up to 2 MiB, such as those that etcd clients write. */
   readonly large?: boolean | undefined;
 }
 

@@ -114,10 +114,6 @@ export class RootContext implements UntypedContext {
     return { addresses: this.#addresses, user: this.#user, cluster: id ? `${id.cluster} ${id.origin}` : '' };
   }
 
-  get clusterLevel(): number {
-    return this.#exchange.clusterLevel;
-  }
-
   get isUnreachable(): boolean {
     return this.#exchange.isUnreachable;
   }

@@ -35,9 +35,6 @@ export interface ConsoleApi {
   planDocument(request: DocumentEdit): Promise<PlanPreview>;
   planDiff(request: { plan: string; key: string; reveal: boolean }): Promise<Diff>;
   applyPlan(request: { plan: string; message: string }): Promise<{ rev: number }>;
-  /** The names that `planDiff` and `applyPlan` had in version 0.5.0. */
-  rollbackDiff: ConsoleApi['planDiff'];
-  applyRollback: ConsoleApi['applyPlan'];
 
   /** How the stored keys of a prefix violate their schemas. */
   violations(request: { prefix: string }): Promise<{ violations: readonly string[] }>;
@@ -75,9 +72,6 @@ export interface Session {
   readonly readable: readonly string[];
   readonly writable: readonly string[];
   readonly canSetPolicies: boolean;
-  /** What the cluster's feature level allows. */
-  readonly supportsMessages: boolean;
-  readonly supportsRollback: boolean;
   readonly policies: readonly PolicyView[];
 }
 

@@ -9,7 +9,6 @@ import { hasOutlineName } from '../../src/document/outline-changes.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { reportHealth } from '../health/health-report.ts';
@@ -56,7 +55,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
   return {
     async session() {
       const client = currentClient();
-      const [{ hasAllPermissions, ...permissions }, { cluster, level = 0 }, policies] = await Promise.all([
+      const [{ hasAllPermissions, ...permissions }, { cluster }, policies] = await Promise.all([
         readPermissions(client),
         client.status(),
         policiesOf(client),
@@ -65,9 +64,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         ...permissions,
         cluster: clusterName ?? cluster,
         isClusterNamed: clusterName !== undefined,
-        canSetPolicies: hasAllPermissions && level >= FEATURE_LEVEL.policies,
-        supportsMessages: level >= FEATURE_LEVEL.policies,
-        supportsRollback: level >= FEATURE_LEVEL.policies,
+        canSetPolicies: hasAllPermissions,
         policies: policies.map(viewOf),
       };
     },
@@ -201,8 +198,6 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     planDiff,
     applyPlan,
-    rollbackDiff: planDiff,
-    applyRollback: applyPlan,
 
     async violations({ prefix }) {
       const client = currentClient();

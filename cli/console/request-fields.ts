@@ -43,8 +43,6 @@ const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters
   planDocument: { ...DOCUMENT, version: 'string', text: 'string' },
   planDiff: PLANNED_KEY,
   applyPlan: CONFIRMATION,
-  rollbackDiff: PLANNED_KEY,
-  applyRollback: CONFIRMATION,
   violations: { prefix: 'string' },
   reviewPolicy: POLICY_EDIT,
   savePolicy: POLICY_EDIT,

@@ -2,14 +2,7 @@ import type { StatusReply } from '../../client/results.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { tolerableFailures } from '../../src/wire/status.ts';
 import { formatCount } from '../program/output.ts';
-import {
-  hasLostData,
-  type MemberProbe,
-  mismatchOf,
-  noticesIn,
-  noticesOf,
-  statusOf,
-} from './member-probes.ts';
+import { hasLostData, type MemberProbe, mismatchOf, noticesOf, statusOf } from './member-probes.ts';
 
 const LAG_WARNING_ENTRIES = 1_000;
 /** Shorter than the wait for a member, so that such a heartbeat was sent while the leader did not answer this machine. */
@@ -132,7 +125,7 @@ export class ClusterHealth {
       yield `The status of ${this.#idsThatAre('denied').join(', ')} cannot be read from this machine: ${denial.reason}`;
   }
 
-  /** Reports a held feature level and the operations that it blocks. Older versions do not report holds. */
+  /** Reports a held feature level and the operations that it blocks. */
   *#levelHold(): Generator<string> {
     const { level, hold } = this.#responding.find(status => status.hold !== undefined) ?? {};
     if (hold === undefined) return;
@@ -292,8 +285,8 @@ export class ClusterHealth {
   }
 
   /**
-   * The voters that respond to the leader but persist no entries. Leaders of older versions do not detect such voters,
-   * so a voter that itself reports a stalled disk is included too.
+   * The voters that respond to the leader but persist no entries. A voter may report its stalled disk before the leader
+   * has noticed it.
    */
   #stuckVoters({ members }: StatusReply): string[] {
     const hasStalledDisk = (id: string) =>
@@ -331,7 +324,7 @@ export class ClusterHealth {
 
 /** The messages of a node's notices or, if it has none, its name followed by `fallback`. */
 function ownProblems(status: StatusReply, fallback: string): string[] {
-  const messages = noticesIn(status).map(({ message }) => message);
+  const messages = (status.notices ?? []).map(({ message }) => message);
   return messages.length > 0 ? messages : [`${status.node} ${fallback}`];
 }
 

@@ -51,7 +51,7 @@ export async function surveyCluster(
 
 /**
  * Whether a linearizable read succeeds. With a long election timeout, the nodes' own view of the majority is older than
- * any wait that suits `status`. Undefined if the read is refused for another reason, as by an older node.
+ * any wait that suits `status`. Undefined if the read is refused for another reason, as at an early stage.
  */
 async function confirmQuorum(client: Client, signal: AbortSignal | undefined): Promise<boolean | undefined> {
   try {

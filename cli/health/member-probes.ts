@@ -11,16 +11,13 @@ import { sleep } from '../program/clock.ts';
 
 export const MEMBER_TIMEOUT_MS = 1_500;
 
-/** A notice of a node before 0.6.0 has no code. */
-export type ReportedNotice = Pick<Notice, 'message'> & Partial<Notice>;
-
 /** How a member responded to `status`. */
 export type MemberProbe = { readonly member: MemberStatus } & (
   | { readonly is: 'responding'; readonly status: StatusReply }
   /** It is up, but does not allow this client to read its status, or has not checked its password in time. */
   | { readonly is: 'denied'; readonly reason: string }
   /** It belongs to no cluster. Such a node has no users, so it sends remote clients only an error with these facts. */
-  | { readonly is: 'uninitialised'; readonly isLost: boolean; readonly notices: readonly ReportedNotice[] }
+  | { readonly is: 'uninitialised'; readonly isLost: boolean; readonly notices: readonly Notice[] }
   /** A refused connection shows that the node is down, unless other nodes still hear from it. */
   | {
       readonly is: 'unreachable';
@@ -75,10 +72,8 @@ export async function probeMember(
       : error;
     if (!(anonymous instanceof Error)) return { member, is: 'responding', status: anonymous };
     if (failure?.code === 'NOT_INITIALISED') {
-      const details = failure as Pick<StatusReply, 'lost' | 'notices'>;
-      const notices = details.notices ?? releasedNotices(member.id, message);
-      const isLost = details.lost === true || notices.some(({ code }) => code === 'lost-data');
-      return { member, is: 'uninitialised', isLost, notices };
+      const { lost = false, notices = [] } = failure as Pick<StatusReply, 'lost' | 'notices'>;
+      return { member, is: 'uninitialised', isLost: lost, notices };
     }
     if (failure?.code === 'UNAUTHENTICATED' || failure?.code === 'DENIED')
       return { member, is: 'denied', reason: message };
@@ -136,23 +131,10 @@ export function hasLostData(probe: MemberProbe): boolean {
   return probe.is === 'uninitialised' ? probe.isLost : statusOf(probe)?.lost === true;
 }
 
-export function noticesOf(probe: MemberProbe): readonly ReportedNotice[] {
+export function noticesOf(probe: MemberProbe): readonly Notice[] {
   if (probe.is === 'uninitialised') return probe.notices;
-  return probe.is === 'responding' ? noticesIn(probe.status) : [];
+  return probe.is === 'responding' ? (probe.status.notices ?? []) : [];
 }
-
-export function noticesIn({ node, notices, notice }: StatusReply): readonly ReportedNotice[] {
-  return notices ?? (notice === undefined ? [] : releasedNotices(node, notice));
-}
-
-/**
- * Wraps the notice of a node before 0.6.0, which is plain text. It is not split, since a part may be dangerous advice
- * on its own. Released wording cannot change, so it is safe to recognise `lost-data` from the text.
- */
-function releasedNotices(id: string, message: string): ReportedNotice[] {
-  return [{ message, ...(message.includes(`${id} has lost its data`) && { code: 'lost-data' }) }];
-}
-
 /** How the node at a member's address differs from the expected member. The table shows this in place of its role. */
 type Mismatch = 'another node' | 'removed' | 'no cluster' | 'another cluster' | 'no data';
 

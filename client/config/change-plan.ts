@@ -7,7 +7,6 @@ import type { Finding } from '../../src/config/findings.ts';
 import type { CopyGoal, EditGoal, Plan, Target, Write } from '../../src/config/plan.ts';
 import { type HiddenKey, plan } from '../../src/config/plan.ts';
 import { isEncryptedAgain } from '../../src/config/secrets.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -55,10 +54,7 @@ export interface ReviewablePlan extends PromotePlan {
    * change, so the id can carry an approval to another process.
    */
   diffId(options?: CallOptions): Promise<string>;
-  /**
-   * Rejects as `apply` would because of a permission, a schema or a quota, but writes nothing. Below feature level 9
-   * it checks nothing.
-   */
+  /** Rejects as `apply` would because of a permission, a schema or a quota, but writes nothing. */
   check(options?: CallOptions): Promise<void>;
 }
 
@@ -148,7 +144,7 @@ async function decryptCopies(
   return decrypted;
 }
 
-/** The revision after which no recipients have changed. Nodes before 0.9.0 do not know it. */
+/** The revision after which no recipients have changed. */
 async function readRecipientsRev(context: ClientContext, options: CallOptions): Promise<number> {
   const reply = await context.request('policies', { prefix: context.absoluteKey(''), limit: 1 }, options);
   return reply.recipientsRev ?? Infinity;
@@ -217,13 +213,7 @@ function modsOf(entries: KeyState['entries'], exclusion: Exclusion): Map<string,
 /** Rewords the errors whose usual advice does not fit a plan. */
 function explainRefusal(error: unknown, replacements: readonly Write[]): unknown {
   if (!(error instanceof ClientError)) return error;
-  const { code, field, resource, user, role, limit } = error.failure;
-  // The conditions of a plan are well-formed, so only a node that does not know them rejects them.
-  if (code === 'BAD_REQUEST' && (field === 'if[0]' || field === 'if[0].to')) {
-    const level = FEATURE_LEVEL.policies;
-    const message = `rollback and promote require raftline 0.5.0 on every node (feature level ${level}), so nothing was written; upgrade the cluster`;
-    return localError('CHANGE_IN_PROGRESS', message, { op: 'txn' }, { level, retry: false });
-  }
+  const { code, resource, user, role, limit } = error.failure;
   if (code !== 'LIMIT_REACHED' || (resource !== 'keys' && resource !== 'bytes')) return error;
   // The node advises a purge, which would discard the versions that a rollback needs.
   const growthOf = ({ before, after }: Write) =>

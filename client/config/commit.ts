@@ -1,12 +1,11 @@
 /* Commits a plan as one transaction, so that its writes share a revision. */
 
 import type { Plan, Write } from '../../src/config/plan.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import type { ClientContext } from '../context/context.ts';
-import { hasCode, localError } from '../errors.ts';
+import { hasCode, ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions, Txn, TxnOp } from '../options.ts';
 
 /** The capacity of a full transaction of full nested transactions. */
@@ -56,7 +55,7 @@ export function operationOf({ key, after, guard, lease }: Write): Extract<TxnOp,
   return { op: 'set', key, value: after.value ?? '', ...condition, ...expiry };
 }
 
-/** Nests transactions only if the writes exceed the operation limit, since older clusters do not support nesting. */
+/** Nests transactions only if the writes exceed the operation limit. */
 export function transactionOf(writes: readonly TxnOp[]): Txn {
   const nested: TxnOp[] = [];
   for (let start = 0; start < writes.length; start += LIMITS.operations)
@@ -65,7 +64,7 @@ export function transactionOf(writes: readonly TxnOp[]): Txn {
   return hasLargeValue(writes) ? { large: true, then } : { then };
 }
 
-/** Rejects if the cluster would refuse these changes now. Older clusters have no dry runs, so nothing is checked there. */
+/** Rejects if the cluster would refuse these changes now. The early stages have no transactions, so nothing is checked there. */
 export async function dryRun(
   context: ClientContext,
   replacements: readonly Write[],
@@ -73,9 +72,7 @@ export async function dryRun(
 ): Promise<void> {
   const writes = replacements.map(write => operationOf({ ...write, guard: undefined }));
   if (writes.length === 0) return;
-  const { level = 0 } = await context.request('status', {}, options);
-  if (level >= FEATURE_LEVEL.dryRuns)
-    await context.request('txn', { ...transactionOf(writes), dryRun: true }, options);
+  await context.request('txn', { ...transactionOf(writes), dryRun: true }, options).catch(ignoreUnsupported);
 }
 
 /** A value that was written through the etcd port may exceed the ordinary limits. */
@@ -87,12 +84,6 @@ function measure(context: ClientContext, writes: readonly Write[]): { bytes: num
   const operations = writes.map(operationOf);
   const maxBytes = (hasLargeValue(operations) ? LARGE_LIMITS : LIMITS).line - RESERVED_BYTES;
   return { bytes: jsonBytesOf(operations) + writes.length * jsonBytesOf(context.absoluteKey('')), maxBytes };
-}
-
-/** Feature levels only rise, so a change that needs one can check it before the first write. */
-export async function hasLevel(context: ClientContext, needed: number): Promise<boolean> {
-  const { level = 0 } = await context.request('status', {});
-  return level >= needed;
 }
 
 export function fitsOneRevision(context: ClientContext, writes: readonly Write[]): boolean {

@@ -10,7 +10,7 @@ import type { CallOptions } from '../options.ts';
 export interface PolicyChange {
   /** How many versions and deletions of each key to keep, from 1 to 1,000. */
   readonly keepVersions?: number | null | undefined;
-  /** Whether `keepVersions` also keeps the changes of keys that have a lease. Needs feature level 10. */
+  /** Whether `keepVersions` also keeps the changes of keys that have a lease. */
   readonly keepLeased?: boolean | null | undefined;
   /** Globs, relative to the prefix, for the keys whose values tools should mask. This is not encryption. */
   readonly sensitive?: readonly string[] | null | undefined;
@@ -18,17 +18,17 @@ export interface PolicyChange {
   readonly schema?: object | string | null | undefined;
   /**
    * Whether the prefix is a layer that others complete. The schema of this policy then does not ask for keys that the
-   * prefix lacks. Needs feature level 10.
+   * prefix lacks.
    */
   readonly partial?: boolean | null | undefined;
   /**
    * Globs like `sensitive`, for the keys and JSON members whose values must be encrypted. The policy must also have
-   * `recipients`. Needs feature level 10.
+   * `recipients`.
    */
   readonly encrypt?: readonly string[] | null | undefined;
-  /** The age public keys (`age1…`) for which values are encrypted. Needs feature level 10. */
+  /** The age public keys (`age1…`) for which values are encrypted. */
   readonly recipients?: readonly string[] | null | undefined;
-  /** Globs, relative to the prefix, for the keys that a promotion never overwrites. Needs feature level 10. */
+  /** Globs, relative to the prefix, for the keys that a promotion never overwrites. */
   readonly pinned?: readonly string[] | null | undefined;
 }
 

@@ -28,7 +28,7 @@ export function identityFrom(context: ClientContext, { identity }: IdentityOptio
   return identity === undefined ? context.ageIdentity : new Identity(identity);
 }
 
-/** Clusters before 0.5.0 have no policies. */
+/** The stages before 5 have no policies. */
 export async function loadPolicies(context: ClientContext, options: CallOptions = {}): Promise<Policy[]> {
   return (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
 }

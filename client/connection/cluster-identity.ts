@@ -1,5 +1,4 @@
 import { setMaxListeners } from 'node:events';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { ClientError } from '../errors.ts';
 import type { Reply } from './link.ts';
@@ -32,9 +31,6 @@ export function isSameCluster(a: ClusterId, b: ClusterId): boolean {
  */
 export type ClusterVerdict = 'same' | 'replaced' | 'uninitialised' | 'unknown';
 
-/** The highest feature level that matters to this client. */
-const MAX_USED_FEATURE_LEVEL = FEATURE_LEVEL.implicitLeases;
-
 /**
  * The cluster that a client uses. Between two connections, another cluster may have taken its place at the same
  * addresses: it was restored from a backup, recovered without a majority, or started from scratch. Then the client's
@@ -42,7 +38,6 @@ const MAX_USED_FEATURE_LEVEL = FEATURE_LEVEL.implicitLeases;
  */
 export class ClusterIdentity {
   #identity: ClusterId | undefined;
-  #featureLevel = 0;
   #clusterReplaced = newReplacementController();
 
   get isKnown(): boolean {
@@ -54,16 +49,6 @@ export class ClusterIdentity {
     return this.#identity;
   }
 
-  /** A lower bound for the cluster's feature level, from the last `status` reply. */
-  get level(): number {
-    return this.#featureLevel;
-  }
-
-  /** Whether the feature level is worth polling: it is known, and below the highest level that this client uses. */
-  get canLevelRise(): boolean {
-    return this.#featureLevel > 0 && this.#featureLevel < MAX_USED_FEATURE_LEVEL;
-  }
-
   /** Aborted when the cluster has been replaced. Later reads of this property return a new signal. */
   get clusterReplaced(): AbortSignal {
     return this.#clusterReplaced.signal;
@@ -72,10 +57,9 @@ export class ClusterIdentity {
   /** Handles a node's reply to `status`. A permanent error counts as `same`, since nothing more can be learned. */
   observeStatus(reply: Reply): ClusterVerdict {
     if (!reply.ok) return (reply.error as { retry?: unknown } | null)?.retry === true ? 'unknown' : 'same';
-    const { cluster, origin, role, stage, level } = reply;
+    const { cluster, origin, role, stage } = reply;
     if (role === 'uninitialised') return 'uninitialised';
     if (origin === undefined && Number(stage) >= FIRST_STAGE_WITH_ORIGIN) return 'unknown';
-    this.#featureLevel = Number(level ?? 0);
     const previous = this.#identity;
     const isSame = previous === undefined || isSameCluster(previous, { cluster, origin });
     this.#identity = { cluster, origin: origin ?? (isSame ? previous?.origin : undefined) };

@@ -264,11 +264,6 @@ export class Connector implements LinkOwner {
     if (this.#state.is === 'ready' && this.#state.link.isOpen) this.#verifier.refresh(this.#state.link);
   }
 
-  pollFeatureLevel(now: number): void {
-    if (this.#state.is === 'ready' && this.#state.link.isOpen)
-      this.#verifier.pollFeatureLevel(this.#state.link, now);
-  }
-
   // ---- Leaving a node ----
 
   /** Leaves the node for the leader that its error names, or else for the next address. */

@@ -15,7 +15,6 @@ import {
   timeoutError,
   withTotalTimeout,
   withUncertainOutcome,
-  withUpgradeHint,
 } from '../errors.ts';
 import { AddressList, type Lookup } from './addresses.ts';
 import type { Call, Fields } from './call.ts';
@@ -121,7 +120,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
       new NodeSearch(this.#connector, { clock, random, addresses }),
     );
     this.#streams = new Streams(clock, this, this.#liveness);
-    this.#session = session && new Session(clock, this, session.ttl, cluster);
+    this.#session = session && new Session(clock, this, session.ttl);
     this.#encrypter = encrypter;
     this.#encryption =
       encrypter &&
@@ -146,10 +145,6 @@ export class Exchange implements ConnectorListener, SessionOwner {
 
   get clusterId(): ClusterId | undefined {
     return this.#cluster.current;
-  }
-
-  get clusterLevel(): number {
-    return this.#cluster.level;
   }
 
   get isUnreachable(): boolean {
@@ -317,7 +312,6 @@ export class Exchange implements ConnectorListener, SessionOwner {
 
   handleStatus(status: Reply): void {
     this.#encrypter?.observeStatus(status);
-    this.#liveness.observeStatus(status);
   }
 
   /** Rejects cluster-bound calls, because a node that does not know its cluster yet may join a different one. */
@@ -367,7 +361,7 @@ export class Exchange implements ConnectorListener, SessionOwner {
 
   handleReply(link: Link, call: Call, reply: Reply, line: string): void {
     if (!reply.ok) {
-      const error = withUpgradeHint(replyError(reply.error, call.op, link.name, line));
+      const error = replyError(reply.error, call.op, link.name, line);
       this.#handleErrorReply(link, call, withTotalTimeout(call, error));
       return;
     }
@@ -470,7 +464,6 @@ export class Exchange implements ConnectorListener, SessionOwner {
     for (const link of this.#connector.links) this.#sweepLink(link, now);
     this.#outbox.dropSettled();
     this.#session?.advance();
-    this.#connector.pollFeatureLevel(now);
     this.flush();
     this.#keepProcessAlive(!this.#isOnlyPursuing?.() || this.#allCalls.some(isAwaited));
     if (this.#outbox.isIdle && this.#session?.isIdle !== false && this.#connector.isAtRest) {

@@ -1,7 +1,6 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import { Call } from './call.ts';
-import type { Reply } from './link.ts';
 import type { NodeSearch } from './node-search.ts';
 
 const CHECK_INTERVAL_MS = 2_000;
@@ -11,8 +10,6 @@ const CHECK_AFTER_MOVE_MS = 1_250;
 const PING_GRID_MS = 50;
 /** One reply without a leader may just be an election. This many in a row mean that the node is partitioned. */
 const MAX_LEADERLESS_CHECKS = 2;
-/** The first version whose nodes say when they are behind. */
-const FIRST_BEHIND_VERSION = { major: 0, minor: 12 };
 
 export interface CheckOwner {
   submit(call: Call, signal: undefined): void;
@@ -27,7 +24,7 @@ export interface CheckOwner {
  * `ping` when the node has been silent for a while, and fails over if it does not respond. A node that runs, but lacks
  * changes, says that it is behind, and the client then looks for a better one.
  *
- * A node does not say so before 0.12.0, nor while it has no watcher. Then the client regularly asks for `hello`, which
+ * A node does not say so while it has no watcher. Then the client regularly asks for `hello`, which
  * tells whether the node knows a leader.
  */
 export class LivenessCheck {
@@ -36,7 +33,6 @@ export class LivenessCheck {
   readonly #owner: CheckOwner;
   readonly #search: Pick<NodeSearch, 'start' | 'stop'>;
   #timer: Timer | undefined;
-  #canReportBehind = false;
   #hasPendingStreams = false;
   /** What a node has said last. It may be one that the client has left. */
   #wasBehind = false;
@@ -57,9 +53,9 @@ export class LivenessCheck {
 
   /** Called whenever the client has streams and their state has changed. A pending one has no node yet. */
   run(hasPendingStreams: boolean): void {
-    const neededHello = this.#needsHello;
+    const hadPendingStreams = this.#hasPendingStreams;
     this.#hasPendingStreams = hasPendingStreams;
-    if (neededHello && !this.#needsHello) {
+    if (hadPendingStreams && !hasPendingStreams) {
       // A fleet that has started together must not ask together.
       this.#heardAt = this.#owner.lastReceivedAt;
       this.#checkIn(this.#random() * CHECK_INTERVAL_MS);
@@ -74,11 +70,6 @@ export class LivenessCheck {
     this.#search.stop();
   }
 
-  observeStatus(status: Reply): void {
-    const [major = 0, minor = 0] = (status.ok ? String(status.version) : '').split('.').map(Number);
-    this.#canReportBehind = major > FIRST_BEHIND_VERSION.major || minor >= FIRST_BEHIND_VERSION.minor;
-  }
-
   /** The current node has said whether it is behind. */
   observe(isBehind: boolean): void {
     this.#wasBehind = isBehind;
@@ -89,25 +80,20 @@ export class LivenessCheck {
 
   /** What the node has said no longer matters, because the client has left it. */
   forgetNode(): void {
-    this.#canReportBehind = false;
     this.#leaderlessChecks = 0;
     this.#search.stop();
   }
 
-  get #needsHello(): boolean {
-    return !this.#canReportBehind || this.#hasPendingStreams;
-  }
-
   /** An interval timer, although each runs once, because that is how `AwakeClock` notices a pause. */
   #checkIn(delayMs: number): void {
-    const earlyMs = this.#needsHello ? 0 : (this.#clock.date() + delayMs) % PING_GRID_MS;
+    const earlyMs = this.#hasPendingStreams ? 0 : (this.#clock.date() + delayMs) % PING_GRID_MS;
     this.#timer?.stop();
     this.#timer = this.#clock.every(Math.max(1, Math.round(delayMs - earlyMs)), () => this.#check());
   }
 
   #check(): void {
     const { lastReceivedAt } = this.#owner;
-    if (!this.#needsHello && lastReceivedAt > this.#heardAt) {
+    if (!this.#hasPendingStreams && lastReceivedAt > this.#heardAt) {
       this.#heardAt = lastReceivedAt;
       // One change reaches the whole fleet at once, so the silence that each client accepts after it varies.
       const remainingMs = lastReceivedAt + (CHECK_INTERVAL_MS * (1 + this.#random())) / 2 - this.#clock.now();
@@ -119,7 +105,12 @@ export class LivenessCheck {
     this.#checkIn(CHECK_INTERVAL_MS);
     const call = new Call(
       this.#clock,
-      { op: this.#needsHello ? 'hello' : 'ping', fields: {}, timeout: CHECK_INTERVAL_MS, isInternal: true },
+      {
+        op: this.#hasPendingStreams ? 'hello' : 'ping',
+        fields: {},
+        timeout: CHECK_INTERVAL_MS,
+        isInternal: true,
+      },
       reply => this.#onReply(reply as Success),
       // If the node does not respond, the exchange fails over by itself.
       () => {},

@@ -96,7 +96,7 @@ export class NodeSearch {
   }
 
   #handleHello(link: Link, reply: Reply): void {
-    // A node without watchers, or before 0.12.0, does not report that it is behind.
+    // A node without watchers does not report that it is behind.
     if (!reply.ok || reply.behind === true || reply.leader === null) this.#drop(link);
     else {
       this.#forget(link);

@@ -14,10 +14,6 @@ const IDLE_PROBE_AFTER_MS = 5_000;
 /** A node that refuses the login tells nothing about its cluster. After this long, the next request asks it again. */
 const REFUSAL_VALID_MS = 250;
 
-/** The feature level is polled with exponential backoff. */
-const LEVEL_POLL_INTERVAL_MS = 1_000;
-const MAX_LEVEL_POLL_INTERVAL_MS = 60_000;
-
 interface HeldReply {
   readonly call: Call;
   readonly reply: Reply;
@@ -58,8 +54,6 @@ export class NodeVerifier {
   /** A wall-clock time, since a firewall also drops an idle connection while this process is paused. */
   #lastReplyDate = 0;
   #refusedAt: number | undefined;
-  #nextLevelPollAt = 0;
-  #levelPollIntervalMs = LEVEL_POLL_INTERVAL_MS;
 
   constructor(owner: VerifierOwner, { clock, addresses, ask, cluster, outbox }: VerifierParts) {
     this.#owner = owner;
@@ -107,14 +101,6 @@ export class NodeVerifier {
 
   get #isRefusalOutdated(): boolean {
     return this.#refusedAt !== undefined && this.#clock.now() - this.#refusedAt > REFUSAL_VALID_MS;
-  }
-
-  /** Refreshes the feature level, which rises after bootstrap or an upgrade while the connection stays open. */
-  pollFeatureLevel(link: Link, now: number): void {
-    if (this.#probe !== undefined || !this.#cluster.canLevelRise || now < this.#nextLevelPollAt) return;
-    this.#nextLevelPollAt = now + this.#levelPollIntervalMs;
-    this.#levelPollIntervalMs = Math.min(2 * this.#levelPollIntervalMs, MAX_LEVEL_POLL_INTERVAL_MS);
-    this.#sendProbe(link);
   }
 
   /** Asks the node for its status, unless a probe is pending. */

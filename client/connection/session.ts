@@ -1,11 +1,9 @@
 import { IndexedQueue } from '../../src/collections/indexed-queue.ts';
 import type { Clock } from '../../src/ports/clock.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import { Call } from './call.ts';
-import type { ClusterIdentity } from './cluster-identity.ts';
 import type { HeldWrites } from './held-writes.ts';
 
 /**
@@ -57,7 +55,6 @@ export class Session {
   readonly #owner: SessionOwner;
   /** The idle TTL in seconds. */
   readonly #ttl: number | undefined;
-  readonly #cluster: Pick<ClusterIdentity, 'level'>;
   #state: SessionState = { is: 'none' };
   #seq = 0;
   /** The client has acknowledged all replies up to this sequence number. */
@@ -70,16 +67,10 @@ export class Session {
   /** Writes by sequence number. Settled ones stay until all earlier ones are settled. */
   readonly #writesBySeq = new IndexedQueue<Call>();
 
-  constructor(
-    clock: Clock,
-    owner: SessionOwner,
-    ttl: number | undefined,
-    cluster: Pick<ClusterIdentity, 'level'>,
-  ) {
+  constructor(clock: Clock, owner: SessionOwner, ttl: number | undefined) {
     this.#clock = clock;
     this.#owner = owner;
     this.#ttl = ttl;
-    this.#cluster = cluster;
   }
 
   get waitingCalls(): Iterable<Call> {
@@ -147,8 +138,7 @@ export class Session {
     this.#seq += 1;
     this.#lastUsedAt = this.#clock.date();
     const ackedSeq = (this.#writesBySeq.size > 0 ? this.#writesBySeq.firstIndex : this.#seq) - 1;
-    const shouldAck =
-      this.#cluster.level >= FEATURE_LEVEL.sessionAck && ackedSeq - this.#lastAcked >= ACK_BATCH_SIZE;
+    const shouldAck = ackedSeq - this.#lastAcked >= ACK_BATCH_SIZE;
     if (shouldAck) this.#lastAcked = ackedSeq;
     call.sessionStamp = { session, seq: this.#seq, ...(shouldAck && { answered: ackedSeq }) };
     this.#writesBySeq.set(this.#seq, call);

@@ -99,9 +99,6 @@ export class Streams {
       this.#owner.unwatch(link, watch);
       return;
     }
-    // Nodes before 0.6.0 reuse a watch id on a connection that they are closing. End the old streams, or they would
-    // hang.
-    if (link.streams.has(watch)) this.endStreamsOn(link, 'is closing the connection');
     link.streams.set(watch, stream);
     this.#attachments.set(stream, { link, watch });
     stream.handleOpen(reply);

@@ -90,8 +90,7 @@ export interface ClientContext {
   readonly ageIdentity?: Identity | undefined;
   /** Whether a policy may encrypt the value of a key. */
   mayEncrypt?(key: string): boolean;
-  /** A lower bound for the cluster's feature level. */
-  readonly clusterLevel: number;
+
   /** Whether every address has failed since the last reply, and no connection has opened in time. */
   readonly isUnreachable: boolean;
   /**

@@ -66,10 +66,6 @@ export class Namespace implements UntypedContext {
     return this.#parent.mayEncrypt?.(this.#addPrefix(key)) === true;
   }
 
-  get clusterLevel(): number {
-    return this.#parent.clusterLevel;
-  }
-
   get isUnreachable(): boolean {
     return this.#parent.isUnreachable;
   }

@@ -1,5 +1,4 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs, refusalBackoffMs } from '../connection/backoff.ts';
@@ -303,34 +302,13 @@ export function renewalIntervalMs(ttl: number): number {
   return (ttl * 1_000) / RENEWALS_PER_TTL;
 }
 
-/** Writes a key that expires. Below `FEATURE_LEVEL.implicitLeases`, its lease has to be granted separately. */
-export async function setWithTtl(
+export function setWithTtl(
   context: ClientContext,
   fields: FieldsOf<'set'>,
   ttl: number,
-  options: CallOptions = {},
+  options: CallOptions,
 ): Promise<SetReply> {
-  if (fields.lease !== undefined) {
-    const message = '"ttl" and "lease" are mutually exclusive';
-    throw localError('BAD_REQUEST', message, { op: 'set' }, { field: 'ttl' });
-  }
-  const { timeout = context.timeout } = options;
-  const deadline = context.awakeClock.now() + timeout;
-  const optionsWithRemainingTimeout = () => ({
-    ...options,
-    timeout: Math.max(1, Math.ceil(deadline - context.awakeClock.now())),
-  });
-  const level = context.clusterLevel || Number((await context.request('status', {}, options)).level);
-  if (level >= FEATURE_LEVEL.implicitLeases)
-    return await context.request('set', { ...fields, ttl }, optionsWithRemainingTimeout());
-  const { lease } = await context.request('grant', { ttl }, optionsWithRemainingTimeout());
-  try {
-    return await context.request('set', { ...fields, lease }, optionsWithRemainingTimeout());
-  } catch (error) {
-    // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
-    if ((error as ClientError).definite) context.request('revoke', { lease }).catch(() => {});
-    throw error;
-  }
+  return context.request('set', { ...fields, ttl }, options);
 }
 
 /** Whether a failed revocation is worth retrying. One that the caller aborted is retried too. */

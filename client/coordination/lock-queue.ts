@@ -1,5 +1,4 @@
 import { sleep } from '../../src/ports/clock.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { warn } from '../connection/notifications.ts';
@@ -216,19 +215,12 @@ export class LockQueue {
 
   /**
    * Lists the entries created `before` a revision, newest first, or `since` a revision, oldest first. Callers need only
-   * two entries, so listing stops after two if the cluster can sort by create revision. `rev` is the revision of the
-   * first page.
+   * two entries, so listing stops after two. `rev` is the revision of the first page.
    */
   async #listNeighbours(
     bound: { readonly since: number } | { readonly before: number },
     options: CallOptions,
   ): Promise<{ queued: Entry[]; rev: number }> {
-    if (this.#context.clusterLevel < FEATURE_LEVEL.listByAge) {
-      const { entries, rev } = await this.#listAll(options);
-      if ('since' in bound) return { queued: entries.sort(byCreation), rev };
-      const earlier = entries.filter(({ create }) => create < bound.before);
-      return { queued: earlier.sort(byCreation).reverse(), rev };
-    }
     const queued: Entry[] = [];
     let firstRev: number | undefined;
     for (let from = bound; ; ) {
@@ -242,21 +234,6 @@ export class LockQueue {
       from = 'since' in from ? { since: last.create + 1 } : { before: last.create };
     }
   }
-
-  /** All entries of the queue. `rev` is the revision of the first page. */
-  async #listAll(options: CallOptions): Promise<{ entries: Entry[]; rev: number }> {
-    const entries: Entry[] = [];
-    let rev: number | undefined;
-    let after: string | undefined;
-    do {
-      const fields = { prefix: this.#directory, depth: 1, values: true, after };
-      const page = await this.#context.request('list', fields, options);
-      rev ??= page.rev;
-      for (const entry of page.entries ?? []) if (isQueueEntry(entry)) entries.push(entry);
-      after = page.next ?? undefined;
-    } while (after !== undefined);
-    return { entries, rev };
-  }
 }
 
 /**
@@ -269,10 +246,6 @@ function isQueueEntry({ value, lease }: Entry): boolean {
 
 export function holderOf({ value, key, create }: Entry): { value: string; key: string; fence: number } {
   return { value: value ?? '', key, fence: create };
-}
-
-function byCreation(a: Entry, b: Entry): number {
-  return a.create - b.create;
 }
 
 /** Resolves when a key that existed at a revision is removed, or no longer has a lease. */

@@ -4,7 +4,6 @@ import { type ClientContext, retryUntilAborted, startWithRetry } from '../contex
 import { type ClientError, closedError, hasCode, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
-import { setWithTtl } from './lease.ts';
 import { lock } from './lock.ts';
 
 const DEFAULT_KEEP_SECONDS = 86_400;
@@ -91,7 +90,6 @@ class WorkRecord {
   readonly #context: ClientContext;
   readonly #key: string;
   readonly #keepSeconds: number;
-  #lease: number | undefined;
 
   constructor(context: ClientContext, key: string, keep: number) {
     this.#context = context;
@@ -101,35 +99,19 @@ class WorkRecord {
 
   async read(signal?: AbortSignal): Promise<string | null> {
     const fields = { key: this.#key };
-    const { value, lease } = await this.#context.request('get', fields, { signal });
-    this.#lease = lease;
+    const { value } = await this.#context.request('get', fields, { signal });
     return value;
   }
 
   /** Writes the value under the lock's guard, and restarts the retention period. */
   async write(value: string, { guard }: Turn): Promise<void> {
     const fields = { key: this.#key, value, if: guard };
-    const lease = await this.#tryRenewLease();
     try {
-      if (lease !== undefined) await this.#context.request('set', { ...fields, lease });
-      else await setWithTtl(this.#context, fields, this.#keepSeconds);
+      await this.#context.request('set', { ...fields, ttl: this.#keepSeconds });
     } catch (error) {
       // `close` has released the lock, so the guard fails. To the caller, CONFLICT would mean that no attempts are left.
       const isConflict = hasCode(error, 'CONFLICT');
       throw isConflict && this.#context.closing.aborted ? closedError('once') : error;
-    }
-    // Learn the id of the new lease, so that the next write reuses it. Older clusters charge each lease to a quota.
-    if (lease === undefined) await this.read();
-  }
-
-  /** Renews and returns the lease of the last write; undefined if it has expired. */
-  async #tryRenewLease(): Promise<number | undefined> {
-    if (this.#lease === undefined) return undefined;
-    try {
-      return (await this.#context.request('renew', { lease: this.#lease })).lease;
-    } catch (error) {
-      if (hasCode(error, 'LEASE_NOT_FOUND')) return undefined;
-      throw error;
     }
   }
 }

@@ -2,7 +2,7 @@ import { textPrefix } from '../../src/wire/fields.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import type { ClientContext } from '../context/context.ts';
-import { hasCode, ignoreUnsupported } from '../errors.ts';
+import { ignoreUnsupported } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { EncryptedPrefixes } from './encrypted-prefixes.ts';
 
@@ -10,30 +10,15 @@ import type { EncryptedPrefixes } from './encrypted-prefixes.ts';
 export class PolicyLoader {
   readonly #context: Pick<ClientContext, 'request'>;
   readonly #prefixes: EncryptedPrefixes;
-  /** False if the connected node has rejected `omitSchemas`, as 0.7.0 does. */
-  #canOmitSchemas = true;
 
   constructor(context: Pick<ClientContext, 'request'>, prefixes: EncryptedPrefixes) {
     this.#context = context;
     this.#prefixes = prefixes;
   }
 
-  /** The next node may run another version. */
-  forgetNode(): void {
-    this.#canOmitSchemas = true;
-  }
-
   /** A policy in the result may have `hasSchema` instead of its schema. */
-  async withoutSchemas(keys: readonly string[], options: CallOptions): Promise<ListedPolicy[]> {
-    if (this.#canOmitSchemas) {
-      try {
-        return await this.#load(keys, { omitSchemas: true }, options);
-      } catch (error) {
-        if (!hasCode(error, 'BAD_REQUEST')) throw error;
-        this.#canOmitSchemas = false;
-      }
-    }
-    return this.withSchemas(keys, options);
+  withoutSchemas(keys: readonly string[], options: CallOptions): Promise<ListedPolicy[]> {
+    return this.#load(keys, { omitSchemas: true }, options);
   }
 
   withSchemas(keys: readonly string[], options: CallOptions): Promise<ListedPolicy[]> {

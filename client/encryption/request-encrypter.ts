@@ -60,7 +60,6 @@ export class RequestEncrypter implements EncryptionGate {
 
   observeStatus(status: Reply): void {
     this.prefixes.observeStatus(status);
-    this.#loader.forgetNode();
   }
 
   /** Whether a call has values that must be checked against the policies before it is sent. */

@@ -4,7 +4,7 @@ import type { ClientContext } from '../context/context.ts';
 import type { Entry } from '../results.ts';
 import type { KeySelection } from './key-selection.ts';
 import { readPastState, readState } from './key-state.ts';
-import { areOnlyPrefixes, type SelectionOptions, selectScopes } from './name-neighbours.ts';
+import { type SelectionOptions, selectScopes } from './name-neighbours.ts';
 
 /** A key whose value differs between two states. */
 export interface Difference {
@@ -43,8 +43,7 @@ export async function diff(
     const present = await readState(context, scope, options);
     return compareStates(await readPastState(context, present, other, options), present);
   }
-  const isPlain = plainPrefix ?? ((await areOnlyPrefixes(context, [keys, other], options)) || undefined);
-  const [first, second] = await selectScopes(context, [keys, other], isPlain, options);
+  const [first, second] = await selectScopes(context, [keys, other], plainPrefix, options);
   return compareStates(await readState(context, first, options), await readState(context, second, options));
 }
 

@@ -1,14 +1,13 @@
 import { formatIsoTime } from '../../src/text/time.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
 import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { warn } from '../connection/notifications.ts';
 import type { ClientContext, WithEvery } from '../context/context.ts';
-import { hasCode, localError } from '../errors.ts';
+import { localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
-import { entryOf, streamWatch, type WatchTarget } from '../views/watch.ts';
+import { entryOf, type WatchTarget } from '../views/watch.ts';
 import { type PastUse, undoneChangeCheck } from './ambiguous-time.ts';
 
 /** The largest page size that a node accepts. */
@@ -80,44 +79,12 @@ async function readHistory(
   const events: HistoryEvent[] = [];
   let compactedRev = 0;
   let omitsLeased: true | undefined;
-  try {
-    for await (const page of changePages(context, { key }, { ...options, from })) {
-      if (events.length === 0) compactedRev = page.oldest.rev;
-      omitsLeased ??= page.omitsLeased;
-      for (const change of page.changes) if (change.type !== 'access') events.push(change);
-    }
-    return { from: Math.max(from, compactedRev + 1), events, ...(omitsLeased && { omitsLeased }) };
-  } catch (error) {
-    if (hasCode(error, 'UNKNOWN_OP')) return historyViaWatch(context, key, options);
-    throw error;
+  for await (const page of changePages(context, { key }, { ...options, from })) {
+    if (events.length === 0) compactedRev = page.oldest.rev;
+    omitsLeased ??= page.omitsLeased;
+    for (const change of page.changes) if (change.type !== 'access') events.push(change);
   }
-}
-
-/** The fallback for older nodes, which have no `changes` and record neither times nor users. */
-async function historyViaWatch(
-  context: ClientContext,
-  key: string,
-  { from = 1, ...options }: HistoryOptions,
-): Promise<KeyHistory> {
-  const { rev } = await context.request('get', { key }, options);
-  let firstRev = from;
-  let events: HistoryEvent[] = [];
-  while (firstRev <= rev) {
-    let next = (events.at(-1)?.rev ?? firstRev - 1) + 1;
-    try {
-      for await (const push of streamWatch(context, { key, from: next, prev: true }, options.signal)) {
-        if (push.isReply) continue;
-        for (const event of push.events ?? []) events.push({ ...event, rev: push.rev });
-        next = push.rev + 1;
-        if (push.rev >= rev) return { from: firstRev, events };
-      }
-    } catch (error) {
-      if (!hasCode(error, 'COMPACTED')) throw error;
-      firstRev = Number(error.failure.compacted) + 1;
-      events = [];
-    }
-  }
-  return { from: firstRev, events };
+  return { from: Math.max(from, compactedRev + 1), events, ...(omitsLeased && { omitsLeased }) };
 }
 
 /**
@@ -275,7 +242,7 @@ export function describeMissingHistory(
   const pointInTime =
     typeof when === 'number' ? `revision ${when}` : formatTime(formatIsoTime(when.getTime()));
   if (untimed) {
-    const reason = `revision ${rev} has no timestamp, because it was written below feature level ${FEATURE_LEVEL.auditLog}`;
+    const reason = `revision ${rev} has no timestamp, because a release before 0.3.0 wrote it`;
     return `cannot determine the keys at ${pointInTime}: ${reason}; give a revision instead of a time`;
   }
   const oldest = `the oldest available revision is ${rev}, ${time === undefined ? 'which has no timestamp' : `of ${formatTime(time)}`}`;

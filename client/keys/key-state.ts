@@ -1,10 +1,8 @@
 /* Reads the keys of a scope as they are, or were, at one revision. */
 import { formatIsoTime } from '../../src/text/time.ts';
-import { isBinaryKey } from '../../src/wire/binary-key.ts';
-import { ceilingText } from '../../src/wire/key-order.ts';
 import { isInRange, type KeyRange, successorOf, withoutRange } from '../../src/wire/key-ranges.ts';
 import type { ClientContext } from '../context/context.ts';
-import { ClientError, hasCode, localError } from '../errors.ts';
+import { type ClientError, hasCode, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 import type { PastUse } from './ambiguous-time.ts';
@@ -42,13 +40,7 @@ class StateReader {
   async read(context: ClientContext, options: CallOptions): Promise<KeyState> {
     for (let [range] = this.unread; range !== undefined; [range] = this.unread) {
       const { key, to } = range;
-      const request = (end: string) => context.request('range', { key, to: end, rev: this.rev }, options);
-      const page = await request(to).catch((error: unknown) => {
-        // A prefix whose last byte is 7F or BF has a binary end, which nodes before 0.5.0 reject. They have only text
-        // keys, so the next text selects the same ones.
-        if (!(error instanceof ClientError) || error.failure.field !== 'to' || !isBinaryKey(to)) throw error;
-        return request(ceilingText(to) ?? '');
-      });
+      const page = await context.request('range', { key, to, rev: this.rev }, options);
       this.rev ??= page.rev;
       for (const entry of page.entries) this.#entries.set(entry.key.slice(this.#scope.base.length), entry);
       const rest = page.more ? [{ key: successorOf((page.entries.at(-1) as Entry).key), to }] : [];

@@ -1,6 +1,6 @@
 /*
- * In a diff or a plan, `/flags/checkout` is a name: that key and the keys below it. In 0.5.0 it was a plain prefix, which
- * also matches the neighbour `/flags/checkout.enabled`. A program that was written for that must not miss keys silently.
+ * In a diff or a plan, `/flags/checkout` is a name: that key and the keys below it. A caller who means the plain prefix,
+ * which also matches the neighbour `/flags/checkout.enabled`, must not miss keys silently.
  */
 
 import { withoutRange } from '../../src/wire/key-ranges.ts';
@@ -43,30 +43,6 @@ export async function selectScopes<const Selections extends readonly KeySelectio
     );
   }
   return scopes;
-}
-
-/**
- * Whether none of these names selects a key, but one is followed by another separator, as `prod` is in `prod:port`. A
- * comparison of them can then mean only plain prefixes. A plan never assumes that, since it would write to those keys.
- */
-export async function areOnlyPrefixes(
-  context: ClientContext,
-  selections: readonly KeySelection[],
-  options: CallOptions,
-): Promise<boolean> {
-  let hasSeparator = false;
-  for (const name of selections) {
-    if (typeof name !== 'string' || !endsWithName(name)) return false;
-    for (const range of rangesOf({ key: name, recursive: true })) {
-      const page = await context
-        .request('range', { ...range, only: 'keys', limit: 1 }, options)
-        .catch(ignoreUnreadable);
-      if (page?.entries.length !== 0) return false;
-    }
-    const neighbour = await findNeighbour(context, name, options, undefined);
-    hasSeparator ||= neighbour !== undefined && /^[^\p{L}\p{M}\p{N}]/u.test(neighbour.slice(name.length));
-  }
-  return hasSeparator;
 }
 
 /** A key that starts with a name but is not below it, now or at `when`. */

@@ -366,7 +366,7 @@ function checkCount(label: string, count: number, limit: number): void {
   throw localError('BAD_REQUEST', message, { op: 'txn' }, { limit });
 }
 
-/** An operation whose result shows whether a guard holds. Basic guards use `get`, which works below feature level 5. */
+/** An operation whose result shows whether a guard holds. Basic guards use `get`. */
 function guardProbe(guard: Condition): TxnOp {
   if (!isBasicCondition(guard)) return { op: 'txn', if: [guard], then: [] };
   return anchor<TxnOp>({ op: 'get', key: guard.key ?? '' }, anchorOf(guard));

@@ -1,14 +1,12 @@
 /* Applies the writes of an import: in one revision if they fit, and otherwise in batches while they are being planned. */
 
 import type { Plan, Write } from '../../src/config/plan.ts';
-import { KEY_OPS } from '../../src/wire/key-ops.ts';
-import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
+import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import {
   type ApplyOptions,
   commit,
   dryRun,
   fitsOneRevision,
-  hasLevel,
   isRangeConflict,
   MAX_WRITES_PER_REVISION,
   operationOf,
@@ -44,7 +42,7 @@ export class ImportWriter {
 
   static async read(context: ClientContext, writes: ImportWrites): Promise<ImportWriter> {
     const writer = new ImportWriter(context, writes);
-    writer.#isOneRevision = (await writer.#readHead()) && (await writer.#fits());
+    writer.#isOneRevision = (await writer.#readHead()) && fitsOneRevision(context, writer.#wholeChange);
     return writer;
   }
 
@@ -127,12 +125,6 @@ export class ImportWriter {
       chars += change.key.length + (change.after?.value?.length ?? 0);
     }
     return false;
-  }
-
-  async #fits(): Promise<boolean> {
-    const writes = this.#wholeChange;
-    if (!fitsOneRevision(this.#context, writes)) return false;
-    return writes.length <= LIMITS.operations || (await hasLevel(this.#context, KEY_OPS.txn.level));
   }
 
   /** Stages before 4 have no transactions, so there the keys are written one by one. */

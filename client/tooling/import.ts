@@ -3,10 +3,9 @@
 import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
 import { isOutline } from '../../src/document/outline.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
-import { type ApplyOptions, hasLevel } from '../config/commit.ts';
+import type { ApplyOptions } from '../config/commit.ts';
 import { byKey, contextOfClient, type IdentityOption, identityFrom, loadPolicies } from '../config/target.ts';
 import { backOff, type ClientContext } from '../context/context.ts';
 import { hasCode, ignoring } from '../errors.ts';
@@ -82,11 +81,7 @@ export class Importer {
     const { counts, conditions, isReviewed } = writer.writes;
     this.#attempts += 1;
     const mayRetry = !isReviewed && this.#attempts < MAX_ATTEMPTS;
-    const isGuarded =
-      mayRetry &&
-      conditions.length > 0 &&
-      this.#equalAttempts < MAX_EQUAL_ATTEMPTS &&
-      (await hasLevel(this.#context, FEATURE_LEVEL.policies));
+    const isGuarded = mayRetry && conditions.length > 0 && this.#equalAttempts < MAX_EQUAL_ATTEMPTS;
     try {
       if (await writer.apply(options, isGuarded ? conditions : [])) return true;
       const writes = await describeWrites(writer);

@@ -3,18 +3,11 @@ import type { Finding } from '../../src/config/findings.ts';
 import { type Plan, plan, type Version, type Write } from '../../src/config/plan.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
-import { KEY_OPS } from '../../src/wire/key-ops.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';
 import type { Client } from '../client.ts';
-import {
-  type ApplyOptions,
-  commit,
-  hasLevel,
-  MAX_WRITES_PER_REVISION,
-  operationOf,
-} from '../config/commit.ts';
+import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../config/commit.ts';
 import type { Policy } from '../config/policies.ts';
 import { byKey, contextOfClient, loadPolicies } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
@@ -154,8 +147,7 @@ export class KeyMover {
 
   /** Renames all keys. Yields each revision, with the number of keys in it. */
   async *run(options: ApplyOptions): AsyncGenerator<MovedBatch> {
-    const canNest = await hasLevel(this.#context, KEY_OPS.txn.level);
-    const maxWrites = (canNest ? MAX_WRITES_PER_REVISION : LIMITS.operations) - this.#outerWrites.length;
+    const maxWrites = MAX_WRITES_PER_REVISION - this.#outerWrites.length;
     for await (const batch of this.#batchesOf(this.originals(), maxWrites))
       yield* this.#moveBatch(batch, options);
   }

@@ -94,7 +94,7 @@ export async function* streamEntries(context: ClientContext, keys: readonly stri
   let unread = keys.toSorted(byCodePoint);
   const to = successorOf(unread.at(-1) ?? '');
   while (unread.length > 1) {
-    // The range may include unreadable keys, end in a key that is too long, or be unknown to an old node.
+    // The range may include unreadable keys, end in a key that is too long, or be unknown to an early stage.
     const page = await context
       .request('range', { key: unread[0] as string, to }, {})
       .catch(ignoring('DENIED', 'BAD_REQUEST', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE'));

@@ -12,7 +12,6 @@ import {
   timeoutError,
   withTotalTimeout,
   withUncertainOutcome,
-  withUpgradeHint,
 } from '../../client/errors.ts';
 import { UNKNOWN_OUTCOME } from '../../src/wire/errors.ts';
 import { errorOf } from './scripted-context.ts';
@@ -67,11 +66,6 @@ describe('the errors of a client', () => {
     expect(errors.map(({ definite }) => definite)).to.deep.equal([true, true, false]);
     expect(errors[2]?.message).to.equal('TIMEOUT it is');
     expect(clusterReplacedError('set', 'n1').definite).to.equal(true);
-  });
-
-  it('only BAD_REQUEST gets an upgrade hint', () => {
-    const error = errorOf('DENIED', { message: 'set has no field "ttl"' });
-    expect(withUpgradeHint(error)).to.equal(error);
   });
 
   it('quotas and connection limits are told apart from rate limits and plain overload', () => {

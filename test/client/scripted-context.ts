@@ -72,7 +72,6 @@ export class ScriptedContext implements ClientContext {
   readonly processName = (): string => 'me';
   readonly timeout = 5_000;
   failFast = false;
-  clusterLevel = 8;
   isUnreachable = false;
   identity = { addresses: ['127.0.0.1:7001'], user: '', cluster: 'first' };
   readonly openViews: ClientContext['openViews'] = new Set();

@@ -12,7 +12,6 @@ import { type LayerPlan, planLayers } from '../../../client/tooling/apply/plan-l
 import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/tooling/apply/record.ts';
 import type { RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { loadJsonParser } from '../../formats/settings.ts';
 import { type LayerFile, locateKey, readLayerFiles } from '../../manifest/layer-files.ts';
@@ -27,7 +26,6 @@ import {
   sendRequest,
 } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
-import { hasFeatureLevel } from '../../program/feature-level.ts';
 import { formatCount, print, printError } from '../../program/output.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
@@ -137,11 +135,7 @@ async function planAndShow(
 ): Promise<Plans> {
   const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
   const planned = await planLayers(client, wanted, source, await loadJsonParser(), onWait);
-  if (!(await hasFeatureLevel(client, FEATURE_LEVEL.encryptedValues)))
-    throw new UsageError(
-      `apply: this requires raftline 0.7.0 on every node (feature level ${FEATURE_LEVEL.encryptedValues})`,
-    );
-  const policies = await toClusterPolicies(client, planned.policies);
+  const policies = toClusterPolicies(planned.policies);
   const plans = shrinkToFit(client, planned.plans);
   const filePlans = plans.filter(hasFile);
   checkBlankFiles(filePlans, problems);

@@ -4,6 +4,7 @@ import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
 import { ClientError, connect } from '../../../client/client.ts';
 import { resolveAddress, type Targets } from '../../../client/connection/addresses.ts';
+import { ignoreUnsupported } from '../../../client/errors.ts';
 import { type BackupReply, streamBackup } from '../../../client/tooling/backup.ts';
 import { loadBackup } from '../../../src/disk/backup-file.ts';
 import { errorCodeOf } from '../../../src/disk/disk-errors.ts';
@@ -11,7 +12,6 @@ import { FILE_MODE } from '../../../src/disk/file-system.ts';
 import { NULL_STATE_BUILDER, SnapshotReader } from '../../../src/disk/snapshot-format.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { type Address, formatAddress } from '../../../src/wire/address.ts';
-import { OPS } from '../../../src/wire/ops.ts';
 import { AtomicFile, withFileErrors } from '../../files/atomic-file.ts';
 import { clientFor, sendRequest, targetsOf } from '../../program/command-context.ts';
 import {
@@ -103,9 +103,7 @@ position, and the exit status is 2. The check loads the data, and needs about as
 async function recordBackup(invocation: Invocation): Promise<void> {
   await using client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
   try {
-    // During an upgrade, the cluster's feature level may be too low to record backups.
-    const { level = 0 } = await client.status();
-    if (level >= OPS['note-backup'].level) await sendRequest({ client }, 'note-backup', {});
+    await sendRequest({ client }, 'note-backup', {}).catch(ignoreUnsupported);
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
     printError(

@@ -4,9 +4,7 @@ import { Importer } from '../../../client/tooling/import.ts';
 import type { ImportPlan } from '../../../client/tooling/import-planner.ts';
 import type { ImportCounts, ImportWriter } from '../../../client/tooling/import-writer.ts';
 import type { TextChange } from '../../../src/document/outline-changes.ts';
-import { isBinaryKey, prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import type { Violation } from '../../../src/wire/policy-ops.ts';
 import { KEPT_VALUE, loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
@@ -20,7 +18,6 @@ import {
   messageOf,
   UsageError,
 } from '../../program/command-spec.ts';
-import { hasFeatureLevel } from '../../program/feature-level.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
@@ -36,8 +33,6 @@ import { type KeySource, openSource } from './key-sources.ts';
 import { keysToWrite, type SourceScan, scanSource } from './source-scan.ts';
 
 const NO_DIFF_ID = 'the change does not fit in one revision, so it has no diff id';
-/** Outlines are ordinary keys, but only from this level on is every leader certain to know them. */
-const OUTLINE_AWARE_LEVEL = 10;
 
 const IMPORT_FLAGS = {
   prefix: {
@@ -214,7 +209,6 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   if (isFirst)
     for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
   const policies = await policiesOf(client);
-  if (run.isExact) await checkSchemasReadOutlines(client, policies, keyPrefix(source.prefix ?? ''));
   const keyViolations = await findViolations(client, policies, plan.results());
   const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
   printFindings();
@@ -256,7 +250,6 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
 /** Validates the source, and states its goal. */
 async function planImport({
   invocation,
-  client,
   importer,
   source,
   progress,
@@ -268,7 +261,6 @@ async function planImport({
       `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
     );
   const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
-  await checkFeatureLevel(scan, client);
   const missing = await importer.findMissing(scan.keptKeys);
   if (missing !== undefined) rejectKeptValue(missing);
   const isReviewed = flags['dry-run'] === true || flags['diff-id'] !== undefined;
@@ -347,29 +339,6 @@ async function withNothingWrittenNote<T>(work: Promise<T>): Promise<T> {
     if (!(error instanceof RaftlineError)) throw error;
     throw new UsageError(`import: ${error.message}; nothing was written`);
   }
-}
-
-/** Fails before the first write if the cluster would reject a later one. */
-async function checkFeatureLevel({ extendedKey }: SourceScan, client: Client): Promise<void> {
-  const needed = Math.max(FEATURE_LEVEL.largeValues, FEATURE_LEVEL.binaryKeys);
-  if (extendedKey === undefined || (await hasFeatureLevel(client, needed))) return;
-  const problem = isBinaryKey(extendedKey) ? 'is not UTF-8' : 'has a value of more than 1 MB';
-  throw new UsageError(
-    `import: ${quoteIfNeeded(extendedKey)} ${problem}, which requires feature level ${needed}; nothing was written`,
-  );
-}
-
-/** A leader of 0.6.0 would validate an outline as if it were a member. */
-async function checkSchemasReadOutlines(
-  client: Client,
-  policies: readonly ClusterPolicy[],
-  prefix: string,
-): Promise<void> {
-  const policy = policies.find(other => other.schema !== undefined && prefixesOverlap(other.prefix, prefix));
-  if (policy === undefined || (await hasFeatureLevel(client, OUTLINE_AWARE_LEVEL))) return;
-  throw new UsageError(
-    `import: --exact under the schema of ${quoteIfNeeded(policy.prefix)} requires raftline 0.7.0 on every node (feature level ${OUTLINE_AWARE_LEVEL}); nothing was written`,
-  );
 }
 
 function formatCounts({ imported, unchanged, removed }: ImportCounts): string {

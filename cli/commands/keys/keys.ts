@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
-import type { Client, ClientError } from '../../../client/client.ts';
-import type { Entry, PageReply, SetReply } from '../../../client/results.ts';
+import type { Client } from '../../../client/client.ts';
+import type { Entry, PageReply } from '../../../client/results.ts';
 import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../../client/tooling/secret-keys.ts';
 import { reviewSpelling } from '../../../client/tooling/spellings.ts';
 import { findingsOfKey } from '../../../src/config/read.ts';
@@ -14,7 +14,6 @@ import {
   MAX_BINARY_VALUE_BYTES,
 } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { type LeaseId, parseLeaseId, type ReadMode } from '../../../src/wire/fields.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
@@ -32,7 +31,6 @@ import {
   sendRequest,
 } from '../../program/command-context.ts';
 import { type Invocation, MESSAGE_FLAG, messageOf, UsageError } from '../../program/command-spec.ts';
-import { hasFeatureLevel } from '../../program/feature-level.ts';
 import {
   colourise,
   formatCount,
@@ -208,18 +206,17 @@ With --ttl, the key expires after that time unless it is set again.
     }
     const condition: FieldsOf<'set'>['if'] =
       mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
-    const write = (expiry: Pick<FieldsOf<'set'>, 'ttl' | 'lease'>) =>
-      sendRequest(context, 'set', {
-        key,
-        value,
-        if: condition,
-        ...expiry,
-        ...messageOf(invocation),
-      });
     const replaced = mayHoldCiphertext(value)
       ? await context.client.get(key).catch(() => undefined)
       : undefined;
-    const written = await (ttl !== undefined ? writeWithTtl(context.client, ttl, write) : write({ lease }));
+    const written = await sendRequest(context, 'set', {
+      key,
+      value,
+      if: condition,
+      ttl,
+      lease,
+      ...messageOf(invocation),
+    });
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
     findingPrinter('set')(await reviewRequest(context.client, 'set', { key, value }, replaced?.value));
@@ -227,23 +224,6 @@ With --ttl, the key expires after that time unless it is set again.
     return 0;
   },
 });
-
-/** Like `client.set` with a `ttl`, but `write` sends the request, so that `--json` can print its reply. */
-async function writeWithTtl(
-  client: Client,
-  ttl: number,
-  write: (expiry: Pick<FieldsOf<'set'>, 'ttl' | 'lease'>) => Promise<SetReply>,
-): Promise<SetReply> {
-  if (await hasFeatureLevel(client, FEATURE_LEVEL.implicitLeases)) return write({ ttl });
-  const { lease } = await client.grant(ttl);
-  try {
-    return await write({ lease });
-  } catch (error) {
-    // Revoke the lease only if the write definitely failed. Otherwise the key may be attached to it.
-    if ((error as ClientError).definite) await client.revoke(lease).catch(() => {});
-    throw error;
-  }
-}
 
 async function resolveValueArg(
   arg: string | undefined,

@@ -1,15 +1,13 @@
 import type { Client, Condition, EventsUpdate } from '../../../client/client.ts';
 import { transactionOf } from '../../../client/config/commit.ts';
 import { batchesOf } from '../../../client/keys/batches.ts';
-import { KEY_OPS } from '../../../src/wire/key-ops.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { currentDate } from '../../program/clock.ts';
-import { hasFeatureLevel } from '../../program/feature-level.ts';
 import { type MirrorPosition, positionKeyOf } from './mirror-position.ts';
 import type { MirrorWrite, PrefixMapping } from './prefix-mapping.ts';
 
-/** One operation in each transaction is reserved for the checkpoint. */
-const MAX_TOP_LEVEL_OPS = LIMITS.operations - 1;
+/** One nested transaction is reserved for the checkpoint. */
+const MAX_WRITES_PER_TRANSACTION = (LIMITS.operations - 1) * LIMITS.operations;
 /**
  * The checkpoint is also saved after this many unrelated revisions, so that it is still within the source's history when
  * the mirror restarts.
@@ -49,7 +47,6 @@ interface WriterOptions {
  */
 export class MirrorWriter {
   readonly #options: WriterOptions;
-  #maxWrites = MAX_TOP_LEVEL_OPS;
   #positionMod: number;
 
   constructor(options: WriterOptions) {
@@ -66,11 +63,10 @@ export class MirrorWriter {
    * its own is split. `start` is the checkpoint from which the mirror resumed, possibly within such a revision.
    */
   async writeRevisions(updates: readonly EventsUpdate[], start: Offset | undefined): Promise<void> {
-    await this.#enableNestingIfNeeded(updates.reduce((max, { events }) => Math.max(max, events.length), 0));
     for await (const batch of batchesOf(
       this.#splitIntoAtomicWrites(updates, start),
       ({ writes }) => writes,
-      this.#maxWrites,
+      MAX_WRITES_PER_TRANSACTION,
     )) {
       const writes = batch.flatMap(({ writes }) => writes);
       const { offset } = batch.at(-1) as AtomicWrites;
@@ -90,7 +86,7 @@ export class MirrorWriter {
         return write === undefined ? [] : [{ write, part: index + 1 }];
       });
       if (eventWrites.length === 0) yield { writes: [], offset: { rev } };
-      for await (const chunk of batchesOf(eventWrites, ({ write }) => [write], this.#maxWrites)) {
+      for await (const chunk of batchesOf(eventWrites, ({ write }) => [write], MAX_WRITES_PER_TRANSACTION)) {
         const last = chunk.at(-1) as (typeof eventWrites)[number];
         const offset = last === eventWrites.at(-1) ? { rev } : { rev: rev - 1, part: last.part };
         yield { writes: chunk.map(({ write }) => write), offset };
@@ -100,19 +96,9 @@ export class MirrorWriter {
 
   /** Writes the differences between the copy and the source at revision `rev`. */
   async writeDifferences(writes: readonly MirrorWrite[], rev: number): Promise<void> {
-    await this.#enableNestingIfNeeded(writes.length);
     if (writes.length === 0) await this.#commit([], { rev });
-    for await (const batch of batchesOf(writes, write => [write], this.#maxWrites))
+    for await (const batch of batchesOf(writes, write => [write], MAX_WRITES_PER_TRANSACTION))
       await this.#commit(batch, batch.at(-1) === writes.at(-1) ? { rev } : { rev, comparing: true });
-  }
-
-  /**
-   * Switches to nested transactions if `count` writes need them and the target supports them. Without nesting, the
-   * writes of a maximum-size source transaction plus the checkpoint write would exceed the operation limit.
-   */
-  async #enableNestingIfNeeded(count: number): Promise<void> {
-    if (count > this.#maxWrites && (await hasFeatureLevel(this.#options.target, KEY_OPS.txn.level)))
-      this.#maxWrites = MAX_TOP_LEVEL_OPS * LIMITS.operations;
   }
 
   async #commit(writes: readonly MirrorWrite[], offset: Offset): Promise<void> {

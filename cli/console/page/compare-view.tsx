@@ -123,8 +123,7 @@ function Result({ request }: { request: Sides }) {
   const { sides, changes, omittedChanges } = data;
   const { from, fromRev, to, toRev } = sides;
   const isPresent = request.fromRev === 0 && request.toRev === 0;
-  const canPromote =
-    isPresent && from !== to && session.supportsRollback && isCovered(session.writable, from);
+  const canPromote = isPresent && from !== to && isCovered(session.writable, from);
   return (
     <>
       <ErrorNotice error={error} />

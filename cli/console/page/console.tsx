@@ -25,8 +25,6 @@ const NO_SESSION: Session = {
   readable: [],
   writable: [],
   canSetPolicies: false,
-  supportsMessages: false,
-  supportsRollback: false,
   policies: [],
 };
 

@@ -31,7 +31,7 @@ export function DocumentTab({ prefix }: { prefix: string }) {
   const stored = query.data;
   if (stored === undefined) return <Pending error={query.error} />;
 
-  const canWrite = session.supportsRollback && isCovered(session.writable, prefix);
+  const canWrite = isCovered(session.writable, prefix);
   const base = { prefix, format, version: stored.version, rev: stored.rev };
   const hasConflict = draft !== undefined && draft.version !== stored.version;
   const canSave = draft !== undefined && !hasConflict;

@@ -15,7 +15,7 @@ const PAGE_SIZE = 50;
 
 export function HistoryView({ target }: { target: Target }) {
   const { session } = useConsole();
-  const canRollBack = session.supportsRollback && isCovered(session.writable, target.path);
+  const canRollBack = isCovered(session.writable, target.path);
   const [limit, setLimit] = useState(PAGE_SIZE);
   const [rollbackRev, setRollbackRev] = useState<number>();
   const query = useQuery('history', { ...target, limit }, target.path);

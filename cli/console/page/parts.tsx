@@ -1,7 +1,6 @@
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import { useConsole } from './context.ts';
 import { useAction } from './hooks.ts';
 import type { ApiError } from './requests.ts';
 
@@ -91,7 +90,6 @@ export function WriteDialog(props: WriteDialogProps) {
     write,
     onClose,
   } = props;
-  const { session } = useConsole();
   const dialog = useRef<HTMLDialogElement>(null);
   const [message, setMessage] = useState('');
   const { isBusy, error, run } = useAction();
@@ -128,7 +126,7 @@ export function WriteDialog(props: WriteDialogProps) {
         </section>
         {error && <Notice tone="error">{describe(error)}</Notice>}
         <footer>
-          {takesMessage && session.supportsMessages && (
+          {takesMessage && (
             <input
               aria-label="Message"
               placeholder="Message for the history (optional)"

@@ -139,7 +139,7 @@ describe(
       const target = { path: '/undo/', isPrefix: true, rev };
       const outdated = await call('planRollback', target);
       await set('/undo/b', 'new');
-      expect(await failureOf(call('applyRollback', { ...outdated, message: '' }))).to.include({
+      expect(await failureOf(call('applyPlan', { ...outdated, message: '' }))).to.include({
         code: 'CONFLICT',
       });
       const { plan, changes } = await call('planRollback', target);
@@ -147,7 +147,7 @@ describe(
         ['/undo/a', ['removed bad', 'added good']],
         ['/undo/b', ['removed new']],
       ]);
-      await call('applyRollback', { plan, message: '' });
+      await call('applyPlan', { plan, message: '' });
       expect([await storedValue('/undo/a'), await storedValue('/undo/b')]).to.deep.equal(['good', null]);
     });
 
@@ -219,7 +219,7 @@ describe('the API of the console over HTTP', () => {
         callConsole(url, 'entry', { key, reveal }),
         callConsole(url, 'historyDiff', { key, rev: mod, reveal }),
         callConsole(url, 'review', { ...edit(key, 'secret 3', mod), reveal }),
-        callConsole(url, 'rollbackDiff', { plan: preview.plan, key, reveal }),
+        callConsole(url, 'planDiff', { plan: preview.plan, key, reveal }),
       ]);
     const replies = [
       preview,

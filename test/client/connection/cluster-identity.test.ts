@@ -16,11 +16,4 @@ describe('the identity of a cluster', () => {
     for (const [cluster, origin, verdict] of steps)
       expect(identity.observeStatus({ ok: true, rev: 1, cluster, origin, stage: 7 })).to.equal(verdict);
   });
-
-  it('the feature level is worth polling only if it is known and below 7', () => {
-    const identity = new ClusterIdentity();
-    const canRise = (level: number) =>
-      identity.observeStatus({ ok: true, rev: 1, level }) === 'same' && identity.canLevelRise;
-    expect([0, 1, 6, 7].filter(canRise)).to.deep.equal([1, 6]);
-  });
 });

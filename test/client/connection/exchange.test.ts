@@ -481,21 +481,6 @@ long.describe(
       ]);
     });
 
-    it('the feature level is polled with exponential backoff while requests flow, until it is high enough', async () => {
-      const link = await connected([A], {}, { ...STATUS, level: 3 });
-      const begin = now();
-      const seconds: number[] = [];
-      while (now() < begin + 16_000) {
-        await send('get');
-        await advance(100);
-        await link.answer('get');
-        if (!link.ops.includes('status')) continue;
-        seconds.push(Math.floor((now() - begin) / 1_000));
-        await link.answer('status', { ...STATUS, level: seconds.length === 4 ? 7 : 6 });
-      }
-      expect([seconds, exchange.clusterLevel, events]).to.deep.equal([[0, 1, 3, 7], 7, [A]]);
-    });
-
     it('the feature level is not polled on a connection that is opening or has a probe pending', async () => {
       await (await connected([A], {}, { ...STATUS, level: 3 })).drop();
       await send('get');

@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import type { Call } from '../../../client/connection/call.ts';
-import type { Reply } from '../../../client/connection/link.ts';
 import { LivenessCheck } from '../../../client/connection/liveness-check.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
@@ -17,7 +16,7 @@ describe(
     });
 
     /** A client whose stream a node of this version has just accepted. The node answers each check at once. */
-    function follow(version: string | undefined, random = () => 0.51) {
+    function follow(random = () => 0.51) {
       const startedAt = now();
       const node = {
         lastReceivedAt: startedAt,
@@ -38,13 +37,12 @@ describe(
       });
       checks.push(check);
       check.run(true);
-      check.observeStatus({ ok: true, rev: 1, version } as Reply);
       check.run(false);
       return { node, check };
     }
 
     it('a silent node gets a ping every 2 s, whose reply tells whether it is behind', async () => {
-      const { node } = follow('0.12.0');
+      const { node } = follow();
       await advance(3_100);
       expect(node).to.deep.include({ asked: ['ping', 'ping'], askedAt: [1_000, 3_000], isSearching: false });
       node.reply = { behind: true };
@@ -58,7 +56,7 @@ describe(
       'the client has no streams': (check: LivenessCheck) => check.stop(),
     }))
       it(`the search for a better node ends when ${event}`, () => {
-        const { node, check } = follow('0.12.0');
+        const { node, check } = follow();
         check.observe(true);
         expect(node.isSearching).to.equal(true);
         end(check);
@@ -66,7 +64,7 @@ describe(
       });
 
     it('a client that has left a node that was behind checks the next node sooner', async () => {
-      const [moved, restarted] = [follow('0.12.0'), follow('0.12.0')];
+      const [moved, restarted] = [follow(), follow()];
       moved.check.observe(true);
       for (const { check } of [moved, restarted]) {
         check.stop();
@@ -81,7 +79,7 @@ describe(
     });
 
     it('other traffic replaces the ping, which follows the last of it within 2 s', async () => {
-      const { node } = follow('1.0.0', () => 0.999);
+      const { node } = follow(() => 0.999);
       for (let elapsed = 0; elapsed < 10_000; elapsed += 500) {
         await advance(500);
         node.lastReceivedAt = now();
@@ -92,7 +90,7 @@ describe(
     });
 
     it('clients that start together, or get the same change, do not ask together', async () => {
-      const fleet = [0.11, 0.91].map(value => follow('0.12.0', () => value).node);
+      const fleet = [0.11, 0.91].map(value => follow(() => value).node);
       await advance(1_900);
       expect(fleet.map(({ askedAt }) => askedAt)).to.deep.equal([[200], [1_800]]);
       for (const node of fleet) Object.assign(node, { lastReceivedAt: now(), askedAt: [] });
@@ -101,26 +99,15 @@ describe(
       expect(late - early).to.be.closeTo(800, 50);
     });
 
-    for (const version of ['0.11.0', undefined])
-      it(`a node of version ${version} is asked for its leader every 2 s, whatever else it sends`, async () => {
-        const { node } = follow(version);
-        node.reply = { leader: null };
-        for (let elapsed = 0; elapsed < 4_500; elapsed += 500) {
-          await advance(500);
-          node.lastReceivedAt = now();
-        }
-        expect(node).to.deep.include({ asked: ['hello', 'hello'], isSearching: true });
-      });
-
-    it('a node is asked for its leader while a stream is pending, and so is the next node until its status is known', async () => {
-      const [waiting, moved] = [follow('0.12.0'), follow('0.12.0')];
-      waiting.check.run(true);
-      moved.check.forgetNode();
-      await advance(1_100);
-      expect({ waiting: waiting.node.asked, moved: moved.node.asked }).to.deep.equal({
-        waiting: ['hello'],
-        moved: ['hello'],
-      });
+    it('while a stream is pending, the node is asked for its leader every 2 s, whatever else it sends', async () => {
+      const { node, check } = follow();
+      check.run(true);
+      node.reply = { leader: null };
+      for (let elapsed = 0; elapsed < 4_500; elapsed += 500) {
+        await advance(500);
+        node.lastReceivedAt = now();
+      }
+      expect(node).to.deep.include({ asked: ['hello', 'hello'], isSearching: true });
     });
   }),
 );

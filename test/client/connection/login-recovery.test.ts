@@ -92,9 +92,8 @@ describe(
       await operator.setPassword('second');
       await advance(1_000);
       expect(await client.get('/app/a')).to.include({ value: null });
-      const { identity, clusterLevel } = contextOfClient(operator.root);
+      const { identity } = contextOfClient(operator.root);
       expect(contextOfClient(client).identity.cluster).to.equal(identity.cluster);
-      expect(contextOfClient(client).clusterLevel).to.equal(clusterLevel);
     });
 
     slow.it('a wrong password fails every call at once, and costs the node few logins', async () => {

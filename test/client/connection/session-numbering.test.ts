@@ -25,7 +25,7 @@ long.describe(
         },
         needsOperator: ({ code }: { code: string }) => code === 'NOT_INITIALISED',
       };
-      session = new Session(currentPlatform().clock, owner, undefined, { level: 4 });
+      session = new Session(currentPlatform().clock, owner, undefined);
     });
 
     function write(timeout = 1_000): Call {

@@ -1,9 +1,8 @@
 import { getEventListeners } from 'node:events';
 import { expect } from 'chai';
 import { interruptedError } from '../../../client/context/context.ts';
-import { Lease, setWithTtl } from '../../../client/coordination/lease.ts';
+import { Lease } from '../../../client/coordination/lease.ts';
 import { long } from '../../shared/long.ts';
-import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, date, simulated } from '../../shared/simulated.ts';
 import { outcomeOf } from '../outcome.ts';
 import { errorOf, ScriptedContext } from '../scripted-context.ts';
@@ -195,28 +194,5 @@ long.describe(
       expect(lease.error).to.include({ code: 'SHUTTING_DOWN' });
       await context.take('revoke', { lease: 7 });
     });
-
-    it('a write with a TTL is one request from feature level 7, and cannot also name a lease', async () => {
-      context.clusterLevel = 7;
-      void setWithTtl(context, { key: '/k', value: 'v' }, 5);
-      await context.take('set', { ttl: 5 });
-      const error = await failureOf(setWithTtl(context, { key: '/k', value: 'v', lease: 1 }, 5));
-      expect(error).to.include({ code: 'BAD_REQUEST' });
-    });
-
-    for (const [code, ops] of [
-      ['CONFLICT', ['revoke']],
-      ['TIMEOUT', []],
-    ] as const)
-      it(`on an older cluster, a write with a TTL that fails with ${code} ${ops.length > 0 ? 'revokes' : 'keeps'} its lease`, async () => {
-        context.clusterLevel = 0;
-        const written = outcomeOf(setWithTtl(context, { key: '/k', value: 'v' }, 5, { timeout: 1_000 }));
-        await advance(400);
-        await context.answer('status', { level: 6 });
-        expect(context.pending[0]?.options.timeout).to.be.closeTo(600, 3);
-        await context.answer('grant', { lease: 7 }, { ttl: 5 });
-        await (await context.take('set', { lease: 7 })).fail(errorOf(code));
-        expect([written.error?.code, context.ops]).to.deep.equal([code, ops]);
-      });
   }),
 );

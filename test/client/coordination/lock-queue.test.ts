@@ -29,7 +29,6 @@ long.describe(
     }
 
     it('a waiter pages past foreign keys, and watches its predecessor from the revision of the first page', async () => {
-      context.clusterLevel = 4;
       const { outcome, own } = await enqueue();
       await context.answer('list', page([own, entry('/locks/job/sub/', null, 9, { lease: 1 })], 'more'), {
         before: 11,
@@ -47,22 +46,6 @@ long.describe(
       await context.stream.push(27, [{ type: 'set', lease: 5 }, { type: 'set' }]);
       await context.answer('list', page([own]));
       expect(outcome.value).to.include({ fence: 10, isHeld: true });
-    });
-
-    it('on an older cluster, the client lists the whole queue and sorts it', async () => {
-      context.clusterLevel = 3;
-      const { own } = await enqueue();
-      await context.answer('list', page([queued('b', 8), queued('late', 11)], 'x'), { values: true });
-      await context.answer(
-        'list',
-        page([own, queued('a', 5), entry('/locks/job/manual', 'x', 9)], null, 25),
-        { after: 'x' },
-      );
-      await context.answer('list', page([queued('a', 5), queued('b', 8)]));
-      expect(context.stream.fields).to.deep.equal({ key: '/locks/job/b', from: 21 });
-      const holder = leader(context, 'job');
-      await context.answer('list', page([queued('b', 8), queued('a', 5), queued('c', 9)]));
-      expect(await holder).to.deep.equal({ value: 'a', key: '/locks/job/a', fence: 5 });
     });
 
     it('leader() pages past foreign keys, and stops at an empty page', async () => {

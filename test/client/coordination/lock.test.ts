@@ -365,20 +365,10 @@ describe(
         }
       }
       const context = new CountingContext(cluster.addresses, {});
-      const oldContext = Object.defineProperty(new CountingContext(cluster.addresses, {}), 'clusterLevel', {
-        value: 3,
-      });
       const queue = new LockQueue(context, '/locks/herd/');
-      // Clients from before version 0.3.0 read the whole queue. Both kinds of client wait for the same lock.
-      const oldLevelQueue = new LockQueue(oldContext, '/locks/herd/');
       const heldEntries: QueueEntry[] = [];
-      /** The queue entries of the clients that read only their neighbours. */
-      const limitedEntries = new Set<QueueEntry>();
       const acquisitions = Array.from({ length: 20 }, async (_, n) => {
-        const isLegacyClient = n % 3 === 0;
-        const ticket = await (isLegacyClient ? oldLevelQueue : queue).acquire(String(n), { ttl: 60 });
-        if (!isLegacyClient) limitedEntries.add(ticket);
-        heldEntries.push(ticket);
+        heldEntries.push(await queue.acquire(String(n), { ttl: 60 }));
       });
       const client = cluster.client();
       const keys = async () => {
@@ -404,13 +394,13 @@ describe(
           () => heldEntries.length > index + 1 || index === 19,
         );
         const next = heldEntries[index + 1];
-        if (next !== undefined && limitedEntries.has(next)) expect(requestCounts.entries).to.equal(1);
+        if (next !== undefined) expect(requestCounts.entries).to.equal(1);
       }
       await Promise.all(acquisitions);
       expect(heldEntries.map(({ create }) => create)).to.deep.equal(
         heldEntries.map(({ create }) => create).sort((a, b) => a - b),
       );
-      await Promise.all([context.close(), oldContext.close()]);
+      await context.close();
     });
 
     it('an election has one leader at a time, whose value other clients can read', async () => {
