@@ -1,8 +1,9 @@
 import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
+import { rejectRefusals } from '../../client/config/target.ts';
 import { describeKey } from '../../client/tooling/reader.ts';
 import { reviewRequest } from '../../client/tooling/secret-keys.ts';
-import { describeFindings } from '../../src/config/findings.ts';
+import { describeFindings, isRefusal } from '../../src/config/findings.ts';
 import { isOutline } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
 import { hasOutlineName } from '../../src/document/outline-changes.ts';
@@ -151,8 +152,10 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       ]);
       const rejections = await describeViolations(currentClient(), violations);
       const { isString } = await describeKey(currentClient(), key);
-      const findings = await reviewRequest(currentClient(), 'set', { key, value }, current.value);
-      const warnings = describeFindings(findings, 'console').map(text => `${text}.`);
+      const findings = await reviewRequest(currentClient(), 'set', { key, value });
+      rejections.push(...describeFindings(findings.filter(isRefusal), 'console'));
+      const doubts = findings.filter(finding => !isRefusal(finding));
+      const warnings = describeFindings(doubts, 'console').map(text => `${text}.`);
       if (current.lease === undefined) warnings.push(...(await applyWarningsOf(currentClient(), [key])));
       return {
         diff,
@@ -163,6 +166,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     },
 
     async save({ key, value, mod, keepLease, message }) {
+      rejectRefusals(await reviewRequest(currentClient(), 'set', { key, value }));
       // etcd clients can write values above the usual limit, and these must be editable too.
       const large = isLargeValue(value);
       const fields = {

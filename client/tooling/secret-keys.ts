@@ -17,7 +17,7 @@ import { contextOfClient, type IdentityOption, isStoredAlready } from '../config
 import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
 import { PolicyLoader } from '../encryption/policy-loader.ts';
 import { valueFieldsOf } from '../encryption/value-fields.ts';
-import { ClientError } from '../errors.ts';
+import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 
@@ -80,39 +80,50 @@ export async function mayHoldSecrets(
   );
 }
 
+/** Drops the line end that `echo` or an editor has put after a secret of one line. */
+export async function withoutLineEndOfSecret(client: Client, key: string, value: string): Promise<string> {
+  if (!isLineWithNewline(value)) return value;
+  const policies = await policiesAround(client, [key]).catch(ignoring('DENIED'));
+  return isSensitive(policies ?? [], key) ? value.replace(/\r?\n$/, '') : value;
+}
+
 /**
- * The findings about the values of a `set` or a `txn`. None if the policies cannot be read. `stored` is the value that
- * a `set` replaces, whose ciphertext is not new.
+ * The findings about the values of a `set` or a `txn`, which may be refusals. So call this before the write. There are
+ * none if the user may not read the policies.
  */
 export async function reviewRequest<Op extends 'set' | 'txn'>(
   client: Client,
   op: Op,
   fields: FieldsOf<Op>,
-  stored: string | null = null,
 ): Promise<Finding[]> {
   const suspects = valueFieldsOf(op, fields).filter(
     ({ key, value, isCondition }) =>
       !isCondition &&
-      (leavesOf(key, value, looksSecret).length > 0 ||
-        mayHoldCiphertext(value) ||
-        mayHoldToken(value) ||
-        isLineWithNewline(value)),
+      (leavesOf(key, value, looksSecret).length > 0 || mayBeEncrypted(value) || isLineWithNewline(value)),
   );
   if (suspects.length === 0) return [];
-  try {
-    const own = await policiesAround(
-      client,
-      suspects.map(({ key }) => key),
+  const keys = suspects.map(({ key }) => key);
+  const own = await policiesAround(client, keys).catch(ignoring('DENIED'));
+  if (own === undefined) return [];
+  // A partial layer is compared with the prefixes that it may override.
+  const policies = own.some(({ partial }) => partial) ? await policiesAround(client, ['']) : own;
+  const findings: Finding[] = [];
+  for (const { key, value } of suspects) {
+    // A ciphertext or a token that the key has already is no finding. The write itself reports an invalid key.
+    const stored = mayBeEncrypted(value)
+      ? await client.get(key).catch(ignoring('DENIED', 'BAD_REQUEST'))
+      : undefined;
+    const entries = new Map(stored?.value ? [[key, { value: stored.value }]] : []);
+    const values = new Map([[key, { value }]]);
+    findings.push(
+      ...plan({ base: '', entries, policies }, { kind: 'set', values, isVerbatim: true }).findings,
     );
-    // A partial layer is compared with the prefixes that it may override.
-    const policies = own.some(({ partial }) => partial) ? await policiesAround(client, ['']) : own;
-    const values = new Map(suspects.map(({ key, value }) => [key, { value }]));
-    const entries = new Map(stored === null ? [] : suspects.map(({ key }) => [key, { value: stored }]));
-    return [...plan({ base: '', entries, policies }, { kind: 'edit', values, isVerbatim: true }).findings];
-  } catch (error) {
-    if (error instanceof ClientError) return [];
-    throw error;
   }
+  return findings;
+}
+
+function mayBeEncrypted(value: string): boolean {
+  return mayHoldCiphertext(value) || mayHoldToken(value);
 }
 
 function policiesAround(

@@ -9,9 +9,15 @@ export type Finding = ReadFinding | PlanFinding;
 
 const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
 
+const REFUSALS: ReadonlySet<Finding['code']> = new Set([
+  'secret-exposed',
+  'secret-in-invalid-json',
+  'unusable-token',
+] as const);
+
 /** Whether a plan with this finding must not be applied. Any other finding is a warning. */
 export function isRefusal({ code }: Finding): boolean {
-  return code === 'secret-exposed' || code === 'secret-in-invalid-json';
+  return REFUSALS.has(code);
 }
 
 /** One text for all findings that differ only in their keys, in the order of their first occurrence. */

@@ -1,11 +1,16 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
+import { rejectRefusals } from '../../../client/config/target.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
-import { decryptEntry, isEncryptedFormOf, reviewRequest } from '../../../client/tooling/secret-keys.ts';
+import {
+  decryptEntry,
+  isEncryptedFormOf,
+  reviewRequest,
+  withoutLineEndOfSecret,
+} from '../../../client/tooling/secret-keys.ts';
 import { reviewSpelling } from '../../../client/tooling/spellings.ts';
 import { findingsOfKey } from '../../../src/config/read.ts';
-import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { describeJsonFault } from '../../../src/text/json-fault.ts';
 import {
@@ -144,7 +149,8 @@ export const set = clientCommand({
   usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS]',
   details: `Writes the key and prints its new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
 nothing is written and the exit status is 1. An empty pipe never overwrites a value, because the command feeding it may have
-failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes.
+failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
+loses its line end, if a policy masks or encrypts the key.
 
 With --if-changed, nothing is written if the key already has this VALUE, so there is no new revision and no watch event. This
 suits scripts that run repeatedly.
@@ -165,7 +171,7 @@ With --ttl, the key expires after that time unless it is set again.
       about: 'write only if the mod revision is N (0: the key is absent)',
     },
     'if-absent': { type: 'boolean', about: 'write only if the key does not exist' },
-    bytes: { type: 'boolean', about: 'read binary data from standard input' },
+    bytes: { type: 'boolean', about: 'read standard input byte for byte, as for binary data' },
     ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
     lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
     identity: {
@@ -204,11 +210,10 @@ With --ttl, the key expires after that time unless it is set again.
         return 0;
       }
     }
+    const findings = await reviewRequest(context.client, 'set', { key, value });
+    rejectRefusals(findings);
     const condition: FieldsOf<'set'>['if'] =
       mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
-    const replaced = mayHoldCiphertext(value)
-      ? await context.client.get(key).catch(() => undefined)
-      : undefined;
     const written = await sendRequest(context, 'set', {
       key,
       value,
@@ -219,7 +224,9 @@ With --ttl, the key expires after that time unless it is set again.
     });
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
-    findingPrinter('set')(await reviewRequest(context.client, 'set', { key, value }, replaced?.value));
+    findingPrinter('set')(
+      findings.filter(({ code }) => !(invocation.flags.bytes && code === 'secret-newline')),
+    );
     findingPrinter('set')(await reviewSpelling(context.client, key));
     return 0;
   },
@@ -246,7 +253,9 @@ async function resolveValueArg(
   // Keep every byte, including a byte-order mark, so that `get --raw` returns the same file.
   if (!isBinary && !isUtf8(bytes))
     throw new UsageError('set: standard input is not UTF-8; for binary data, add --bytes');
-  const value = isBinary ? encodeBinaryValue(bytes) : bytes.toString();
+  const value = isBinary
+    ? encodeBinaryValue(bytes)
+    : await withoutLineEndOfSecret(context.client, key, bytes.toString());
   if (value.length > LIMITS.value)
     throw new UsageError(
       `set: standard input has ${bytes.length} bytes, but the limit for a binary value is ${MAX_BINARY_VALUE_BYTES}`,
@@ -446,6 +455,9 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
+    const thenFindings = await reviewRequest(context.client, 'txn', { then: fields.then });
+    const elseFindings = await reviewRequest(context.client, 'txn', { then: fields.else ?? [] });
+    rejectRefusals([...thenFindings, ...elseFindings]);
     const reply = await sendRequest(context, 'txn', { ...fields, ...messageOf(invocation) });
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
@@ -453,8 +465,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       if (!reply.succeeded)
         printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
     }
-    const executed = { ...fields, [reply.succeeded ? 'else' : 'then']: undefined };
-    findingPrinter('txn')(await reviewRequest(context.client, 'txn', executed));
+    findingPrinter('txn')(reply.succeeded ? thenFindings : elseFindings);
     return reply.succeeded ? 0 : 1;
   },
 });

@@ -1,5 +1,6 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
+import { rejectRefusals } from '../../../client/config/target.ts';
 import { ClientError } from '../../../client/errors.ts';
 import {
   ageFileOf,
@@ -28,7 +29,6 @@ import { UsageError } from '../../program/command-spec.ts';
 import { promptSecret } from '../../program/login.ts';
 import { print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { readStdin } from '../../program/stdin.ts';
-import { findingPrinter } from '../../program/warnings.ts';
 import type { SecretsInvocation } from './flags.ts';
 import { replaceValue } from './replace-value.ts';
 import { resolveSecretKey, type SecretKey } from './secret-key.ts';
@@ -77,7 +77,7 @@ async function tokenFor(
   const ageFile = ageFileOf(secret);
   const stored = ageFile && (await findStoredToken(context, layer, ageFile, isInList));
   if (stored) return stored;
-  if (startsWithToken(secret)) findingPrinter(COMMAND)([{ code: 'unusable-token', keys: [key] }]);
+  if (startsWithToken(secret)) rejectRefusals([{ code: 'unusable-token', keys: [key] }]);
   const broken = ruleBrokenBy(secret, layer, place);
   if (broken !== undefined) reject(describeViolation({ ...broken, key }));
   const isTyped = TYPED_FORMATS.includes(formatOf(layer.file) ?? 'yaml') || hasDeclaredType(layer, place);

@@ -67,6 +67,11 @@ export interface EditGoal extends NewValues {
   readonly kind: 'edit';
 }
 
+/** Stores values that a user has given for their keys, one by one. */
+export interface SetGoal extends NewValues {
+  readonly kind: 'set';
+}
+
 /** Stores a file that holds its secrets as ciphertext, so whatever happens to them is intended. */
 export interface ApplyGoal extends NewValues {
   readonly kind: 'apply';
@@ -106,7 +111,7 @@ export interface RotateGoal {
   readonly unreadable: ReadonlySet<string>;
 }
 
-export type ValuesGoal = ImportGoal | EditGoal | ApplyGoal | CopyGoal;
+export type ValuesGoal = ImportGoal | EditGoal | SetGoal | ApplyGoal | CopyGoal;
 export type Goal = ValuesGoal | MoveGoal | RotateGoal;
 
 /** Sets a key, or removes it if there is no `after`. A secret in `after` may be plain: the client encrypts every write. */

@@ -231,20 +231,22 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
   }
 }
 
-/** A token does not fit the place that it is written to, so it is stored like any other text. */
+/** A new token does not fit the place that it is written to, so it would be stored like any other text. */
 function* unusableTokens({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind !== 'import' && goal.kind !== 'edit') return;
-  for (const { key, after } of writes) {
+  if (goal.kind !== 'import' && goal.kind !== 'edit' && goal.kind !== 'set') return;
+  const isToken = ({ text }: ValuePart) => startsWithToken(text);
+  for (const { key, before, after } of writes) {
     const value = unwrapTokens(policies, key, after?.value ?? '');
     if (!mayHoldToken(value)) continue;
-    const tokens = leavesOf(key, value, ({ text }) => startsWithToken(text));
+    const known = new Set(leavesOf(key, before?.plain ?? before?.value, isToken).map(({ text }) => text));
+    const tokens = leavesOf(key, value, isToken).filter(({ text }) => !known.has(text));
     yield { code: 'unusable-token', keys: tokens.map(token => token.key) };
   }
 }
 
 /** A secret of one line ends in a newline. After JSON or a token, that does no harm. */
 function* finalNewlines({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind !== 'edit') return;
+  if (goal.kind !== 'edit' && goal.kind !== 'set') return;
   for (const { key, after } of writes) {
     const text = after?.value ?? '';
     if (!isLineWithNewline(text) || isContainer(text) || startsWithToken(text)) continue;

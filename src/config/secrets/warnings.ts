@@ -73,9 +73,9 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'foreign-ciphertext': ({ keys, prefix }) =>
     `the ciphertext in ${listKeys(keys)} may not be for the recipients of ${quoteKey(prefix)}, whose readers would then fail to start; if so, write the plain text instead, or run raftline secrets rotate ${quoteForShell(prefix)} with an identity file that has the old and the new secret key`,
   'unusable-token': ({ keys }) =>
-    `readers of ${listKeys(keys)} get the text of a token, not its secret, because the token is for other recipients, is damaged, has moved into or out of a list, or is not at an encrypted path; write the secret itself, which raftline secrets decrypt prints`,
-  'secret-newline': ({ keys }, audience) =>
-    `readers get the final newline of the ${listSecrets(keys)} too; unless it belongs there, write the value again without it${audience === 'cli' ? ', for example with printf %s in place of echo' : ''}`,
+    `readers of ${listKeys(keys)} would get the text of a token, not its secret, because the token is for other recipients, is damaged, has moved into or out of a list, or is not at an encrypted path; write the secret itself, which raftline secrets decrypt prints`,
+  'secret-newline': ({ keys }) =>
+    `readers get the final newline of the ${listSecrets(keys)} too; unless it belongs there, write the value again without it`,
   'unrotated-ciphertext': ({ keys }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'has' : 'have'} ciphertext that no policy asks for, which keeps its old recipients`,
   'identity-locked-out': ({ keys }) =>

@@ -35,16 +35,16 @@ describe(
         expect(await repo.encrypt('/prod/db/password', `${token}\n`)).to.equal(token);
     });
 
-    slow.it('encrypt warns of a token that does not fit its place', async () => {
+    slow.it('encrypt refuses a token that does not fit its place', async () => {
       const tokens = {
         'other recipients': await repo.token('hunter2', repo.otherRecipient),
         'cut off': (await repo.token('hunter2')).slice(0, -8),
         'not for a list': await repo.token('1234'),
       };
       for (const [fault, token] of Object.entries(tokens)) {
-        const { status, err } = await repo.run(['secrets', 'encrypt', '/prod/users/0/password'], token);
-        expect(err, fault).to.include('get the text of a token');
-        expect(status, fault).to.equal(0);
+        const result = await repo.run(['secrets', 'encrypt', '/prod/users/0/password'], token);
+        expect(result.err, fault).to.include('would get the text of a token');
+        expect(result, fault).to.include({ status: 2, out: '' });
       }
     });
 

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { createBackend } from '../../../../cli/console/backend.ts';
 import { generateKeyPair } from '../../../../client/age/age.ts';
 import { createToken } from '../../../../client/tooling/apply/tokens.ts';
 import { slow } from '../../../shared/long.ts';
@@ -59,30 +60,56 @@ describe(
       ['was made for a list', 'pin', () => createToken('1', [recipient], true)],
       ['is not at an encrypted path', 'url', () => createToken('a', [recipient], false)],
     ] as const)
-      slow.it(`a token that ${fault} stays text, with a warning`, async () => {
-        const [key, token] = [`/p/${name}`, await create()];
-        const imported = await cluster.run(
-          'import',
-          cluster.write('app.yaml', `${name}: ${token}`),
-          '--prefix=/p/',
-        );
-        for (const { status, err } of [imported, await set(key, token)]) {
-          expect(err).to.include(`warning: readers of "${key}" get the text of a token`);
-          expect(status).to.equal(0);
+      slow.it(`set and txn refuse a token that ${fault}`, async () => {
+        const [key, value] = [`/p/${name}`, await create()];
+        await set(key, 'hunter2');
+        const txn = (branch: string) =>
+          cluster.run('txn', JSON.stringify({ then: [], [branch]: [{ op: 'set', key, value }] }));
+        for (const { status, err } of [await set(key, value), await txn('then'), await txn('else')]) {
+          expect(err).to.include(`readers of "${key}" would get the text of a token`);
+          expect(status).to.equal(2);
         }
-        expect(await read(key)).to.equal(token);
+        expect(await read(key)).to.equal('hunter2');
       });
 
-    slow.it('set keeps a final newline, and warns of it only in a secret of one line', async () => {
-      for (const line of ['hunter2\n', 'hunter2\r\n']) {
-        expect((await set('/p/pin', line)).err)
-          .to.include('final newline')
-          .and.not.include('hunter2');
-        expect(await read('/p/pin')).to.equal(line);
+    slow.it('the console rejects a token that does not fit, in its review and when it saves', async () => {
+      const backend = createBackend(() => cluster.client());
+      const write = { key: '/p/url', value: await createToken('a', [recipient], false), mod: 0 };
+      const { rejections } = await backend.review({ ...write, reveal: false });
+      expect(rejections.join()).to.include('would get the text of a token');
+      const error = await backend.save({ ...write, keepLease: false, message: '' }).catch(String);
+      expect(error).to.include('would get the text of a token');
+      expect(await read('/p/url')).to.equal(null);
+    });
+
+    slow.it('a value that has a token already can still be changed', async () => {
+      const token = await createToken('a', [recipient], false);
+      await cluster.client().set('/p/mail', JSON.stringify({ example: token, port: 25 }));
+      expect(await set('/p/mail', JSON.stringify({ example: token, port: 587 }))).to.include({
+        status: 0,
+        err: '',
+      });
+    });
+
+    slow.it('set drops the line end of a secret of one line, and of nothing else', async () => {
+      await cluster.client().setPolicy('/p/', { sensitive: ['key'] });
+      for (const [key, input, value, ...flags] of [
+        ['/p/pin', 'hunter2\n', 'hunter2'],
+        ['/p/pin', 'hunter3\r\n', 'hunter3'],
+        ['/p/key', 'hunter2\n', 'hunter2'],
+        ['/p/pin', 'hunter2\n', 'hunter2\n', '--bytes'],
+        ['/p/pin', 'two\nlines\n', 'two\nlines\n'],
+        ['/p/host', 'pg\n', 'pg\n'],
+      ] as const) {
+        expect(await set(key, input, ...flags), input).to.include({ status: 0, err: '' });
+        expect(await read(key)).to.equal(value);
       }
-      for (const text of ['hunter2', 'two\nlines\n', '{"a":1}\n'])
-        expect(await set('/p/pin', text), text).to.include({ err: '' });
-      expect(await set('/p/host', 'pg\n')).to.include({ err: '' });
+    });
+
+    slow.it('set keeps a line end in an argument, and warns of it in a secret', async () => {
+      const { err } = await cluster.run('set', '/p/pin', 'hunter2\n');
+      expect(err).to.include('final newline').and.not.include('hunter2');
+      expect(await read('/p/pin')).to.equal('hunter2\n');
     });
   }),
 );
