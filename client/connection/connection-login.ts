@@ -20,6 +20,8 @@ const LOGIN_TIMEOUT_MS = 60_000;
 const REPEATED_LOGIN_TIMEOUT_MS = 1_000;
 const BUSY_RETRY_DELAY_MS = 200;
 const MAX_LOGIN_BACKOFF_MS = 8_000;
+/** How long a fixed password may be rejected before that no longer counts as an operator's passing mistake. */
+const FIXED_PASSWORD_GRACE_MS = 60_000;
 
 export function isUnauthenticated(error: unknown): error is Failure {
   return (error as Partial<Failure> | null | undefined)?.code === 'UNAUTHENTICATED';
@@ -31,6 +33,7 @@ class Passwords {
   readonly #login: Login;
   #accepted: string | undefined;
   #refused: string | undefined;
+  #lockedOutSince: number | undefined;
 
   /** All links of a client share this, since it may reconnect between the two steps. */
   static of(login: Login): Passwords {
@@ -50,11 +53,22 @@ class Passwords {
 
   recordAccepted(password: string): void {
     this.#accepted = password;
+    this.#lockedOutSince = undefined;
   }
 
   recordRefused(password: string): void {
     if (password === this.#accepted) this.#accepted = undefined;
     else this.#refused = password;
+  }
+
+  /**
+   * Records that no password works at present, and returns the error to report. It has `needsRestart` once a fixed
+   * password has had its grace period. Whatever retries a denial goes by that, so nested retries end together.
+   */
+  recordLockout(error: Failure, now: number): Failure {
+    this.#lockedOutSince ??= now;
+    const needsRestart = this.#login.isFixed && now - this.#lockedOutSince >= FIXED_PASSWORD_GRACE_MS;
+    return needsRestart ? { ...error, needsRestart } : error;
   }
 }
 
@@ -121,6 +135,9 @@ export class LineLogin {
       this.#retryTimer = this.#clock.after(BUSY_RETRY_DELAY_MS, () => this.start());
       return;
     }
+    // A failed login alone is no lockout: a cluster without access control serves the connection anyway.
+    if (isUnauthenticated(error) && !error.retry && this.#refusal !== undefined)
+      this.#error = this.#passwords.recordLockout(error, this.#clock.now());
     this.#failures = reply.ok ? 0 : this.#failures + 1;
     // A node may accept a login and still refuse the requests, so a repeated login is followed by a pause in any case.
     const needsPause = !reply.ok || this.#refusal !== undefined;
@@ -157,7 +174,7 @@ export interface CallLogin {
 }
 
 /** Over gRPC, each call is a login. */
-export function loginForCall(login: Login): CallLogin {
+export function loginForCall(login: Login, clock: Clock): CallLogin {
   const passwords = Passwords.of(login);
   const password = passwords.next;
   return {
@@ -166,7 +183,8 @@ export function loginForCall(login: Login): CallLogin {
     handleError(error, wasAccepted) {
       if (!isUnauthenticated(error)) return error;
       passwords.recordRefused(password);
-      return wasAccepted || passwords.next !== password ? { ...error, retry: true } : error;
+      if (wasAccepted || passwords.next !== password) return { ...error, retry: true };
+      return passwords.recordLockout(error, clock.now());
     },
   };
 }

@@ -198,7 +198,7 @@ export class GrpcCalls {
   }
 
   #loginForCall(): CallLogin | undefined {
-    return this.#login && loginForCall(this.#login);
+    return this.#login && loginForCall(this.#login, systemClock);
   }
 
   #callStream(

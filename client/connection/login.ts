@@ -7,6 +7,8 @@ export interface Login {
   readonly user: string;
   /** The current password. If it comes from a file, it may change while the client runs. */
   password(): string;
+  /** True if the password does not come from a file, so that only a restart can replace it. */
+  readonly isFixed?: boolean;
 }
 
 /** The beginning of an address: the protocol and the user, which are both optional. */
@@ -39,7 +41,7 @@ export function resolveLogin(
   const user = explicitUser ?? RAFTLINE_USER;
   if (!user) return undefined;
   const password = explicitPassword ?? promptedPassword ?? (RAFTLINE_PASSWORD || undefined);
-  if (password !== undefined) return { user, password: () => password };
+  if (password !== undefined) return { user, password: () => password, isFixed: true };
   if (file) {
     let lastPassword = readPasswordFile(file);
     const password = () => {

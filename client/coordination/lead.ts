@@ -3,7 +3,7 @@ import { linkSignals, withAnySignal } from '../connection/signals.ts';
 import { type ClientContext, retryUntilAborted } from '../context/context.ts';
 import { ClientError, hasCode, isQuotaExceeded } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
-import { elect, type Leadership, type Lock } from './lock.ts';
+import { createCandidate, type Leadership, type Lock } from './lock.ts';
 
 /** The context of work that must run on only one instance at a time. */
 export interface Turn {
@@ -27,7 +27,12 @@ export async function lead<T>(
   options: KeepOptions,
 ): Promise<T | undefined> {
   try {
-    return await runWhileHolding(context, options.signal, () => elect(context, name, value, options), work);
+    return await runWhileHolding(
+      context,
+      options.signal,
+      createCandidate(context, name, value, options),
+      work,
+    );
   } catch (error) {
     // An API that `work` awaited may have wrapped the signal's abort reason in its own error.
     const reason = error instanceof Error && error.name === 'AbortError' ? error.cause : error;

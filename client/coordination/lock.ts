@@ -7,6 +7,7 @@ import { type ClientContext, interruptedError, startWithRetry } from '../context
 import { anchor } from '../context/guards.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { CallOptions, KeepOptions, LockOptions } from '../options.ts';
+import { DenialRetries, DenialWarning } from '../views/denials.ts';
 import { holderOf, LockQueue, type QueueEntry } from './lock-queue.ts';
 
 export const DEFAULT_TTL_SECONDS = 10;
@@ -130,16 +131,37 @@ export async function elect(
   options: KeepOptions = {},
   failsOnTimeout = false,
 ): Promise<Leadership> {
+  return createCandidate(context, name, value, options, failsOnTimeout)();
+}
+
+/**
+ * Returns a function that campaigns until it is elected. Once the candidate has joined the queue, it keeps retrying
+ * through outages and denials, also in later campaigns.
+ */
+export function createCandidate(
+  context: ClientContext,
+  name: string,
+  value: string,
+  options: KeepOptions,
+  failsOnTimeout = false,
+): () => Promise<Leadership> {
   const subject = `the election ${excerpt(name)}`;
-  const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name), subject);
-  // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
-  const { wait: _, ...rest }: LockOptions = options;
-  const campaign = () => waitForTurn(context, queue, subject, value, rest);
-  // Once a candidate has reached the cluster, it keeps retrying through later outages.
-  const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
   const candidate = `a candidate in ${subject}`;
-  const queueEntry = await startWithRetry(context, candidate, rest.signal, campaign, mayTimeOut);
-  return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
+  const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name), subject);
+  const denials = new DenialRetries(context, new DenialWarning(candidate));
+  // A candidate waits indefinitely, so ignore `wait` in options that are shared with a lock.
+  const { wait: _, signal, ...rest }: LockOptions = options;
+  const onWait = (first: Leader): void => {
+    denials.recordSuccess();
+    rest.onWait?.(first);
+  };
+  const wait = () => waitForTurn(context, queue, subject, value, { ...rest, signal, onWait });
+  const campaign = () => denials.outlast(signal, wait, () => queue.hasEnqueued);
+  const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
+  return async () => {
+    const queueEntry = await startWithRetry(context, candidate, signal, campaign, mayTimeOut);
+    return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
+  };
 }
 
 /**

@@ -1,19 +1,37 @@
-/* What a view or watch says when it loses its permission or its login. */
-import { contextsByClient } from '../context/context.ts';
+/*
+ * Whatever has once worked outlasts a denial, since a wrong password or role is usually repaired soon. It gives up only
+ * where a restart would help, and would follow.
+ */
+import { sleep } from '../../src/ports/clock.ts';
+import { refusalBackoffMs } from '../connection/backoff.ts';
+import { warn } from '../connection/notifications.ts';
+import { withAnySignal } from '../connection/signals.ts';
+import { type ClientContext, contextsByClient } from '../context/context.ts';
+import { ClientError, isDenial } from '../errors.ts';
 
-export const RETRY_DENIED_HINT =
-  'to keep trying after a denial, give the option retryDenied, or set RAFTLINE_RETRY_DENIED=1';
+const MAX_DENIAL_BACKOFF_MS = 4_000;
 
 /** The key of an internal option of `client.watch`: a listener for each denial that it outlasts, and for their end. */
 export const ON_DENIAL = Symbol('onDenial');
 
+/**
+ * The key of an internal option of a view, for a command that exits when its view ends. Such a view ends at a denial that
+ * only a restart can cure. Other views keep trying, since their end would restart nothing.
+ */
+export const ENDS_FOR_RESTART = Symbol('endsForRestart');
+
 export interface DenialOptions {
   readonly [ON_DENIAL]?: (denial: Error | undefined) => void;
+  readonly [ENDS_FOR_RESTART]?: boolean;
 }
 
-/** Whether a `Client` has `retryDenied`, for a command that retries more than its watches. */
-export function retriesDenied(client: object): boolean {
-  return contextsByClient.get(client)?.retryDenied === true;
+/** False for other errors, and for a password that has been rejected for a minute, and that only a restart can replace. */
+export function isPassingDenial(error: unknown): boolean {
+  return error instanceof ClientError && isDenial(error) && error.failure.needsRestart !== true;
+}
+
+export function denialBackoffMs(denials: number, random: () => number): number {
+  return refusalBackoffMs(denials, MAX_DENIAL_BACKOFF_MS, random);
 }
 
 /** Warns once when a denial starts, and once when it ends. */
@@ -22,9 +40,9 @@ export class DenialWarning {
   readonly #warn: (message: string) => void;
   #isDenied = false;
 
-  constructor(subject: string, warn: (message: string) => void) {
+  constructor(subject: string, onWarning = warn) {
     this.#subject = subject;
-    this.#warn = warn;
+    this.#warn = onWarning;
   }
 
   update(denial: Error | undefined): void {
@@ -32,8 +50,62 @@ export class DenialWarning {
     this.#isDenied = denial !== undefined;
     this.#warn(
       denial === undefined
-        ? `${this.#subject} is allowed again, and catches up`
+        ? `${this.#subject} is allowed again`
         : `${this.#subject} is denied, and keeps trying: ${denial.message}`,
     );
   }
+}
+
+/** Paces the attempts of one activity while it is denied. */
+export class DenialRetries {
+  readonly #context: ClientContext;
+  readonly #listener: { update(denial: ClientError | undefined): void };
+  #denials = 0;
+
+  /** The listener is told of each denial, and of their end. */
+  constructor(context: ClientContext, listener: { update(denial: ClientError | undefined): void }) {
+    this.#context = context;
+    this.#listener = listener;
+  }
+
+  recordSuccess(): void {
+    this.#denials = 0;
+    this.#listener.update(undefined);
+  }
+
+  /** Waits before the next attempt, or until the signal is aborted or the client closes. */
+  async backOff(denial: ClientError, signal: AbortSignal | undefined): Promise<void> {
+    const { clock, random, closing } = this.#context;
+    this.#denials += 1;
+    this.#listener.update(denial);
+    const delayMs = denialBackoffMs(this.#denials, random);
+    await withAnySignal([signal, closing], stop => sleep(clock, delayMs, stop));
+  }
+
+  /** Repeats `work` after each passing denial, provided that the activity `hasWorked`. */
+  async outlast<T>(
+    signal: AbortSignal | undefined,
+    work: () => Promise<T>,
+    hasWorked = (): boolean => true,
+  ): Promise<T> {
+    for (;;) {
+      try {
+        const result = await work();
+        this.recordSuccess();
+        return result;
+      } catch (error) {
+        if (signal?.aborted || !hasWorked() || !isPassingDenial(error)) throw error;
+        await this.backOff(error as ClientError, signal);
+        this.#context.closing.throwIfAborted();
+      }
+    }
+  }
+}
+
+export const RETRY_DENIED_HINT =
+  'to keep trying after a denial, give the option retryDenied, or set RAFTLINE_RETRY_DENIED=1';
+
+/** Whether a `Client` has `retryDenied`, for a command that retries more than its watches. */
+export function retriesDenied(client: object): boolean {
+  return contextsByClient.get(client)?.retryDenied === true;
 }

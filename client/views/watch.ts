@@ -1,11 +1,9 @@
-import { sleep } from '../../src/ports/clock.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { ExactFieldsOf } from '../../src/wire/request-fields.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { refusalBackoffMs } from '../connection/backoff.ts';
 import type { Push, StreamListener } from '../connection/link.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
-import { onAbort, withAnySignal } from '../connection/signals.ts';
+import { onAbort } from '../connection/signals.ts';
 import {
   backOff,
   type ClientContext,
@@ -25,15 +23,13 @@ import type {
   WatchEvent,
   WatchUpdate,
 } from '../results.ts';
-import { type DenialOptions, DenialWarning, ON_DENIAL } from './denials.ts';
+import { type DenialOptions, DenialRetries, DenialWarning, isPassingDenial, ON_DENIAL } from './denials.ts';
 
 /** The backlog allowed for a slow reader. Beyond it, the stream is closed and resumed later. */
 const MAX_BUFFERED_CHARS = 4_194_304;
 
 /** A stream that lasted this long resets the backoff. */
 const STABLE_STREAM_MS = 1_000;
-
-const MAX_DENIAL_BACKOFF_MS = 4_000;
 
 /** The options of a watch, without those that the client carries out itself. */
 type SentWatchOptions = Omit<WatchOptions, 'initial' | 'progress' | 'onCurrent'>;
@@ -51,8 +47,8 @@ export interface WatchHooks {
   readonly onRetry?: (error: ClientError) => void;
   /** Whether to throw, instead of retrying, when no node has accepted the watch within the timeout of the client. */
   readonly timesOut?: () => boolean;
-  /** Whether a watch that has started keeps trying after DENIED or UNAUTHENTICATED. */
-  readonly outlastsDenial?: () => boolean;
+  /** Whether a watch that has started keeps trying after this DENIED or UNAUTHENTICATED. Default: it does not. */
+  readonly outlastsDenial?: (denial: ClientError) => boolean;
   /** Called with each such error, and with undefined whenever a node accepts the watch. Default: warn of both, once. */
   readonly onDenial?: (denial: ClientError | undefined) => void;
 }
@@ -174,7 +170,7 @@ export async function* watchCluster(
 ): AsyncGenerator<ClusterEvent, void, void> {
   const retries = new WatchRetries(context, 'the cluster', {
     timesOut: () => failsOnTimeout,
-    outlastsDenial: () => context.retryDenied === true,
+    outlastsDenial: isPassingDenial,
   });
   /** The last event of each type, for deduplication: each new stream starts by repeating the current state. */
   const lastEventByType = new Map<string, string>();
@@ -268,13 +264,12 @@ class WatchRetries {
   readonly #context: ClientContext;
   readonly #hooks: WatchHooks;
   readonly #slowStartWarning: SlowStartWarning;
-  readonly #onDenial: NonNullable<WatchHooks['onDenial']>;
+  readonly #denials: DenialRetries;
   /** Whether a node has ever accepted the watch. Always true with `onRetry`, which handles a failed start. */
   #hasStarted: boolean;
   /** When a node accepted the current stream. Undefined once the stream has failed. */
   #streamStartedAt: number | undefined;
   #failures = 0;
-  #denials = 0;
   /** When nodes started to reply with FUTURE_REV. */
   #futureRevSince: number | undefined;
 
@@ -288,28 +283,30 @@ class WatchRetries {
     this.#hooks = hooks;
     this.#hasStarted = hooks.onRetry !== undefined;
     this.#slowStartWarning = new SlowStartWarning(context, `the watch of ${subject}`);
-    const denialWarning = new DenialWarning(`the watch of ${subject}`, warn);
+    const denialWarning = new DenialWarning(`the watch of ${subject}`);
     const report = hooks.onDenial ?? (denial => denialWarning.update(denial));
-    this.#onDenial = denial => {
-      report(denial);
-      denialListener?.(denial);
-    };
+    this.#denials = new DenialRetries(context, {
+      update: denial => {
+        report(denial);
+        denialListener?.(denial);
+      },
+    });
   }
 
   recordStart(): void {
     this.#streamStartedAt = this.#context.clock.now();
     this.#hasStarted = true;
     this.#futureRevSince = undefined;
-    this.#denials = 0;
-    this.#onDenial(undefined);
+    this.#denials.recordSuccess();
   }
 
   /** Backs off, and resolves with whether the next attempt must start with a reset. Rethrows a permanent error. */
   async waitAfterError(error: unknown, signal: AbortSignal | undefined): Promise<boolean> {
     if (!(error instanceof ClientError)) throw error;
     if (error.code === 'COMPACTED') return true;
-    if (isDenial(error) && this.#hasStarted && this.#hooks.outlastsDenial?.()) {
-      await this.#waitAfterDenial(error, signal);
+    if (isDenial(error) && this.#hasStarted && this.#hooks.outlastsDenial?.(error)) {
+      this.#streamStartedAt = undefined;
+      await this.#denials.backOff(error, signal);
       return false;
     }
     const now = this.#context.clock.now();
@@ -330,15 +327,6 @@ class WatchRetries {
     if (this.#failures > 1 || error.code === 'FUTURE_REV')
       await backOff(this.#context, this.#failures, signal);
     return false;
-  }
-
-  async #waitAfterDenial(denial: ClientError, signal: AbortSignal | undefined): Promise<void> {
-    const { clock, random, closing } = this.#context;
-    this.#streamStartedAt = undefined;
-    this.#denials += 1;
-    this.#onDenial(denial);
-    const delayMs = refusalBackoffMs(this.#denials, MAX_DENIAL_BACKOFF_MS, random);
-    await withAnySignal([signal, closing], stop => sleep(clock, delayMs, stop));
   }
 
   /**

@@ -2,7 +2,6 @@ import type { Client, Instance, Registration, Services } from '../../../client/c
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import { isTemporary } from '../../../client/coordination/registration.ts';
 import { ClientError, isDenial } from '../../../client/errors.ts';
-import { retriesDenied } from '../../../client/views/denials.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
@@ -82,8 +81,7 @@ interval starts at 1 s and doubles, up to --every. A check times out after 10 s,
 
 The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
 it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
-the other one is gone. A denial or an exceeded quota at the first registration ends raftline with status 4. So does a denial when
-it registers again after a failed check, unless RAFTLINE_RETRY_DENIED=1.
+the other one is gone. A denial or an exceeded quota at the first registration ends raftline with status 4.
 
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
   raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
@@ -235,7 +233,7 @@ class ManagedRegistration {
 
   /**
    * Registers the instance. If no node is reachable, the command keeps running and the next check retries. An instance
-   * that was registered before also outlasts a quota or a restore, and with `retryDenied` a denial.
+   * that was registered before also outlasts a quota, a restore or a denial.
    */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     if (this.#registration !== undefined) return;
@@ -245,7 +243,7 @@ class ManagedRegistration {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ClientError)) throw error;
-      const mayPass = isTemporary(error) || (isDenial(error) && retriesDenied(this.#client));
+      const mayPass = isTemporary(error) || isDenial(error);
       if (!error.retry && !(this.#hasRegistered && mayPass)) throw error;
       this.#reportProblem(`is not registered yet: ${error.message}`);
     }
@@ -366,7 +364,7 @@ async function printInstanceChanges(
   warnWhenStale(serviceList, `services ${quoteIfNeeded(serviceList.service)}`);
   await Promise.race([serviceList.ended, whenAborted(stopSignal)]);
   await printQueue;
-  // With RAFTLINE_RETRY_DENIED, a list that goes on may have a failure too.
+  // A list that outlasts a denial has a failure too.
   if (serviceList.failure !== undefined && !stopSignal.aborted) throw serviceList.failure;
   return 0;
 }

@@ -110,11 +110,8 @@ describe(
         expect(await isListed()).to.equal(true);
       });
 
-    slow.it('a denial ends the command, unless it retries denials and has been registered', async () => {
+    slow.it('a denial ends the command, unless it has been registered', async () => {
       const root = await enableAccessControl();
-      const byDefault = register(['--every', '1s']);
-      await advance(100);
-      cluster.env = { ...cluster.env, RAFTLINE_RETRY_DENIED: '1' };
       const program = register(['--every', '1s']);
       await advance(500);
       cluster.write('broken', '');
@@ -123,7 +120,6 @@ describe(
       rmSync(cluster.path('broken'));
       expect(await register([]).exit).to.include({ status: 4 });
       await advance(2_000);
-      expect(await byDefault.exit).to.include({ status: 4 });
       expect(program.errors).to.include('is not registered yet: web may not write');
       await root.request('set-role', { role: 'web', write: ['/services/'] });
       await advance(1_500);
