@@ -47,6 +47,7 @@ export class Lease {
   readonly #clusterReplaced: AbortSignal;
   readonly #onClusterReplaced = () => this.#markLost(this.#clusterReplaced.reason);
   readonly #observer: RenewalObserver | undefined;
+  /** The last rejection since the last renewal. If the lease runs out, it is the reason of the loss. */
   #rejection: ClientError | undefined;
   #validUntil = 0;
   #renewAt = 0;
@@ -226,7 +227,7 @@ export class Lease {
     const now = this.#context.clock.now();
     if (now >= this.#validUntil && this.#observer === undefined) {
       const message = `lease ${this.id} could not be renewed for ${this.ttl} s`;
-      this.#markLost(localError('LEASE_NOT_FOUND', message, { op: 'renew' }));
+      this.#markLost(this.#rejection ?? localError('LEASE_NOT_FOUND', message, { op: 'renew' }));
       return;
     }
     if (now >= this.#renewAt && !this.#isRenewing) void this.#renew(now);
@@ -253,9 +254,10 @@ export class Lease {
       if (signal.aborted) return;
       const isPermanent = error instanceof ClientError && !error.retry && error.code !== 'SESSION_EXPIRED';
       const isGone = hasCode(error, 'LEASE_NOT_FOUND') || hasCode(error, 'CLUSTER_MISMATCH');
-      if (isPermanent && (isGone || this.#observer === undefined)) this.#markLost(error);
+      const mayPass = isPermanent && !isGone && (isDenial(error) || this.#observer !== undefined);
+      if (isPermanent && !mayPass) this.#markLost(error);
       else {
-        if (isPermanent) this.#rejection = error;
+        if (mayPass) this.#rejection = error;
         this.#renewalFailures += 1;
         // The node may be cut off from the others. But it is not to blame if most of the time was spent reaching it.
         if (hasCode(error, 'TIMEOUT')) {

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { expect } from 'chai';
 import type { Client, ClientError, ClientOptions } from '../../../client/client.ts';
 import { slow } from '../../shared/long.ts';
@@ -70,6 +71,33 @@ describe(
       await leadership.resign();
       await advance(100);
       expect(standby.state).to.equal('resolved');
+    });
+
+    it('a leader keeps its term through a denial that spans a renewal', async () => {
+      const leadership = await app().elect('job', 'a');
+      await denyFor(6_000);
+      await advance(RECOVERY_MS);
+      expect(leadership.isHeld).to.equal(true);
+    });
+
+    slow.it('a lasting denial ends the turn after 90% of the TTL, and lead campaigns again', async () => {
+      const turns: AbortSignal[] = [];
+      const leading = track(
+        app().lead('job', 'a', async ({ signal }) => {
+          turns.push(signal);
+          await once(signal, 'abort');
+        }),
+      );
+      await advance(100);
+      await operator.allowWriting();
+      await advance(8_700);
+      expect(turns[0]?.aborted).to.equal(false);
+      await advance(400);
+      expect(turns[0]?.reason).to.include({ code: 'DENIED' });
+      expect(await operator.root.leader('job')).to.include({ value: 'a' });
+      await denyFor(30_000);
+      await advance(RECOVERY_MS);
+      expect({ ...leading, turns: turns.length }).to.deep.equal({ state: 'pending', turns: 2 });
     });
 
     it('a denied standby ends with its signal, and with its client', async () => {

@@ -93,8 +93,8 @@ long.describe(
     it('a permanent renewal error loses the lease, unless it was revoked meanwhile', async () => {
       const lease = await grant();
       await advance(3_005);
-      await context.refuse('renew', 'DENIED');
-      expect([lease.isHeld, lease.lost.reason.code]).to.deep.equal([false, 'DENIED']);
+      await context.refuse('renew', 'BAD_REQUEST');
+      expect([lease.isHeld, lease.lost.reason.code]).to.deep.equal([false, 'BAD_REQUEST']);
       const revoked = await grant();
       await advance(3_005);
       void revoked.revoke();
