@@ -62,11 +62,7 @@ export interface ClientOptions {
    * address has been tried. False (default): it retries until its deadline, so it survives a restart.
    */
   readonly failFast?: boolean | undefined;
-  /**
-   * Whether a watch, cache, service list or settings object that has once loaded keeps trying after DENIED or
-   * UNAUTHENTICATED. It then keeps its values, warns, and catches up once it may. Recommended in production. Default:
-   * false, which ends it, unless `RAFTLINE_RETRY_DENIED` is 1.
-   */
+  /** Has no effect. */
   readonly retryDenied?: boolean | undefined;
   /**
    * Whether to use a client session for exactly-once writes: a write whose reply was lost is retried and deduplicated.

@@ -9,7 +9,6 @@ import { parseTargets } from './connection/addresses.ts';
 import { AwakeClock } from './connection/awake-clock.ts';
 import { backgroundClock, captureScope, inBackground } from './connection/background.ts';
 import { Call, type Fields, type ReplyTo } from './connection/call.ts';
-import { readOptionalVariable } from './connection/environment.ts';
 import { Exchange } from './connection/exchange.ts';
 import type { Stream, StreamListener } from './connection/link.ts';
 import { type ClientEvents, ConnectionMonitor } from './connection/monitor.ts';
@@ -43,7 +42,7 @@ export class RootContext implements UntypedContext {
   readonly timeout: number;
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
-  readonly retryDenied: boolean;
+  readonly retryDenied = true;
   readonly ageIdentity: Identity | undefined;
   readonly openViews: UntypedContext['openViews'] = new Set();
   readonly #encrypter: RequestEncrypter;
@@ -77,8 +76,6 @@ export class RootContext implements UntypedContext {
     this.timeout = timeout ?? DEFAULT_REQUEST_TIMEOUT_MS;
     this.#explicitTimeout = timeout;
     this.failFast = failFast;
-    this.retryDenied =
-      options.retryDenied ?? ['1', 'true'].includes(readOptionalVariable('RAFTLINE_RETRY_DENIED') ?? '');
     this.#hasLookup = lookup !== undefined;
     this.ageIdentity = options.identity === undefined ? undefined : new Identity(options.identity);
     const targets = parseTargets(addresses, options, platform);

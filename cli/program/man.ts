@@ -11,10 +11,7 @@ const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
     'RAFTLINE_TLS_CA, RAFTLINE_TLS_CERT, RAFTLINE_TLS_KEY',
     'CA certificate, client certificate and private key.',
   ],
-  [
-    'RAFTLINE_RETRY_DENIED',
-    'If 1, a command that follows keys, or register --check, keeps trying after it has lost its login or permission.',
-  ],
+  ['RAFTLINE_RETRY_DENIED', 'Has no effect.'],
   ['RAFTLINE_IDENTITY', 'The age identity file, unless --identity is given.'],
   ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'Options of serve.'],
 ];

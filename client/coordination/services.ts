@@ -57,7 +57,7 @@ export class Services {
     return this.#cache.onChange(() => listener(this.list()));
   }
 
-  /** The error that ended the updates, if any. With `retryDenied`, also a denial while it lasts. */
+  /** The error that ended the updates, or a denial while it lasts. */
   get failure(): Error | undefined {
     return this.#cache.failure;
   }

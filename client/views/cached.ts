@@ -106,7 +106,7 @@ export class Cached {
     return this.#view.isCurrent;
   }
 
-  /** The error that ended the updates, such as DENIED, if any. With `retryDenied`, also a denial while it lasts. */
+  /** The error that ended the updates, or a denial while it lasts. */
   get failure(): Error | undefined {
     return this.#view.failure ?? this.#view.denial;
   }

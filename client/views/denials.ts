@@ -6,7 +6,7 @@ import { sleep } from '../../src/ports/clock.ts';
 import { refusalBackoffMs } from '../connection/backoff.ts';
 import { warn } from '../connection/notifications.ts';
 import { withAnySignal } from '../connection/signals.ts';
-import { type ClientContext, contextsByClient } from '../context/context.ts';
+import type { ClientContext } from '../context/context.ts';
 import { ClientError, isDenial } from '../errors.ts';
 
 const MAX_DENIAL_BACKOFF_MS = 4_000;
@@ -104,8 +104,3 @@ export class DenialRetries {
 
 export const RETRY_DENIED_HINT =
   'to keep trying after a denial, give the option retryDenied, or set RAFTLINE_RETRY_DENIED=1';
-
-/** Whether a `Client` has `retryDenied`, for a command that retries more than its watches. */
-export function retriesDenied(client: object): boolean {
-  return contextsByClient.get(client)?.retryDenied === true;
-}

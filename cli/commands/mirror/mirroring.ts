@@ -16,9 +16,9 @@ import { backoffMs } from '../../../client/connection/backoff.ts';
 import { clusterIdOf } from '../../../client/connection/cluster-identity.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
-import { isDenial, isQuotaExceeded } from '../../../client/errors.ts';
+import { isQuotaExceeded } from '../../../client/errors.ts';
 import { descendsFrom } from '../../../client/tooling/lineage.ts';
-import { retriesDenied } from '../../../client/views/denials.ts';
+import { denialBackoffMs, isPassingDenial } from '../../../client/views/denials.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
@@ -99,7 +99,8 @@ export class Mirror {
   readonly #options: MirrorOptions;
   #isActive = false;
   #isCurrent = true;
-  #hasBeenCurrent = false;
+  /** Once it has stood by or been current, it waits for its login or its role to be repaired. */
+  #hasWorked = false;
   #hasEndedTurn = false;
   #needsResync = false;
   /** The source to which `overwrites` applies. */
@@ -146,7 +147,11 @@ export class Mirror {
     // The lease of this mirror's last turn may still be there.
     if (leader !== null && !(this.#hasEndedTurn && leader.value === processName))
       events.onWaiting(leader.value);
-    const options = { ttl: LEADER_TTL_SECONDS, signal: stopSignal, onWait: onQueued };
+    const onWait = (): void => {
+      this.#hasWorked = true;
+      onQueued();
+    };
+    const options = { ttl: LEADER_TTL_SECONDS, signal: stopSignal, onWait };
     await using leadership = await stateClient.elect('mirror', processName, options).catch(error => {
       // That lease may also count towards a quota.
       const isTransient = this.#hasEndedTurn && error instanceof ClientError && isQuotaExceeded(error);
@@ -213,23 +218,14 @@ export class Mirror {
         });
       } catch (error) {
         if (signal.aborted) break;
-        if (!isRetryable(error) && !this.#outlastsDenial(error)) throw error;
+        const isDenied = this.#hasWorked && isPassingDenial(error);
+        if (!isDenied && !isRetryable(error)) throw error;
         if (this.progress.rev > rev) failures = 1;
         if (failures === 1) this.#options.events.onRetry(error as Error);
-        await sleep(backoffMs(failures, currentPlatform().random), signal);
+        await sleep((isDenied ? denialBackoffMs : backoffMs)(failures, currentPlatform().random), signal);
       }
     }
     return undefined;
-  }
-
-  /** Like a watch with `retryDenied`, a mirror that has once worked waits for its login or its role to be repaired. */
-  #outlastsDenial(error: unknown): boolean {
-    return (
-      retriesDenied(this.#options.source) &&
-      this.#hasBeenCurrent &&
-      error instanceof ClientError &&
-      isDenial(error)
-    );
   }
 
   async #replicate(signal: AbortSignal, check: TurnCheck): Promise<void> {
@@ -258,7 +254,7 @@ export class Mirror {
       signal: stopController.signal,
       onCurrent: isCurrent => {
         this.#isCurrent = isCurrent;
-        this.#hasBeenCurrent ||= isCurrent;
+        this.#hasWorked ||= isCurrent;
         check.observeWatch(isCurrent);
       },
     });

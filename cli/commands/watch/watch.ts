@@ -96,7 +96,7 @@ async function runOnChanges(
   const cache = client.cached(prefix, WITH_OUTLINES);
   const isListed = listingFilter(prefix);
   await Promise.race([cache.ready, whenAborted(signal)]);
-  // With RAFTLINE_RETRY_DENIED, a cache that goes on may have a failure too.
+  // A cache that outlasts a denial has a failure too.
   let fatalError: Error | undefined;
   void cache.ended.then(() => {
     fatalError = cache.failure;

@@ -18,7 +18,7 @@ export async function checkEviction(run: Run, cluster: Cluster, operator: Operat
     const host = run.simulation.createHost(name, { onThrow: error => run.fail(name, error) });
     // A quota of watches counts for each node.
     const addresses = cluster.addresses.slice(0, 1);
-    return { host, client: host.adopt(() => operator.connectApplication(addresses, {})) };
+    return { host, client: host.adopt(() => operator.connectApplication(addresses)) };
   };
   const [leader, watcher] = [start('leader'), start('watcher')];
   const setRole = (fields: object) => operator.request('set-role', { role: 'app', ...fields });

@@ -1,5 +1,4 @@
 import { isDeepStrictEqual } from 'node:util';
-import { hasCode } from '../../../client/errors.ts';
 import { MOVING_QUEUE } from '../../checks/recovery.ts';
 import { timeLimitMs } from '../../checks/time-limit.ts';
 import type { Cluster } from '../cluster.ts';
@@ -33,7 +32,6 @@ export type Harm =
 interface Blueprint {
   readonly name: string;
   readonly addresses: readonly string[];
-  readonly retryDenied: boolean;
   /** Whether it wants the locks and the leadership. */
   readonly contends?: boolean;
   readonly parts: readonly (readonly [string, StartPart])[];
@@ -82,9 +80,7 @@ export class Fleet {
       { name: 'server', addresses: cluster.addresses, parts: [registering, ...maybe(some())] },
       { name: 'reader', addresses: cluster.addresses, parts: some() },
     ];
-    this.#veterans = blueprints.map(plan =>
-      this.#start({ ...plan, retryDenied: rng.chance(0.5) }, plan.name),
-    );
+    this.#veterans = blueprints.map(blueprint => this.#start(blueprint, blueprint.name));
   }
 
   get names(): string[] {
@@ -93,10 +89,9 @@ export class Fleet {
 
   #start(blueprint: Blueprint, name: string): Application {
     const run = this.#run;
-    const { addresses, retryDenied } = blueprint;
     const onThrow = (error: unknown): void => run.fail(name, error);
     const host = run.simulation.createHost(name, { clockRate: run.randomClockRate(), onThrow });
-    const client = host.adopt(() => this.#operator.connectApplication(addresses, { retryDenied }));
+    const client = host.adopt(() => this.#operator.connectApplication(blueprint.addresses));
     client.on('connected', ({ address }) => run.trace(`${name} uses ${address}`));
     client.on('disconnected', ({ address, reason }) => run.trace(`${name} leaves ${address}: ${reason}`));
     const process = { run, name, host, client };
@@ -176,20 +171,13 @@ export class Fleet {
       [...veteran.parts].flatMap(([kind, part]) => {
         const [seen, expected] = [part.observe(), twin.parts.get(kind)?.observe()];
         if (expected === undefined) return [`the ${kind} of ${twin.name} does not work`];
-        const isEqual = isDeepStrictEqual(seen, expected) && part.failure === undefined;
-        if (isEqual || this.#wasToldToAct(veteran, kind, part)) return [];
+        if (isDeepStrictEqual(seen, expected) && part.failure === undefined) return [];
         const [got, wanted] = [seen, expected].map(value => JSON.stringify(value) ?? 'nothing');
         const reason =
           part.failure === undefined ? '' : ` (${part.failure.message.slice(0, MAX_REASON_CHARS)})`;
         return [`the ${kind} of ${veteran.name} has ${got}${reason}, and its twin ${wanted}`];
       }),
     );
-  }
-
-  /** A denial ends a view by default. Nothing else may end. */
-  #wasToldToAct({ blueprint }: Application, kind: string, { failure }: Part): boolean {
-    const isDenied = hasCode(failure, 'DENIED') || hasCode(failure, 'UNAUTHENTICATED');
-    return isDenied && this.#harms.has('denial') && kind in VIEWS && !blueprint.retryDenied;
   }
 
   kill(): void {

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Client, type ClientError, type ClientOptions, connect } from '../../../client/client.ts';
+import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { APPLICATION_LOGIN } from '../access.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Run } from '../run.ts';
@@ -57,11 +57,11 @@ export class Operator {
   }
 
   /** A client of an application. Only the environment can name a password file. */
-  connectApplication(addresses: readonly string[], options: ClientOptions): Client {
+  connectApplication(addresses: readonly string[]): Client {
     const { env } = process;
     process.env = { RAFTLINE_PASSWORD_FILE: this.#passwordFile };
     try {
-      return connect(addresses, { user: APPLICATION_LOGIN.user, tls: false, ...options });
+      return connect(addresses, { user: APPLICATION_LOGIN.user, tls: false });
     } finally {
       process.env = env;
     }

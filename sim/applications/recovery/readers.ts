@@ -7,7 +7,7 @@ const PREFIX = '/recovery/';
 export const KEY = `${PREFIX}change`;
 const REQUEST_INTERVAL_MS = 2_000;
 
-/** The parts that follow keys. A denial ends them, unless the client has `retryDenied`. */
+/** The parts that follow keys. */
 export const VIEWS: Readonly<Record<string, StartPart>> = {
   cached({ client }) {
     const cache = client.cached(PREFIX);

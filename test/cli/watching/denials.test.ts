@@ -15,7 +15,7 @@ describe(
     const warnings = collectProcessWarnings(/denied/i);
     const allow = (prefix: string) => asRoot(cluster, { op: 'set-role', role: 'ann', read: [prefix] });
 
-    async function startAndDeny(args: string[], env: Record<string, string>): Promise<InProcessProgram> {
+    async function startAndDeny(args: string[]): Promise<InProcessProgram> {
       warnings.length = 0;
       await cluster.set('n1', '/app/flag', 'on');
       await addUsers(cluster);
@@ -25,7 +25,6 @@ describe(
       const program = new InProcessProgram(args, {
         RAFTLINE_ADDRESS: cluster.address('n1'),
         ...login,
-        ...env,
       });
       programs.push(program);
       await advance(2_000);
@@ -41,21 +40,14 @@ describe(
       'render --watch': () => ['render', template(), '--out', cluster.path('app.conf'), '--watch'],
     };
     for (const [name, args] of Object.entries(COMMANDS)) {
-      slow.it(
-        `${name} with RAFTLINE_RETRY_DENIED names only the denial, and exits with 0 on Ctrl-C`,
-        async () => {
-          const program = await startAndDeny(args(), { RAFTLINE_RETRY_DENIED: '1' });
-          program.kill('SIGINT');
-          const { status, err } = await program.finish();
-          expect(status, err).to.equal(0);
-          expect([...warnings, err].join())
-            .to.include('is denied, and keeps trying')
-            .and.not.to.include('not receiving changes');
-        },
-      );
-
-      slow.it(`${name} exits with 4 by default`, async () => {
-        expect(await (await startAndDeny(args(), {})).finish()).to.include({ status: 4 });
+      slow.it(`${name} names only the denial, and exits with 0 on Ctrl-C`, async () => {
+        const program = await startAndDeny(args());
+        program.kill('SIGINT');
+        const { status, err } = await program.finish();
+        expect(status, err).to.equal(0);
+        expect([...warnings, err].join())
+          .to.include('is denied, and keeps trying')
+          .and.not.to.include('not receiving changes');
       });
     }
   }),

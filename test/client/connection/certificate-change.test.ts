@@ -83,7 +83,7 @@ long.describe('a client whose certificate files are replaced by those of another
       expect(connections(), 'the connections').to.equal(2);
     });
 
-    it(`a view goes on when the old user is removed, without retryDenied, over ${scheme}`, async () => {
+    it(`a view goes on when the old user is removed, over ${scheme}`, async () => {
       const settings = start().client.settings('/app/', { size: 0 });
       await settings.$ready;
       await eventually('the view watches', async () => (await cluster.status('n1')).watches > 0);
@@ -93,8 +93,8 @@ long.describe('a client whose certificate files are replaced by those of another
       await eventually('the view has the new size', () => settings.size === 1);
     });
 
-    it(`with retryDenied, a view outlasts files that are replaced late, over ${scheme}`, async () => {
-      const settings = start({ retryDenied: true }).client.settings('/app/', { size: 0 });
+    it(`a view outlasts files that are replaced late, over ${scheme}`, async () => {
+      const settings = start().client.settings('/app/', { size: 0 });
       await settings.$ready;
       await removeOldUser();
       await eventually('the denial is reported', () => settings.$failure !== undefined);

@@ -27,7 +27,7 @@ describe(
 
     it('only those of the login and of TLS are read without permission', () => {
       expect(variablesRead('prompt')).to.deep.equal(REQUIRED);
-      expect(variablesRead('granted')).to.have.members([...REQUIRED, 'DEBUG', 'RAFTLINE_RETRY_DENIED']);
+      expect(variablesRead('granted')).to.have.members([...REQUIRED, 'DEBUG']);
     });
   }),
 );

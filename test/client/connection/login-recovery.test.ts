@@ -1,11 +1,8 @@
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import { type Client, type ClientError, type ClientOptions, connect } from '../../../client/client.ts';
 import { contextOfClient } from '../../../client/config/target.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
-import { cheapHash } from '../../shared/passwords.ts';
 import {
   failureOf,
   rejection,
@@ -17,30 +14,9 @@ import { advance, now, simulated } from '../../shared/simulated.ts';
 import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings, collectProcessWarnings } from '../../shared/warnings.ts';
 import { closeAfterEach } from '../closing.ts';
+import { type Operator, setUpOperator } from '../operator.ts';
 
 const RECOVERY_MS = 15_000;
-
-/** Turns access control on. The user `app` may read two prefixes, and has its password in a file. */
-async function setUpOperator(cluster: TestCluster) {
-  const root = cluster.client(['n1'], { user: 'root', password: 'root', timeout: 60_000 });
-  const file = join(cluster.temporaryDirectory, 'password');
-  const operator = {
-    root,
-    writeFile: (password: string) => writeFileSync(file, `${password}\n`),
-    setPassword: (password: string) =>
-      root.request('set-user', { user: 'app', hash: cheapHash(password), roles: ['app'] }),
-    allow: (...read: string[]) => root.request('set-role', { role: 'app', read }),
-  };
-  await cluster.request('n1', { op: 'set-user', user: 'root', hash: cheapHash('root'), all: true });
-  await operator.allow('/app/', '/common/');
-  await operator.setPassword('first');
-  await root.request('access', { on: true });
-  operator.writeFile('first');
-  process.env.RAFTLINE_PASSWORD_FILE = file;
-  return operator;
-}
-
-type Operator = Awaited<ReturnType<typeof setUpOperator>>;
 
 function clearEnvironment(): void {
   delete process.env.RAFTLINE_PASSWORD_FILE;
@@ -119,75 +95,59 @@ describe(
     });
 
     for (const [mistake, { code, make, repair }] of Object.entries(MISTAKES)) {
-      slow.it(`${mistake} ends a view by default, with a warning that names retryDenied`, async () => {
-        const cache = app().cached('/app/');
-        await cache.ready;
+      slow.it(`views and watches get nothing during ${mistake}, and then catch up`, async () => {
+        const client = app();
+        const { rev } = await operator.root.set('/app/size', '1');
+        const settings = client.namespace('/').settings(['common/', 'app/'], { size: 0 });
+        let watched: number | undefined;
+        void client
+          .watch('/app/', { from: rev + 1 })
+          .next()
+          .then(({ value }) => {
+            watched = value?.rev;
+          });
+        await settings.$ready;
+        const state = () => {
+          const { size, $isCurrent, $failure } = settings;
+          return { size, $isCurrent, failure: codeOf($failure), watched, warnings: warnings.length };
+        };
         await make(operator);
-        await cache.ended;
-        await advance(1);
-        expect(codeOf(cache.failure)).to.equal(code);
-        expect(warnings.join()).to.include('retryDenied');
+        const missed = await operator.root.set('/app/size', '2');
+        await advance(40_000);
+        expect(state()).to.deep.equal({
+          size: 1,
+          $isCurrent: false,
+          failure: code,
+          watched: undefined,
+          warnings: 2,
+        });
+        await repair(operator);
+        await advance(RECOVERY_MS);
+        expect(state()).to.deep.equal({
+          size: 2,
+          $isCurrent: true,
+          failure: undefined,
+          watched: missed.rev,
+          warnings: 4,
+        });
       });
-
-      slow.it(
-        `with retryDenied, views and watches get nothing during ${mistake}, and then catch up`,
-        async () => {
-          const client = app({ retryDenied: true });
-          const { rev } = await operator.root.set('/app/size', '1');
-          const settings = client.namespace('/').settings(['common/', 'app/'], { size: 0 });
-          let watched: number | undefined;
-          void client
-            .watch('/app/', { from: rev + 1 })
-            .next()
-            .then(({ value }) => {
-              watched = value?.rev;
-            });
-          await settings.$ready;
-          const state = () => {
-            const { size, $isCurrent, $failure } = settings;
-            return { size, $isCurrent, failure: codeOf($failure), watched, warnings: warnings.length };
-          };
-          await make(operator);
-          const missed = await operator.root.set('/app/size', '2');
-          await advance(40_000);
-          expect(state()).to.deep.equal({
-            size: 1,
-            $isCurrent: false,
-            failure: code,
-            watched: undefined,
-            warnings: 2,
-          });
-          await repair(operator);
-          await advance(RECOVERY_MS);
-          expect(state()).to.deep.equal({
-            size: 2,
-            $isCurrent: true,
-            failure: undefined,
-            watched: missed.rev,
-            warnings: 4,
-          });
-        },
-      );
     }
 
-    it('with retryDenied, a view or watch that is denied at its start still fails', async () => {
-      const client = app({ retryDenied: true });
+    it('a view or watch that is denied at its start fails', async () => {
+      const client = app();
       expect(codeOf(await failureOf(client.cached('/other/').ready))).to.equal('DENIED');
       expect(codeOf(await failureOf(client.watch('/other/').next()))).to.equal('DENIED');
     });
 
-    it('RAFTLINE_RETRY_DENIED=1 is the default of the option', async () => {
-      process.env.RAFTLINE_RETRY_DENIED = '1';
-      const [patient, strict] = [app().cached('/app/'), app({ retryDenied: false }).cached('/app/')];
-      await Promise.all([patient.ready, strict.ready]);
+    it('retryDenied and its variable are accepted, and have no effect', async () => {
+      process.env.RAFTLINE_RETRY_DENIED = '0';
+      const cache = app({ retryDenied: false }).cached('/app/');
+      await cache.ready;
       await operator.allow();
       await advance(100);
       await operator.allow('/app/');
       await advance(RECOVERY_MS);
-      expect({ patient: patient.isCurrent, strict: strict.isCurrent }).to.deep.equal({
-        patient: true,
-        strict: false,
-      });
+      expect(cache.isCurrent).to.equal(true);
     });
   }),
 );
@@ -248,10 +208,10 @@ long.describe('a client whose password changes, on real sockets', () => {
   });
 
   for (const transport of ['lines', 'gRPC']) {
-    async function follow(options: ClientOptions = {}) {
+    async function follow() {
       const { address, grpcAddress } = cluster.node('n1').running ?? {};
       const target = transport === 'gRPC' ? `grpc://${grpcAddress}` : `${address}`;
-      const client = closeLater(connect(target, { user: 'app', timeout: 60_000, ...options }));
+      const client = closeLater(connect(target, { user: 'app', timeout: 60_000 }));
       const settings = client.settings(['/common/', '/app/'], { size: 0 });
       await settings.$ready;
       const expectUpdate = async (size: number) => {
@@ -262,7 +222,7 @@ long.describe('a client whose password changes, on real sockets', () => {
       return { client, settings, expectUpdate };
     }
 
-    it(`requests and views work during and after a rotation, without retryDenied, over ${transport}`, async () => {
+    it(`requests and views work during and after a rotation, over ${transport}`, async () => {
       const { client, expectUpdate } = await follow();
       operator.writeFile('second');
       await expectUpdate(1);
@@ -275,8 +235,8 @@ long.describe('a client whose password changes, on real sockets', () => {
       await expectUpdate(3);
     });
 
-    it(`with retryDenied, a view outlasts a late password file, over ${transport}`, async () => {
-      const { settings, expectUpdate } = await follow({ retryDenied: true });
+    it(`a view outlasts a late password file, over ${transport}`, async () => {
+      const { settings, expectUpdate } = await follow();
       await operator.setPassword('second');
       await eventually('the denial is reported', () => codeOf(settings.$failure) === 'UNAUTHENTICATED');
       operator.writeFile('second');

@@ -4,7 +4,7 @@ import { slow } from '../../../shared/long.ts';
 import { InProcessProgram } from '../../../shared/program.ts';
 import { advance, simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { collectProcessWarnings } from '../../../shared/warnings.ts';
+import { allowWarnings, collectProcessWarnings } from '../../../shared/warnings.ts';
 import { addUsers, asRoot, PASSWORD } from '../../../src/api/etcd/etcd-cluster.ts';
 
 describe(
@@ -73,11 +73,11 @@ describe(
         expect(active.program.errors).to.include('active again');
       });
 
-    slow.it('outlasts a wrong role with RAFTLINE_RETRY_DENIED, unless it has never worked', async () => {
+    slow.it('outlasts a wrong role, unless it has never worked', async () => {
       await addUsers(source);
       await asRoot(source, { op: 'access', on: true });
       const allow = (read: string[]) => asRoot(source, { op: 'set-role', role: 'ann', read });
-      const env = { RAFTLINE_USER: 'ann', RAFTLINE_PASSWORD: PASSWORD, RAFTLINE_RETRY_DENIED: '1' };
+      const env = { RAFTLINE_USER: 'ann', RAFTLINE_PASSWORD: PASSWORD };
       expect(await (await startMirror('n3', env)).program.finish()).to.include({ status: 4 });
       await allow(['/app/']);
       const { program } = await startMirror('n3', env);
@@ -89,6 +89,38 @@ describe(
       await allow(['/app/']);
       await advance(5_000);
       expect(await copy()).to.equal('on');
+    });
+
+    slow.describe('with a login at its source', () => {
+      const env = { RAFTLINE_USER: 'ann', RAFTLINE_PASSWORD: PASSWORD };
+      const allow = (read: string[]) => asRoot(source, { op: 'set-role', role: 'ann', read });
+      collectProcessWarnings(/is denied/);
+      allowWarnings('wrong-passwords');
+
+      beforeEach(async () => {
+        await addUsers(source);
+        await asRoot(source, { op: 'access', on: true });
+        await allow(['/app/']);
+      });
+
+      it('a standby that takes over during a denial outlasts it too', async () => {
+        const active = await startMirror('n3', env);
+        await startMirror('n1', env);
+        await allow(['/other/']);
+        await active.program.terminate();
+        await asRoot(source, { op: 'set', key: '/app/flag', value: 'on' });
+        await advance(3_000);
+        await allow(['/app/']);
+        await advance(10_000);
+        expect(await copy()).to.equal('on');
+      });
+
+      it('exits with 4 once a password from a variable has been rejected for a minute', async () => {
+        const { program } = await startMirror('n3', env);
+        await asRoot(source, { op: 'remove-user', user: 'ann' });
+        expect(await Promise.race([program.exit, advance(59_000)])).to.equal(undefined);
+        expect(await Promise.race([program.exit, advance(20_000)])).to.include({ status: 4 });
+      });
     });
 
     slow.it('stays active and silent through a change of the leader of its source', async () => {
