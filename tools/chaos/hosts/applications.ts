@@ -14,7 +14,7 @@ import type { Store } from './store.ts';
 type Check = (instance: Instance, store: Store, leases: LeaseObserver) => Promise<string | undefined>;
 
 /** The reasons for an exit that the manual gives, each with its status. */
-export const EXIT_STATUS = { 'file error': 2, 'lost lease': 3, denial: 4 };
+export const EXIT_STATUS = { 'lost write': 1, 'file error': 2, 'lost lease': 3, denial: 4 };
 export type ExitReason = keyof typeof EXIT_STATUS;
 
 export interface Application {
@@ -185,6 +185,7 @@ function commands({ program }: Build, { target }: Store, host: Host): Applicatio
           async ({ id }, store) => (await store.targetOperator.get(`/${id}/version`)).value,
         ),
       ],
+      endsAfter: 'lost write',
     },
   ];
 }

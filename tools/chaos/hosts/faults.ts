@@ -137,7 +137,7 @@ export const HOST_FAULTS = {
   },
   restore: {
     description: 'the cluster is restored from a backup that lacks the last change',
-    causes: ['lost lease'],
+    causes: ['lost lease', 'lost write'],
     async apply(fleet) {
       const restore = await fleet.store.backUp();
       await changeAndWait(fleet);
