@@ -54,10 +54,6 @@ export class MirrorWriter {
     this.#positionMod = options.positionMod;
   }
 
-  get hasPosition(): boolean {
-    return this.#positionMod !== 0;
-  }
-
   /**
    * Replicates revisions, several in one transaction if they fit. Only a revision that is too large for a transaction of
    * its own is split. `start` is the checkpoint from which the mirror resumed, possibly within such a revision.
