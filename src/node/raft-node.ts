@@ -417,6 +417,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       priorityOf: node => (node === id ? priority : peers.priorityOf(node)),
       takesManyLeases: peer => peers.takesManyLeases(peer),
       isAbsent: peer => this.#metadata.isAbsent(peer),
+      isDirectoryDeleted: () => journal.deletionDetector?.isDeleted === true,
       holds: {
         latest: () => this.#stored.hold,
         hold: level => this.#metadata.tryWrite(() => this.#metadata.saveHold({ level, since: clock.date() })),

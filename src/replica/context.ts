@@ -47,6 +47,8 @@ export interface ReplicaContext {
   readonly takesManyLeases: (node: string) => boolean;
   /** Whether a node is a founding member that was unreachable during `init --force`, and has not connected since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
+  /** Whether the data directory was deleted or replaced, which writes to its open files do not reveal. */
+  readonly isDirectoryDeleted?: (() => boolean) | undefined;
   readonly holds: LevelHoldStore;
   /** A `routine` cycle leaves an idle replica idle. */
   readonly scheduleReadyCycle: (kind?: 'routine') => void;

@@ -46,6 +46,7 @@ export interface ReplicaOptions extends ComponentOptions {
   readonly priorityOf?: ReplicaContext['priorityOf'];
   readonly takesManyLeases?: ReplicaContext['takesManyLeases'];
   readonly isAbsent?: ReplicaContext['isAbsent'];
+  readonly isDirectoryDeleted?: ReplicaContext['isDirectoryDeleted'];
   readonly holds?: LevelHoldStore;
   /** By default, memory is unlimited. */
   readonly ledger?: Ledger | undefined;
@@ -114,6 +115,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       priorityOf: options.priorityOf ?? (() => 0),
       takesManyLeases: options.takesManyLeases ?? (() => false),
       isAbsent,
+      isDirectoryDeleted: options.isDirectoryDeleted,
       holds: options.holds ?? NO_HOLDS,
       scheduleReadyCycle: this.#scheduleReadyCycle,
     };

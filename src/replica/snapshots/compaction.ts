@@ -13,6 +13,7 @@ import type { Store } from '../../state/store.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
 import { failed } from '../../wire/reply.ts';
+import { directoryDeleted, holdsLastCopy } from '../cluster/last-copy.ts';
 import { shuttingDown } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
@@ -111,6 +112,7 @@ type Context = Pick<
   | 'scheduler'
   | 'memory'
   | 'ledger'
+  | 'isDirectoryDeleted'
   | 'scheduleReadyCycle'
 >;
 
@@ -213,6 +215,12 @@ export class Compaction {
   }
 
   #startSnapshot(): void {
+    // Creating the file would fail, which stops the node.
+    if (holdsLastCopy(this.#context)) {
+      for (const responder of this.#queuedRequests.splice(0))
+        responder.reply(failed(directoryDeleted(this.#state.id)));
+      return;
+    }
     const { log: raftLog, snapshot, applyingIndex: index } = this.#state;
     this.#activeRequests = this.#queuedRequests;
     this.#queuedRequests = [];

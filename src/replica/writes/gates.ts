@@ -8,6 +8,7 @@ import type { Failure } from '../../wire/errors.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { Outcome } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
+import { directoryDeleted, holdsLastCopy } from '../cluster/last-copy.ts';
 import type { PendingRequest } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Renewals } from '../leases/renewals.ts';
@@ -80,6 +81,20 @@ export class FeatureLevelGate implements Gate {
     return this.#level.allows(request)
       ? PASS
       : { type: 'reject', failure: this.#level.rejectionFor(request) };
+  }
+}
+
+/** Rejects a write that no disk would keep. Renewals bypass it, so that locks and registrations stay. */
+export class LastCopyGate implements Gate {
+  readonly #context: ReplicaContext;
+
+  constructor(context: ReplicaContext) {
+    this.#context = context;
+  }
+
+  check(): Verdict {
+    if (!holdsLastCopy(this.#context)) return PASS;
+    return { type: 'reject', failure: directoryDeleted(this.#context.state.id) };
   }
 }
 

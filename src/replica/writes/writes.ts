@@ -20,7 +20,7 @@ import type { Renewals } from '../leases/renewals.ts';
 import type { Reads } from '../reads/reads.ts';
 import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
-import { FeatureLevelGate, MemoryGate, RenewalGate } from './gates.ts';
+import { FeatureLevelGate, LastCopyGate, MemoryGate, RenewalGate } from './gates.ts';
 import { type Lane, ordinaryLane, urgentLane, type WriteInLane } from './lanes.ts';
 import type { PendingWrite } from './pending-write.ts';
 import { PolicyGates } from './policy-gates.ts';
@@ -60,6 +60,7 @@ export class Writes {
     const schemas = new SchemaGate(context, new WriteValidator(context, time, ruleChanges));
     const commonGates = [new FeatureLevelGate(featureLevel), new MemoryGate(context)];
     this.#ordinaryLane = ordinaryLane([
+      new LastCopyGate(context),
       ...commonGates,
       new PolicyGates(context, ruleChanges, [
         new EncryptionGate(context),
