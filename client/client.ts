@@ -31,6 +31,7 @@ import {
   type WithEvery,
 } from './context/context.ts';
 import { NAMESPACE, Namespace } from './context/namespace.ts';
+import { filterUpdates, keyFilterOf } from './context/outlines.ts';
 import { warnOfUnknownOptions } from './context/report.ts';
 import type { Instance } from './coordination/instance.ts';
 import { lead, type Turn } from './coordination/lead.ts';
@@ -100,7 +101,7 @@ import { Cached } from './views/cached.ts';
 import { type Settings, type SettingsOptions, settings } from './views/settings.ts';
 import { sync } from './views/sync.ts';
 import type { CacheOptions } from './views/view.ts';
-import { watch, watchCluster } from './views/watch.ts';
+import { type WatchTarget, watch, watchCluster } from './views/watch.ts';
 
 export type { HiddenKey } from '../src/config/plan.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
@@ -317,7 +318,7 @@ export class Client implements StoreMethods {
    *     for await (const { key, value } of client.list('/app/', { values: true })) …
    *
    * Keys are fetched in pages, and `timeout` applies to each page. All pages are read at one revision, except with
-   * `depth`, or once the history of that revision has been compacted.
+   * `depth`, or once the history of that revision has been compacted. Outlines are left out, unless the prefix is empty.
    */
   list(prefix: string, options: ListOptions & { readonly values: true }): AsyncGenerator<Entry, void, void>;
   list(
@@ -326,8 +327,9 @@ export class Client implements StoreMethods {
   ): AsyncGenerator<string, void, void>;
   list(prefix?: string, options?: ListOptions): AsyncGenerator<string | Entry, void, void>;
   async *list(prefix = '', options: ListOptions = {}): AsyncGenerator<string | Entry, void, void> {
+    const isShown = keyFilterOf(this.#context, prefix, options);
     const source = { request: this.#send.bind(this), clusterReplaced: this.#context.clusterReplaced };
-    for await (const page of listPages(source, prefix, options)) yield* page;
+    for await (const page of listPages(source, prefix, options)) yield* page.filter(isShown);
   }
 
   /**
@@ -369,7 +371,7 @@ export class Client implements StoreMethods {
    * Iterates over the changes to all keys with a prefix, or to one `key`. Each revision is delivered exactly once,
    * complete and in order, even across failovers. If the required history has been compacted, a `reset` update delivers
    * all current entries instead. The watch starts on the first iteration. It ends on `break` or when the client is
-   * closed, and throws an AbortError when `signal` is aborted.
+   * closed, and throws an AbortError when `signal` is aborted. Outlines are left out, as in `list`.
    *
    *     for await (const update of client.watch('/app/', { initial: true })) …
    */
@@ -378,13 +380,15 @@ export class Client implements StoreMethods {
     options: WatchOptions = {},
   ): AsyncGenerator<WatchUpdate, void, void> {
     checkOptions('watch', options);
-    const target = typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key };
+    const target: WatchTarget =
+      typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key };
     const failsOnTimeout = () => this.#root.hasExplicitTimeout;
     const updates = watch(this.#context, target, options, {
       timesOut: failsOnTimeout,
       outlastsDenial: () => this.#root.retryDenied,
     });
-    return this.#iterateUntilClosed(this.#decryptEach(updates));
+    const isShown = keyFilterOf(this.#context, 'key' in target ? target.key : target.prefix, options);
+    return this.#iterateUntilClosed(this.#decryptEach(filterUpdates(updates, isShown, options.progress)));
   }
 
   /**
@@ -423,7 +427,7 @@ export class Client implements StoreMethods {
 
   /**
    * Iterates in order over the keys with a prefix as they were at an earlier revision or time. The result must fit in
-   * memory. Rejects with COMPACTED if that history is no longer retained.
+   * memory. Rejects with COMPACTED if that history is no longer retained. Outlines are left out, as in `list`.
    *
    *     for await (const { key, value } of client.listAt('/app/', new Date('2026-12-22T18:00'))) …
    */
@@ -548,7 +552,7 @@ export class Client implements StoreMethods {
   /**
    * Returns an in-memory cache of all keys with a prefix, kept current by a watch. Reads are synchronous and send no
    * request, which suits frequently read configuration. Await `ready` before the first read. With a `cacheFile`, the
-   * cache can start while the cluster is down.
+   * cache can start while the cluster is down. Outlines are left out, as in `list`.
    */
   cached(prefix: string, options?: CacheOptions): Cached {
     warnOfUnknownOptions('cached', options);

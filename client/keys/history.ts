@@ -4,6 +4,7 @@ import { isInitialRevision } from '../../src/wire/limits.ts';
 import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { warn } from '../connection/notifications.ts';
 import type { ClientContext, WithEvery } from '../context/context.ts';
+import { keyFilterOf } from '../context/outlines.ts';
 import { localError } from '../errors.ts';
 import type { CallOptions, ChangesOptions, HistoryOptions } from '../options.ts';
 import type { Change, ChangesReply, Entry, HistoryEvent, KeyHistory } from '../results.ts';
@@ -156,7 +157,7 @@ export async function* listAt(
       else entries.delete(key);
     }
   }
-  for (const key of [...entries.keys()].sort(byCodePoint)) {
+  for (const key of [...entries.keys()].filter(keyFilterOf(context, prefix, options)).sort(byCodePoint)) {
     const entry = entries.get(key) as Entry;
     // Policies may not have kept the changes of leased keys.
     if (entry.lease === undefined || wasWrittenBy(entry.mod, rev)) yield entry;

@@ -11,6 +11,7 @@ import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from 
 import type { Policy } from '../config/policies.ts';
 import { byKey, contextOfClient, loadPolicies } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
+import { WITH_OUTLINES } from '../context/outlines.ts';
 import { ClientError, localError } from '../errors.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { isSelected } from '../keys/key-selection.ts';
@@ -134,7 +135,7 @@ export class KeyMover {
 
   async *originals(): AsyncGenerator<Entry> {
     yield* await this.#readName(this.#from);
-    yield* this.#client.list(prefixOf(this.#from), { values: true });
+    yield* this.#client.list(prefixOf(this.#from), { values: true, ...WITH_OUTLINES });
   }
 
   /** What the move would write, beginning with the outlines. */
@@ -224,7 +225,7 @@ export class KeyMover {
 
   async *#listKeys(name: string): AsyncGenerator<string> {
     for (const { key } of await this.#readName(name)) yield key;
-    yield* this.#client.list(prefixOf(name));
+    yield* this.#client.list(prefixOf(name), WITH_OUTLINES);
   }
 
   #readName(name: string): Promise<Entry[]> {

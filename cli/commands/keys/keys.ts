@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
 import { rejectRefusals } from '../../../client/config/target.ts';
+import { ClientError } from '../../../client/errors.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
 import {
   decryptEntry,
@@ -11,6 +12,7 @@ import {
 } from '../../../client/tooling/secret-keys.ts';
 import { reviewSpelling } from '../../../client/tooling/spellings.ts';
 import { findingsOfKey } from '../../../src/config/read.ts';
+import { listingFilter } from '../../../src/document/listing.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { describeJsonFault } from '../../../src/text/json-fault.ts';
 import {
@@ -380,6 +382,7 @@ export const list = clientCommand({
   details: `Prints one key per line, and with --values a tab and the value. A key or value is printed as a JSON string if it is empty,
 contains control characters such as a newline, starts or ends with a space, or starts with a quote; everything else is printed
 verbatim. With --depth, deeper keys are collapsed into their directory, which ends in /. With --json, prints one line per page.
+Outlines, the keys that record the types of a document, are listed only without a PREFIX.
 
   raftline list
   raftline list /app/ --values
@@ -395,8 +398,8 @@ verbatim. With --depth, deeper keys are collapsed into their directory, which en
     const { depth, values, stale, json } = invocation.flags;
     const fields = { depth, values, read: readMode(stale) };
     let isEmpty = true;
-    for await (const page of pagesOf(context, 'list', 'after', { prefix, ...fields })) {
-      if (!json) await printPage(page);
+    for await (const page of listedPages(context, { prefix, ...fields })) {
+      await (json ? print(JSON.stringify(page)) : printPage(page));
       isEmpty &&= (page.entries ?? page.keys ?? []).length === 0;
     }
     const fallback = toggleLeadingSlash(prefix);
@@ -417,6 +420,24 @@ async function hasKeys(prefix: string, client: Client): Promise<boolean> {
     if (!(error instanceof RaftlineError)) throw error;
   }
   return false;
+}
+
+/** The pages without outlines. They differ from the node's replies, so `--json` prints only its errors as they are. */
+async function* listedPages(context: CommandContext, fields: FieldsOf<'list'>): AsyncGenerator<PageReply> {
+  const isListed = listingFilter(fields.prefix ?? '');
+  try {
+    for await (const page of pagesOf({ ...context, isJson: false }, 'list', 'after', fields)) {
+      const { entries, keys } = page;
+      yield {
+        ...page,
+        ...(keys && { keys: keys.filter(isListed) }),
+        ...(entries && { entries: entries.filter(({ key }) => isListed(key)) }),
+      };
+    }
+  } catch (error) {
+    if (context.isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
+    throw error;
+  }
 }
 
 async function printPage({ entries, keys = [] }: PageReply): Promise<void> {

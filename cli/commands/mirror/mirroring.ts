@@ -16,6 +16,7 @@ import { backoffMs } from '../../../client/connection/backoff.ts';
 import { clusterIdOf } from '../../../client/connection/cluster-identity.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { isQuotaExceeded } from '../../../client/errors.ts';
 import { descendsFrom } from '../../../client/tooling/lineage.ts';
 import { denialBackoffMs, isPassingDenial } from '../../../client/views/denials.ts';
@@ -248,6 +249,7 @@ export class Mirror {
     if (start !== undefined) events.onResumed(start.rev);
     const stopController = new AbortController();
     const watch = source.watch(mapping.from, {
+      ...WITH_OUTLINES,
       ...(start === undefined ? { initial: true } : { from: start.rev + 1 }),
       prev: true,
       progress: true,
@@ -437,7 +439,12 @@ export async function countChangesSince(
   const currentRev = await currentRevision(source, mapping);
   if (currentRev <= rev) return 0;
   let changes = 0;
-  for await (const update of source.watch(mapping.from, { from: rev + 1, prev: true, progress: true })) {
+  for await (const update of source.watch(mapping.from, {
+    from: rev + 1,
+    prev: true,
+    progress: true,
+    ...WITH_OUTLINES,
+  })) {
     if (update.type === 'reset') return undefined;
     changes += update.events.filter(event => mapping.writeFor(event) !== undefined).length;
     if (update.rev >= currentRev) break;

@@ -1,8 +1,10 @@
 /* A team's three layers with their policies and keys, as the model test uses and observes them. */
+
 import { readFileSync } from 'node:fs';
 import { armor, Decrypter } from 'age-encryption';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import type { Rng } from '../../../sim/core/rng.ts';
 import type { TestCluster } from '../../shared/test-cluster.ts';
 import { type Document, SECRET_MARK } from './documents.ts';
@@ -113,7 +115,7 @@ export class Team {
   async observe(layer: string): Promise<Observation> {
     const stored = new Map<string, string>();
     const unprotected: string[] = [];
-    for await (const { key, value } of this.client.list(layer, { values: true })) {
+    for await (const { key, value } of this.client.list(layer, { values: true, ...WITH_OUTLINES })) {
       const path = key.slice(layer.length);
       stored.set(path, value ?? '');
       if (!(await this.#isProtected(layer, value ?? ''))) unprotected.push(path);

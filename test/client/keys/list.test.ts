@@ -48,9 +48,9 @@ describe(
       });
     });
 
-    it('has the keys of its first revision in a namespace too', async () => {
+    it('has the keys of its first revision in a namespace too, without outlines', async () => {
       const writer = cluster.client();
-      await setAll(writer, 'old', ['a', 'b', 'd']);
+      await setAll(writer, 'old', ['.raftline-outline', 'a', 'b', 'c/.raftline-outline', 'd']);
       await writer.set('/other', 'outside');
       const remove = () => writer.remove({ prefix: '/app/' });
       const { items } = await listWhile(cluster.client().namespace('/app/'), { limit: 1 }, remove, '');
