@@ -37,11 +37,14 @@ const (
 	relogins = 2                // for one request: at the same node, then at the next, since one that is behind renews an ended login
 )
 
+// passwordGrace is how long a watch outlasts a rejected password. After that, only a restart will help.
+var passwordGrace = time.Minute
+
 // Fields are further fields of a request, such as "if", "prev", "lease" or "ttl".
 type Fields map[string]any
 
-// Options say where the nodes are, and who asks. CA, Cert and Key are PEM files. With CA the client speaks TLS, and accepts
-// the nodes of this authority.
+// Options say where the nodes are, and who asks. CA, Cert and Key are PEM files. With CA or Cert the client speaks TLS.
+// It accepts the nodes of the authority CA, or else those that the system trusts.
 type Options struct {
 	Addresses      []string
 	User, Password string
@@ -138,18 +141,20 @@ func New(options Options) (*Client, error) {
 		options.Addresses[i], options.Addresses[j] = options.Addresses[j], options.Addresses[i]
 	})
 	client := &Client{options: options, turn: make(chan struct{}, 1)}
-	if options.CA == "" {
+	if options.CA == "" && options.Cert == "" {
 		return client, nil
 	}
-	pem, err := os.ReadFile(options.CA)
-	if err != nil {
-		return nil, err
+	client.tls = &tls.Config{}
+	if options.CA != "" {
+		pem, err := os.ReadFile(options.CA)
+		if err != nil {
+			return nil, err
+		}
+		client.tls.RootCAs = x509.NewCertPool()
+		if !client.tls.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("%s has no certificate", options.CA)
+		}
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s has no certificate", options.CA)
-	}
-	client.tls = &tls.Config{RootCAs: roots}
 	if options.Cert != "" {
 		pair, err := tls.LoadX509KeyPair(options.Cert, options.Key)
 		if err != nil {
@@ -176,7 +181,7 @@ func nodeAt(address string, settings *tls.Config) *tls.Config {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 		}
 		isNode := func(name string) bool { return strings.HasSuffix(name, ".node.raftline") }
-		if slices.ContainsFunc(node.DNSNames, isNode) {
+		if config.RootCAs != nil && slices.ContainsFunc(node.DNSNames, isNode) {
 			return nil
 		}
 		if err := node.VerifyHostname(config.ServerName); err != nil {
@@ -467,6 +472,11 @@ func (c *Client) open(ctx context.Context, limit time.Duration) (err error) {
 		}
 	}()
 	if c.options.User != "" {
+		if c.tls == nil { // a node that speaks only TLS says so in its first reply, and must not get the password in clear text
+			if err = c.conn.exchange(Fields{"op": "ping"}, nil, limit); err != nil {
+				return err
+			}
+		}
 		login := Fields{"op": "auth", "user": c.options.User, "password": c.options.Password}
 		if err = c.conn.exchange(login, nil, limit); err != nil {
 			return err
@@ -550,6 +560,7 @@ func (c *connection) exchange(request Fields, reply any, limit time.Duration) er
 // the nodes no longer know what has happened meanwhile, it tells all entries again.
 //
 // A watch outlasts any outage. It fails if it has never reached a node, and the certificate at every address is wrong.
+// Once it has read its keys, it also outlasts a wrong role, and for a minute a rejected password.
 func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) error {
 	watcher := c.sibling()
 	watcher.onDial = watcher.certificateCheck()
@@ -557,6 +568,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) er
 	hasWarned := false
 	var next int64 // the next revision, once the entries are known
 	wasCurrent := false
+	denied := &denials{hasPassword: c.options.User != ""}
 	report := func(isCurrent bool) {
 		if isCurrent != wasCurrent && c.options.OnCurrent != nil {
 			c.options.OnCurrent(isCurrent)
@@ -564,7 +576,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) er
 		wasCurrent = isCurrent
 	}
 	for ctx.Err() == nil {
-		err := watcher.watch(ctx, prefix, &next, tell, report)
+		err := watcher.watch(ctx, prefix, &next, tell, report, denied)
 		report(false)
 		if err == nil {
 			continue // it has moved to a better node
@@ -580,13 +592,51 @@ func (c *Client) Watch(ctx context.Context, prefix string, tell func(Update)) er
 		case IsCode(err, "FUTURE_REV"): // this node is behind the one before
 			sleep(ctx, 100*time.Millisecond)
 		case errors.As(err, &refusal) && !refusal.Retry:
-			return err
+			if !denied.outlasts(refusal) {
+				return err
+			}
+			sleep(ctx, time.Second+time.Duration(rand.Int63n(int64(3*time.Second)))) // a person has to act first
 		case watcher.cluster == "" && !hasWarned && ctx.Err() == nil:
 			hasWarned = true
 			log.Printf("raftline: a watch has not reached any node yet, and tries again: %v", err)
 		}
 	}
 	return ctx.Err()
+}
+
+// denials decides whether a watch keeps trying after a denial, and warns when that starts and ends.
+type denials struct {
+	hasPassword bool // a certificate is read once, so its rejection is final
+	hasWorked   bool
+	isDenied    bool
+	giveUpAt    time.Time // set while the password is rejected
+}
+
+func (d *denials) noteSuccess() {
+	if d.isDenied {
+		log.Printf("raftline: a watch is allowed again")
+	}
+	d.hasWorked, d.isDenied, d.giveUpAt = true, false, time.Time{}
+}
+
+func (d *denials) outlasts(refusal *Error) bool {
+	switch {
+	case !d.hasWorked:
+		return false
+	case refusal.Code == "DENIED":
+		d.giveUpAt = time.Time{}
+	case refusal.Code != "UNAUTHENTICATED" || !d.hasPassword:
+		return false
+	case d.giveUpAt.IsZero():
+		d.giveUpAt = time.Now().Add(passwordGrace)
+	case time.Now().After(d.giveUpAt):
+		return false
+	}
+	if !d.isDenied {
+		log.Printf("raftline: a watch is denied, and keeps trying: %v", refusal)
+	}
+	d.isDenied = true
+	return true
 }
 
 // certificateCheck makes the onDial of a watch.
@@ -615,7 +665,7 @@ func (c *Client) certificateCheck() func(address string, err error) error {
 	}
 }
 
-func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell func(Update), report func(bool)) error {
+func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell func(Update), report func(bool), denied *denials) error {
 	var entries map[string]Entry
 	var complete int64
 	if *next == 0 {
@@ -623,6 +673,7 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 		if err != nil {
 			return err
 		}
+		denied.noteSuccess()
 		entries = map[string]Entry{}
 		for _, entry := range list {
 			entries[entry.Key] = entry
@@ -646,6 +697,7 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 	if err := c.request(ctx, "watch", Fields{"prefix": prefix, "from": *next}, &opened); err != nil {
 		return err
 	}
+	denied.noteSuccess()
 	isBehind, searchAt, pause := opened.Behind, time.Time{}, 4*time.Second
 	for ctx.Err() == nil {
 		report(!isBehind && *next > opened.Rev)

@@ -28,6 +28,7 @@ SILENCE = 2.0  # seconds after which a watch pings a silent node, and then again
 GLANCE = 1.0  # seconds that another node may take, when a watch looks for one that is not behind
 BALANCED = 3  # connections that it takes to judge a single address, which may be a load balancer
 RELOGINS = 2  # for one request: at the same node, and then at the next, since a node that is behind renews an ended login
+PASSWORD_GRACE = 60.0  # seconds for which a watch outlasts a rejected password. After that, only a restart will help
 
 _log = logging.getLogger("raftline")
 _forks = 0  # tells this process from an ancestor that had the same process id
@@ -97,14 +98,16 @@ class Raftline:
     An exception, such as one from a signal handler, may interrupt any call. An interrupted write may have been applied."""
 
     def __init__(self, addresses, *, user=None, password=None, ca=None, cert=None, key=None, timeout=10.0):
-        """`ca`, `cert` and `key` are PEM files. With `ca` the client speaks TLS, and accepts the nodes of this authority.
+        """`ca`, `cert` and `key` are PEM files. With `ca` or `cert` the client speaks TLS. It accepts the nodes of the
+        authority `ca`, or else those that the system trusts.
 
         `timeout` is for a request with all its tries. Its wait for a turn counts only while no other request is answered."""
         self._addresses = addresses.split(",")
         self._login = user and {"op": "auth", "user": user, "password": password}
         self._timeout = timeout
         self._tls = None
-        if ca:
+        self._has_own_ca = bool(ca)
+        if ca or cert:
             self._tls = ssl.create_default_context(cafile=ca)
             self._tls.check_hostname = False  # a certificate names the node, wherever it runs: see _open
             if cert:
@@ -279,10 +282,12 @@ class Raftline:
             if self._tls:
                 stream = _start_tls(self._tls, stream)
                 names = [name for _, name in stream.getpeercert().get("subjectAltName", ())]
-                if not any(name.endswith(".node.raftline") or name == host.strip("[]") for name in names):
+                if not any(self._has_own_ca and name.endswith(".node.raftline") or name == host.strip("[]") for name in names):
                     raise ssl.SSLCertVerificationError("the certificate names neither a node nor this host")
             connection = _Connection(stream)
-            for request in filter(None, (self._login, {"op": "status"})):
+            # A node that speaks only TLS says so in its first reply, and must not get the password in clear text.
+            greeting = self._login and not self._tls and {"op": "ping"}
+            for request in filter(None, (greeting, self._login, {"op": "status"})):
                 reply = connection.ask(request, limit)
                 if not reply["ok"]:
                     if reply["error"]["retry"]:
@@ -311,7 +316,8 @@ class Raftline:
 
         `on_current` is called with False when the watch may be missing changes, and with True when it has caught up.
 
-        A watch outlasts any outage. It fails if it has never reached a node, and the certificate at every address is wrong."""
+        A watch outlasts any outage. It fails if it has never reached a node, and the certificate at every address is wrong.
+        Once it has read its keys, it also outlasts a wrong role, and for a minute a rejected password."""
         return _Watcher(self).updates(prefix, on_current)
 
 
@@ -322,7 +328,7 @@ class _Watcher(Raftline):
 
     def __init__(self, client):
         super().__init__(",".join(client._addresses), timeout=client._timeout)
-        self._login, self._tls = client._login, client._tls
+        self._login, self._tls, self._has_own_ca = client._login, client._tls, client._has_own_ca
         self._rejected = []  # the addresses of the latest tries, if all of these have failed verification
         self._warnings = set()  # the addresses whose certificates are wrong
 
@@ -351,6 +357,7 @@ class _Watcher(Raftline):
         entries = {}
         was_current = None
         has_warned = False
+        denials = _Denials(has_password=bool(self._login))
 
         def report(is_current):
             nonlocal was_current
@@ -370,10 +377,11 @@ class _Watcher(Raftline):
                             complete = page["rev"]
                             entries.update((entry["key"], entry) for entry in page["entries"])
                         following = first + 1
+                        denials.note_success()
                         if complete < following:
                             yield {"rev": complete, "entries": entries}
                             entries = None
-                    for push in self._follow(prefix, following, report):
+                    for push in self._follow(prefix, following, report, denials):
                         events = push.get("events", [])
                         if entries is None:
                             if events:
@@ -396,7 +404,10 @@ class _Watcher(Raftline):
                     elif error.code == "FUTURE_REV":
                         time.sleep(0.1)  # this node is behind the one before
                     elif not error.details["retry"]:
-                        raise
+                        if not denials.outlasts(error):
+                            raise
+                        report(False)
+                        time.sleep(1 + 3 * random.random())  # a person has to act first
                     elif self._cluster is None and not has_warned:
                         has_warned = True
                         _log.warning("raftline: a watch has not reached any node yet, and tries again: %s", error)
@@ -405,10 +416,11 @@ class _Watcher(Raftline):
         finally:
             self.close()
 
-    def _follow(self, prefix, following, report):
+    def _follow(self, prefix, following, report, denials):
         """Yields the messages of one watch, until it has to be resumed at another node."""
         state = self._state
         opened = self.request("watch", **{"prefix": prefix, "from": following})
+        denials.note_success()
         is_behind = opened.get("behind", False)
         search_at, pause = 0, 4.0
         while True:
@@ -449,6 +461,33 @@ class _Watcher(Raftline):
             connection.close()
         state.next_address()  # the present node is the first again
         return False
+
+
+class _Denials:
+    """Decides whether a watch keeps trying after a denial, and warns when that starts and ends."""
+
+    def __init__(self, has_password):
+        self._has_password = has_password  # a certificate is read once, so its rejection is final
+        self._has_worked = False
+        self._is_denied = False
+        self._give_up_at = None  # set while the password is rejected
+
+    def note_success(self):
+        if self._is_denied:
+            _log.warning("raftline: a watch is allowed again")
+        self._has_worked, self._is_denied, self._give_up_at = True, False, None
+
+    def outlasts(self, error):
+        is_password = error.code == "UNAUTHENTICATED" and self._has_password
+        if not self._has_worked or not (is_password or error.code == "DENIED"):
+            return False
+        self._give_up_at = (self._give_up_at or time.monotonic() + PASSWORD_GRACE) if is_password else None
+        if is_password and time.monotonic() >= self._give_up_at:
+            return False
+        if not self._is_denied:
+            _log.warning("raftline: a watch is denied, and keeps trying: %s", error)
+        self._is_denied = True
+        return True
 
 
 def _start_tls(context, stream):

@@ -213,10 +213,18 @@ long.describe('the single-file clients under faults', function () {
           expect(said).to.deep.equal([['wrote', { code, definite }]]);
         });
 
+      it(`the client for ${language} sends no password to a node that requires TLS`, async () => {
+        const refusal = JSON.stringify({ id: null, ...rejection('TLS_REQUIRED', true, false) });
+        const { address, received } = await scriptedNode((_, socket) => socket.end(`${refusal}\n`));
+        const said = await scenario('write', { ADDRESSES: address, DB_USER: 'app' }).finish();
+        expect(said).to.deep.equal([['wrote', { code: 'TLS_REQUIRED', definite: true }]]);
+        expect(received.map(({ op }) => op)).to.deep.equal(['ping']);
+      });
+
       it(`the client for ${language} logs in again when its login has ended, and repeats a write with its seq`, async () => {
         const writes: unknown[] = [];
         const { address } = await scriptedNode(({ id, op, session, seq }, socket) => {
-          if (op === 'auth') return reply(socket, id);
+          if (op === 'ping' || op === 'auth') return reply(socket, id);
           writes.push({ session, seq });
           if (writes.length === 1) socket.destroy();
           else if (writes.length === 2) reply(socket, id, rejection('UNAUTHENTICATED', true, false));
@@ -231,7 +239,7 @@ long.describe('the single-file clients under faults', function () {
         const refusals = [0, 0];
         const startNode = (index: number) =>
           scriptedNode(({ id, op }, socket) => {
-            if (op === 'auth') return reply(socket, id);
+            if (op === 'ping' || op === 'auth') return reply(socket, id);
             refusals[index] = Number(refusals[index]) + 1;
             reply(socket, id, rejection('UNAUTHENTICATED', true, false));
           });

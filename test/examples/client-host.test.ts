@@ -72,7 +72,32 @@ for (const language of LANGUAGES)
         expect(await app.ask('add')).to.equal(1);
       });
 
-      it(`the calls and the watch of ${language} fail once their password is retired`, async () => {
+      const allow = (prefix: string) => root.request('set-role', { role: 'app', write: [prefix] });
+      for (const [mistake, make, repair] of [
+        ['a wrong role', () => allow('/other/'), () => allow('/')],
+        ['a rejected password', () => setPassword('another'), () => setPassword(PASSWORD)],
+      ] as const)
+        it(`a watch of ${language} outlasts ${mistake}, and warns when that starts and ends`, async () => {
+          expect(await app.ask('update')).to.deep.equal(['entries']);
+          await make();
+          const update = app.ask('update');
+          await app.waitUntil('it is denied', () => app.errors.includes('is denied'));
+          await root.set('/count', '1');
+          await repair();
+          expect(await update).to.deep.equal(['events', '1']);
+          await app.waitUntil('it is allowed again', () => app.errors.includes('allowed again'));
+          expect(app.errors.match(/is denied|allowed again/g)).to.have.length(2);
+        });
+
+      it(`a watch of ${language} fails if it is denied at its start`, async () => {
+        await allow('/other/');
+        expect(await start({ DB_USER: 'app', DB_PASSWORD: PASSWORD }).ask('update')).to.include({
+          code: 'DENIED',
+        });
+      });
+
+      it(`the calls of ${language} fail once their password is retired, and its watch after the grace period`, async () => {
+        const app = start({ DB_USER: 'app', DB_PASSWORD: PASSWORD, IMPATIENT: '1' });
         expect(await app.ask('add')).to.equal(1);
         expect(await app.ask('update')).to.deep.equal(['entries', '1']);
         await setPassword('another');
@@ -108,6 +133,39 @@ for (const language of LANGUAGES)
         cluster.connect = LineClient.connect;
         certificates.remove();
       }
+    });
+
+    describe('with a node that speaks only TLS', () => {
+      let certificates: TestCertificates;
+
+      before(async () => {
+        certificates = await TestCertificates.make();
+      });
+      beforeEach(async () => {
+        cluster.connect = address => certificates.connect(address, 'admin');
+        await cluster.bootstrap({ nodes: 1, security: certificates.security('n1', { clientAuth: true }) });
+      });
+      after(() => {
+        cluster.connect = LineClient.connect;
+        certificates.remove();
+      });
+      const identity = () => ({ CERT: certificates.path('app.crt'), KEY: certificates.path('app.key') });
+
+      it(`a certificate without a CA makes ${language} speak TLS, and trust the system's authorities`, async () => {
+        const app = start({ ...identity(), SSL_CERT_FILE: certificates.path('ca.crt') });
+        expect(await app.ask('add')).to.equal(1);
+      });
+
+      it(`a watch of ${language} ends at once when its certificate is rejected`, async () => {
+        const request = (message: object) => cluster.request('n1', message as { op: string });
+        for (const user of ['admin', 'app']) await request({ op: 'set-user', user, all: true });
+        await request({ op: 'access', on: true });
+        const app = start({ ...identity(), CA: certificates.path('ca.crt') });
+        expect(await app.ask('update')).to.deep.equal(['entries']);
+        await request({ op: 'remove-user', user: 'app' });
+        expect(await app.ask('update')).to.deep.equal(REFUSED);
+        expect(app.errors).to.not.include('keeps trying');
+      });
     });
 
     if (language !== 'Python') return;

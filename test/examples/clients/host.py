@@ -7,9 +7,12 @@ import pickle
 import sys
 
 sys.path.insert(0, os.environ["CLIENTS"])
+import raftline  # noqa: E402
 from raftline import Raftline, RaftlineError  # noqa: E402
 
 env = os.environ.get
+if env("IMPATIENT"):
+    raftline.PASSWORD_GRACE = 0.1
 db = Raftline(
     env("ADDRESSES"), user=env("DB_USER"), password=env("DB_PASSWORD"), ca=env("CA"), cert=env("CERT"), key=env("KEY"), timeout=60
 )

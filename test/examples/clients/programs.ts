@@ -17,6 +17,18 @@ export const PROGRAM_ENV = {
   GORACE: 'halt_on_error=1 atexit_sleep_ms=0',
 };
 
+/** Lets a test shorten the minute for which a watch outlasts a rejected password. */
+const GO_IMPATIENCE = `package raftline
+
+import ("os"; "time")
+
+func init() {
+	if os.Getenv("IMPATIENT") != "" {
+		passwordGrace = 100 * time.Millisecond
+	}
+}
+`;
+
 /** Returns the command that runs a program of this directory. Skips the suite if the language is not installed. */
 export function buildProgram(
   context: Mocha.Context,
@@ -34,6 +46,7 @@ export function buildProgram(
   // A module with a copy of the client, as a user would have it.
   mkdirSync(join(directory, 'raftline'), { recursive: true });
   copyFileSync(join(CLIENTS, 'raftline.go'), join(directory, 'raftline/raftline.go'));
+  writeFileSync(join(directory, 'raftline/impatience.go'), GO_IMPATIENCE);
   copyFileSync(join(PROGRAMS, `${name}.go`), join(directory, 'main.go'));
   writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
   const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
