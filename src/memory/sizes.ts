@@ -53,6 +53,8 @@ export function jsonTextBytes(value: unknown): number {
 /** The heap size of each kind of item in the state, including its slots in trees and lists, but not its strings. */
 export const OBJECT_BYTES = {
   key: 80,
+  /** A key in the index of outlines. Its string is that of the store. */
+  outlineKey: 24,
   /** A value with its revisions, whether it is current or replaced. */
   entry: 56,
   lease: 200,

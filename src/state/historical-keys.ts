@@ -1,3 +1,4 @@
+import { hasOutlineName } from '../document/listing.ts';
 import { BTree } from '../kv/b-tree.ts';
 import type { KeyRange } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
@@ -16,6 +17,8 @@ export class HistoricalKeys {
   readonly #changed = new BTree<string, Entry | undefined>(undefined, byCodePoint);
   /** The number of keys at the requested revision, minus the current number. */
   #countDelta = 0;
+  /** The part of `#countDelta` that is due to outlines. */
+  #outlineDelta = 0;
 
   private constructor(store: Store, range: KeyRange) {
     this.#store = store;
@@ -30,7 +33,7 @@ export class HistoricalKeys {
         if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
         // The `prev` of a key's first later event is its entry at the requested revision.
         this.#changed.setIfNotPresent(key, prev);
-        this.#countDelta += Number(prev !== undefined) - Number(entry !== undefined);
+        this.#adjustCount(key, Number(prev !== undefined) - Number(entry !== undefined));
       }
     }
   }
@@ -44,12 +47,17 @@ export class HistoricalKeys {
       if (next === undefined) continue;
       const entry = next.prev === undefined || isLaterLeased(next.prev) ? undefined : next.prev;
       this.#changed.set(key, entry);
-      this.#countDelta += Number(entry !== undefined) - Number(!isDeleted);
+      this.#adjustCount(key, Number(entry !== undefined) - Number(!isDeleted));
     }
     for (const [key, entry] of this.#store.entriesInRange(this.#range)) {
       if (meter.endsStep(1, key.length)) yield;
-      if (isLaterLeased(entry) && this.#changed.setIfNotPresent(key, undefined)) this.#countDelta -= 1;
+      if (isLaterLeased(entry) && this.#changed.setIfNotPresent(key, undefined)) this.#adjustCount(key, -1);
     }
+  }
+
+  #adjustCount(key: string, delta: number): void {
+    this.#countDelta += delta;
+    if (hasOutlineName(key)) this.#outlineDelta += delta;
   }
 
   /** Fails if the revision is in the future, or if any key of the range is unknown at that revision. */
@@ -99,5 +107,9 @@ export class HistoricalKeys {
 
   get count(): number {
     return this.#store.count(this.#range) + this.#countDelta;
+  }
+
+  get outlineCount(): number {
+    return this.#store.outlineKeys.count(this.#range) + this.#outlineDelta;
   }
 }

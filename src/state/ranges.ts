@@ -1,3 +1,4 @@
+import { hasOutlineName } from '../document/listing.ts';
 import { type KeyRange, rangeOf } from '../kv/key-range.ts';
 import type { Entry } from '../kv/keyspace.ts';
 import type { Failure } from '../wire/errors.ts';
@@ -52,21 +53,29 @@ interface KeySource {
   entries(isReversed: boolean): Iterable<KeyEntryPair>;
 }
 
+interface StoredKeys extends KeySource {
+  readonly outlineCount: number;
+}
+
+/** Adapters add this field to a read. It is not part of the protocol, whose validation rejects it, and is never logged. */
+export type ListingQuery = RequestOf<'range'> & { readonly hidesOutlines?: true };
+
 /** Serves a `range`: the keys that fit on the page, in the requested order, and the count of the whole range. */
 export function* range(
   store: Store,
-  query: RequestOf<'range'>,
+  query: ListingQuery,
   pageLimit: PageLimit,
   meter: WorkMeter,
 ): Work<Outcome<ReplyOf<'range'>>> {
   const { rev } = query;
   const keyRange = rangeOf(query);
-  const keys =
+  const stored =
     rev === undefined || rev === store.rev
       ? currentKeys(store, keyRange)
       : yield* HistoricalKeys.atRevision(store, keyRange, rev, meter);
-  if ('code' in keys)
-    return failed({ ...keys, ...(yield* firstUnreadableRange(store, keyRange, rev ?? 0, meter)) });
+  if ('code' in stored)
+    return failed({ ...stored, ...(yield* firstUnreadableRange(store, keyRange, rev ?? 0, meter)) });
+  const keys = query.hidesOutlines ? withoutOutlines(stored) : stored;
   // The limit on sorted keys applies only to JSON replies, since other protocols can return a whole range at once.
   const page = yield* pageOfRange(keys, query, pageLimit, meter, pageLimit.isJson);
   if ('code' in page) return renderOutcome<ReplyOf<'range'>>(page);
@@ -115,12 +124,28 @@ export function* rangeInTransaction(
   return (isScan(query) ? undefined : meter.chargeKeys(visits)) ?? result;
 }
 
-function currentKeys(store: Store, keyRange: KeyRange): KeySource {
+function currentKeys(store: Store, keyRange: KeyRange): StoredKeys {
   return {
     get count() {
       return store.count(keyRange);
     },
+    get outlineCount() {
+      return store.outlineKeys.count(keyRange);
+    },
     entries: isReversed => store.entriesInRange(keyRange, isReversed),
+  };
+}
+
+function withoutOutlines(keys: StoredKeys): KeySource {
+  const { outlineCount } = keys;
+  if (outlineCount === 0) return keys;
+  return {
+    get count() {
+      return keys.count - outlineCount;
+    },
+    *entries(isReversed) {
+      for (const pair of keys.entries(isReversed)) if (!hasOutlineName(pair[0])) yield pair;
+    },
   };
 }
 

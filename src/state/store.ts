@@ -7,6 +7,7 @@ import type { LeaseId } from '../wire/fields.ts';
 import { keyBytes, truncateText, utf8Bytes } from '../wire/text.ts';
 import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
+import { countKeys } from './count-keys.ts';
 import { DeletionSummary } from './deletion-summary.ts';
 import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
 import {
@@ -21,6 +22,7 @@ import {
 } from './history.ts';
 import { KeptVersions } from './kept-versions.ts';
 import { Leases } from './leases.ts';
+import { OutlineKeys } from './outline-keys.ts';
 import { Policies } from './policies.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
@@ -66,6 +68,7 @@ export class Store {
   sessions: Sessions;
   readonly versions: KeptVersions;
   readonly history: History;
+  readonly outlineKeys: OutlineKeys;
   /** Like the history, it is not replicated state, and is not hashed. */
   readonly deletions: DeletionSummary;
   /** The cluster time in milliseconds, from the last log entry that had a time. Set it with `advanceTime`. */
@@ -141,6 +144,7 @@ export class Store {
     this.sessions = new Sessions(this.quotaUsage, source?.sessions);
     this.versions = new KeptVersions(this.quotaUsage, source?.versions);
     this.history = new History(history, source?.history);
+    this.outlineKeys = new OutlineKeys(this.#keys.order, source?.outlineKeys);
     this.deletions = new DeletionSummary(source?.deletions);
   }
 
@@ -184,7 +188,7 @@ export class Store {
   /** Estimated memory use in bytes. */
   get memory(): { readonly [Kind in 'keys' | 'versions' | 'history' | 'leases' | 'sessions']: number } {
     return {
-      keys: this.#parts.keyBytes + this.policies.bytes,
+      keys: this.#parts.keyBytes + this.outlineKeys.size * OBJECT_BYTES.outlineKey + this.policies.bytes,
       versions: this.versions.bytes,
       history: this.history.bytes,
       leases: this.leases.size * OBJECT_BYTES.lease,
@@ -291,11 +295,7 @@ export class Store {
 
   /** Counts the keys of a range, much faster than iterating over them. */
   count(range: KeyRange): number {
-    const { from, to } = this.#keys.boundsOf(range);
-    const { tree, order } = this.#keys;
-    const lastKey = to ?? tree.maxKey();
-    if (lastKey === undefined || order.compare(from, lastKey) > 0) return 0;
-    return tree.forRange(from, lastKey, to === undefined);
+    return countKeys(this.#keys.tree, this.#keys.order, range);
   }
 
   /** All keys and entries in order, each with the id of the user who wrote it last, or 0. */
@@ -461,6 +461,7 @@ export class Store {
 
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
     this.#adjustMemory(stringBytes(key), entry, sign);
+    this.outlineKeys.update(key, sign > 0);
     if (this.#parts.countedPolicies?.size && this.policies.keepVersionsOf(key) > 0)
       this.#parts.versionedKeys += sign;
     if (owner > 0) this.quotaUsage.addKeys(owner, sign, sign * (keyBytes(key) + utf8Bytes(entry.value)));

@@ -1,3 +1,5 @@
+import { hasOutlineName } from '../../document/listing.ts';
+import type { ListingQuery } from '../../state/ranges.ts';
 import { encodeBinaryValue } from '../../wire/binary-value.ts';
 import type { KeyOp } from '../../wire/key-ops.ts';
 import type { RequestOf } from '../../wire/ops.ts';
@@ -5,7 +7,7 @@ import type { ReplyOf } from '../../wire/replies.ts';
 import { decodeKey, keyValueOf } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import type { EntryConverter } from './large-replies.ts';
-import { clampToStoreRange, toKeyRange } from './ranges.ts';
+import { clampToStoreRange, hidesOutlines, toKeyRange } from './ranges.ts';
 import {
   type DeleteRangeRequest,
   type DeleteRangeResponse,
@@ -23,14 +25,17 @@ export type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] 
 
 const SORT_TARGETS = [undefined, 'version', 'create', 'mod', 'value'] as const;
 
-export type KeyQuery = RequestOf<'get'> | RequestOf<'range'>;
+export type KeyQuery = RequestOf<'get'> | ListingQuery;
 export type QueryReply = ReplyOf<KeyQuery['op']>;
 
 /** Converts a Range that needs no log entry. Most ask for the current value of one key, for which `get` is fastest. */
 export function toQuery(request: RangeRequest): KeyQuery {
   if (isGet(request)) return { op: 'get', key: decodeKey(request.key) };
+  const query: Writable<ListingQuery> = toRangeOp(request);
   const rev = clampToStoreRange(request.revision);
-  return rev > 0 ? Object.assign(toRangeOp(request), { rev }) : toRangeOp(request);
+  if (rev > 0) query.rev = rev;
+  if (hidesOutlines(request)) query.hidesOutlines = true;
+  return query;
 }
 
 /** Converts a Range inside a Txn that writes. `revision` is dropped, since a log entry cannot read the history. */
@@ -79,6 +84,13 @@ export function rangeResponse(
   if (isRangeReply(reply))
     return { header, kvs: converter.convert(reply.entries), more: reply.more, count: reply.count };
   return reply.value === null ? { header } : { header, kvs: converter.convert([reply]), count: 1 };
+}
+
+/** A log entry reads outlines like any other key, so in a Txn that writes they count against the limit of a Range. */
+export function withoutOutlines(request: RangeRequest, reply: QueryReply): QueryReply {
+  if (!isRangeReply(reply) || !hidesOutlines(request)) return reply;
+  const entries = reply.entries.filter(({ key }) => !hasOutlineName(key));
+  return { ...reply, entries, count: reply.count - (reply.entries.length - entries.length) };
 }
 
 function isRangeReply(reply: QueryReply): reply is ReplyOf<'range'> {

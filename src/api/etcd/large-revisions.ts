@@ -20,6 +20,7 @@ type WatchCall = StreamCall<WatchRequest, WatchResponse>;
 /** How a watch has requested its events. */
 interface EventOptions {
   readonly filter: EventFilter | undefined;
+  readonly hidesOutlines: boolean;
   readonly wantsFragments: boolean;
 }
 
@@ -31,10 +32,12 @@ export function* sendLargeRevision(
   call: WatchCall,
   message: WatchResponse,
   revision: NotifiedRevision,
-  { filter, wantsFragments }: EventOptions,
+  options: EventOptions,
 ): Work<void> {
-  const encode = () => encodeChunks(call, revision, filter);
-  const encoding = filter === undefined ? call.encoding : undefined;
+  const { filter, hidesOutlines, wantsFragments } = options;
+  const encode = () => encodeChunks(call, revision, options);
+  const encoding =
+    filter === undefined ? `${call.encoding}${hidesOutlines ? ' without outlines' : ''}` : undefined;
   const keep = revision.bytes > MAX_BUFFERED_BYTES ? 'size' : 'chunks';
   const { chunks, bytes } = yield* encodeOnce(revision, encoding, encode(), keep);
   if (bytes === 0) return;
@@ -73,10 +76,10 @@ function* writeChunks(
 function* encodeChunks(
   call: WatchCall,
   revision: NotifiedRevision,
-  filter: EventFilter | undefined,
+  { filter, hidesOutlines }: EventOptions,
 ): Generator<Buffer> {
   for (const fields of revision.chunks()) {
-    const events = toEtcdEvents(fields);
+    const events = toEtcdEvents(fields, hidesOutlines);
     const fragments = splitIntoFragments(filter?.(events) ?? events);
     if (fragments.length === 0) yield EMPTY_CHUNK;
     for (const fragment of fragments) yield call.encodeItems('events', fragment);

@@ -1,3 +1,5 @@
+import { hasOutlineName } from '../../document/listing.ts';
+import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { decodeKey } from './entries.ts';
 import { invalidArgument } from './errors.ts';
 import type { Int64 } from './schema.ts';
@@ -12,8 +14,28 @@ export interface KeyRange {
 export function toKeyRange(key: Buffer, end: Buffer): KeyRange {
   if (key.length === 0) throw invalidArgument('etcdserver: key is not provided');
   if (end.length === 0) return { key: decodeKey(key) };
-  // A single zero byte means no upper bound.
-  return { key: decodeKey(key), to: end.length === 1 && end[0] === 0 ? '' : decodeKey(end) };
+  return { key: decodeKey(key), to: isUnbounded(end) ? '' : decodeKey(end) };
+}
+
+/**
+ * Whether a Range or a watch leaves out outlines. One without an upper bound keeps them, since each page of the whole
+ * store is such a range. So does one that asks for an outline's own key.
+ */
+export function hidesOutlines({
+  key,
+  rangeEnd,
+}: {
+  readonly key: Buffer;
+  readonly rangeEnd: Buffer;
+}): boolean {
+  if (rangeEnd.length === 0 || isUnbounded(rangeEnd)) return false;
+  const from = decodeKey(key);
+  return !hasOutlineName(from) || byCodePoint(decodeKey(rangeEnd), prefixEnd(from) ?? '') > 0;
+}
+
+/** A single zero byte means no upper bound. */
+function isUnbounded(end: Buffer): boolean {
+  return end.length === 1 && end[0] === 0;
 }
 
 /** Clamps a revision or version to the range that the store can hold, for comparison with stored values. */

@@ -1,3 +1,4 @@
+import type { ListingQuery } from '../../state/ranges.ts';
 import { isReadTxn } from '../../state/read-transaction.ts';
 import { RaftlineError } from '../../wire/errors.ts';
 import type { TxnBranches } from '../../wire/key-ops.ts';
@@ -18,6 +19,10 @@ export function checkEtcdRequest(request: Request, call: Call, stage: number): v
   const fields: Record<string, unknown> = request;
   if (isReadTxn(request)) {
     checkReads(request, stage);
+    return;
+  }
+  if (request.op === 'range') {
+    checkRange(request, stage);
     return;
   }
   if (request.op === 'txn' && depthOf(request) > MAX_ORDINARY_TXN_DEPTH) fields.large = true;
@@ -41,8 +46,13 @@ function checkReads({ if: conditions = [], then, else: elseOps = [] }: TxnBranch
     checkRequest(to === undefined ? { op: 'get', key } : { op: 'range', key, to }, stage);
   for (const op of [...then, ...elseOps]) {
     if (op.op === 'txn') checkReads(op, stage);
+    else if (op.op === 'range') checkRange(op, stage);
     else checkRequest(op, stage);
   }
+}
+
+function checkRange({ hidesOutlines: _, ...fields }: ListingQuery, stage: number): void {
+  checkRequest(fields, stage);
 }
 
 function depthOf({ then, else: elseOps = [] }: TxnBranches): number {

@@ -13,6 +13,7 @@ import {
   toRemoveOp,
   toSetOp,
   type Writable,
+  withoutOutlines,
 } from './key-ops.ts';
 import type { EntryConverter } from './large-replies.ts';
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
@@ -178,10 +179,10 @@ export function txnResponse(
     return { header: currentHeader, succeeded, responses };
   };
   const responseOf = (op: RequestOp, opResult: object): ResponseOp => {
-    if (op.requestRange !== null)
-      return {
-        responseRange: rangeResponse(currentHeader, resultOfRange(op.requestRange, opResult), converter),
-      };
+    if (op.requestRange !== null) {
+      const reply = withoutOutlines(op.requestRange, resultOfRange(op.requestRange, opResult));
+      return { responseRange: rangeResponse(currentHeader, reply, converter) };
+    }
     if (op.requestPut !== null)
       return { responsePut: putResponse(markWritten(), op.requestPut, opResult as ReplyOf<'set'>) };
     if (op.requestTxn !== null) return { responseTxn: branchResponse(op.requestTxn, opResult as TxnResult) };

@@ -1,4 +1,5 @@
 /* Converts the events of a revision to etcd's form, filters them, and splits them into fragments. */
+import { hasOutlineName } from '../../document/listing.ts';
 import { type Entry, keyValueOf } from './entries.ts';
 import type { KeyEvent } from './key-events.ts';
 import type { Writable } from './key-ops.ts';
@@ -37,8 +38,12 @@ export function createEventFilter(
 }
 
 /** Converts the events of a notification, or of one of its chunks. */
-export function toEtcdEvents({ rev, events }: Readonly<Record<string, unknown>>): Event[] {
-  return (events as readonly NodeEvent[]).map(event => {
+export function toEtcdEvents(
+  { rev, events }: Readonly<Record<string, unknown>>,
+  hidesOutlines: boolean,
+): Event[] {
+  const shown = (events as readonly NodeEvent[]).filter(({ key }) => !(hidesOutlines && hasOutlineName(key)));
+  return shown.map(event => {
     const { type, key, prev } = event;
     const etcdEvent: Writable<Event> =
       type === 'set'

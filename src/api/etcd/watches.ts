@@ -9,6 +9,7 @@ import type { EtcdNode, StreamCall } from './call.ts';
 import { EtcdError, errorFromFailure, errorFromThrown, etcdErrorOf } from './errors.ts';
 import type { Writable } from './key-ops.ts';
 import { sendLargeRevision } from './large-revisions.ts';
+import { hidesOutlines } from './ranges.ts';
 import {
   FILTER,
   type Int64,
@@ -56,6 +57,8 @@ interface Watch {
   readonly from: number;
   readonly wantsProgress: boolean;
   readonly wantsFragments: boolean;
+  /** Not part of `filter`, so that the watches of a prefix still share their encoded events. */
+  readonly hidesOutlines: boolean;
   /** Undefined if the client gets all events unchanged. */
   readonly filter: EventFilter | undefined;
   /** The memory that it takes besides the node's watch. */
@@ -141,6 +144,7 @@ class WatchStream extends Receiver {
         wantsProgress: request.progressNotify,
         wantsFragments: request.fragment,
         filter,
+        hidesOutlines: hidesOutlines(request),
         bytes: WATCH_BYTES + (filter === undefined ? 0 : FILTER_FUNCTION_BYTES + filterBytes),
       };
       this.#watches.set(id, watch);
@@ -273,15 +277,16 @@ class WatchStream extends Receiver {
     } else if (first.revision.isLarge) {
       const message = { header: this.#node.header(first.revision.rev), watchId: watch.id };
       return sendLargeRevision(this.#call, message, first.revision, watch);
-    } else this.#sendEvents(watch, this.#batchOf(notifications));
+    } else this.#sendEvents(watch, this.#batchOf(notifications, watch));
     return undefined;
   }
 
   /** As in etcd, one message can carry several revisions. */
-  #batchOf(notifications: readonly Notification[]): EventBatch {
+  #batchOf(notifications: readonly Notification[], { hidesOutlines }: Watch): EventBatch {
+    const batchCache = hidesOutlines ? batchesWithoutOutlines : wholeBatches;
     let batch = batchCache.get(notifications);
     if (batch === undefined) {
-      const events = notifications.flatMap(({ fields }) => toEtcdEvents(fields));
+      const events = notifications.flatMap(({ fields }) => toEtcdEvents(fields, hidesOutlines));
       batch = { header: this.#node.header(Number(notifications.at(-1)?.revision?.rev)), events };
       batchCache.set(notifications, batch);
     }
@@ -345,4 +350,5 @@ class WatchStream extends Receiver {
 type EventBatch = Required<Pick<WatchResponse, 'header' | 'events'>>;
 
 /** Converted once, and shared by all streams. */
-const batchCache = new WeakMap<readonly Notification[], EventBatch>();
+const wholeBatches = new WeakMap<readonly Notification[], EventBatch>();
+const batchesWithoutOutlines = new WeakMap<readonly Notification[], EventBatch>();

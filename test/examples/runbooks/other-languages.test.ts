@@ -102,7 +102,7 @@ long.describe('the guide to other languages', function () {
     await follow('The single-file clients');
   });
 
-  it('a direct reader gets outlines and ciphertext, and no key for a null', async () => {
+  it('a direct reader gets ciphertext, and no key for an outline or a null', async () => {
     await follow('What a direct reader sees');
     const [firstLine] = run('raftline get /shop/production/db/password --quiet').split('\n');
     expect(page).to.include(`starts with \`${firstLine}\``);

@@ -73,11 +73,11 @@ long.describe(
         ],
         [
           { rangeEnd: '\0b', limit: -1 },
-          { ...range, to: '\0b' },
+          { ...range, to: '\0b', hidesOutlines: true },
         ],
         [
           { rangeEnd: 'b', limit: '9223372036854775807' },
-          { ...range, to: 'b' },
+          { ...range, to: 'b', hidesOutlines: true },
         ],
         [{ keysOnly: true }, { ...range, only: 'keys' }],
         [
