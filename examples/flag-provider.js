@@ -22,7 +22,8 @@ function findFault(name, definition) {
 export function flagProvider(client, layers, options = {}) {
   const { onInvalid = ({ message }) => process.emitWarning(message, 'RaftlineWarning') } = options;
   const settings = client.settings(layers, { flags: {} }, options);
-  const prefixes = [layers].flat().map(prefix => prefix.replace(/[^/]$/, '$&/'));
+  const names = [layers].flat();
+  const prefixes = names.map(name => name.replace(/^optional:/, '').replace(/[^/]$/, '$&/'));
   const core = new FlagdCore();
   const events = new OpenFeatureEventEmitter();
   /** By the name of the flag: its last good definition, and what is wrong with its present one. */
@@ -67,7 +68,7 @@ export function flagProvider(client, layers, options = {}) {
   async function readEarlierLayers() {
     for (let count = prefixes.length - 1; count > 0; count--) {
       if (!settings.$isCurrent || ![...faults.keys()].some(lacksDefinition)) return;
-      const earlier = client.settings(prefixes.slice(0, count), { flags: {} }, { onInvalid() {} });
+      const earlier = client.settings(names.slice(0, count), { flags: {} }, { onInvalid() {} });
       // If this fails, the other flags must still be served.
       await earlier.$ready.catch(() => {});
       earlier.$close();

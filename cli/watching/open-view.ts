@@ -1,7 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { openView } from '../../client/tooling/reader.ts';
-import type { View } from '../../client/views/view.ts';
-import type { SecretFinder } from '../../client/views/view-secrets.ts';
+import type { View, ViewOptions } from '../../client/views/view.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../options/identity.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
@@ -21,7 +20,7 @@ export function openCommandView(
   subject: string,
   invocation: Invocation<typeof VIEW_FLAGS & { watch: Flag & { type: 'boolean' } }>,
   client: Client,
-  findSecrets?: SecretFinder,
+  reader: Pick<ViewOptions, 'layers' | 'findSecrets'>,
 ): View {
   const { flags } = invocation;
   const cacheFile = flags['cache-file'];
@@ -30,7 +29,7 @@ export function openCommandView(
     subject,
     cacheFile,
     ...identityOptionOf(invocation),
-    findSecrets,
+    ...reader,
     isLive: flags.watch === true,
     onWarning: message => printError(`${commandName}: ${message}`),
   });

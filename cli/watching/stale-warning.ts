@@ -11,6 +11,7 @@ const MAX_STALE_POLLS = 3;
 interface Watched extends Pick<Cached, 'isCurrent' | 'stale' | 'ended'> {
   readonly failure?: Error | undefined;
   readonly denial?: Error | undefined;
+  readonly isHeld?: boolean;
 }
 
 /**
@@ -21,8 +22,8 @@ export function warnWhenStale(cache: Watched, subject: string): void {
   // If the view started from a cache file, it has already warned that it is stale.
   let stalePolls = cache.stale?.isFromFile ? MAX_STALE_POLLS : 0;
   const timer = currentPlatform().clock.every(POLL_INTERVAL_MS, () => {
-    // The client itself warns of a denial and of its end.
-    if ((cache.denial ?? cache.failure) !== undefined) return;
+    // The client itself warns of a denial or a hold, and of its end.
+    if ((cache.denial ?? cache.failure) !== undefined || cache.isHeld) return;
     if (cache.isCurrent && stalePolls >= MAX_STALE_POLLS) printError(`${subject}: receiving changes again`);
     stalePolls = cache.isCurrent ? 0 : stalePolls + 1;
     if (stalePolls === MAX_STALE_POLLS)

@@ -19,6 +19,7 @@ import { escapeInvisible, excerpt } from '../../src/wire/text.ts';
 import type { ClientContext } from '../context/context.ts';
 import { localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
+import { isUnleased } from './view-feed.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
 
 const FORMAT = 'raftline cache 1';
@@ -335,8 +336,9 @@ function findLoss(
   return invalidKey === undefined ? undefined : `${excerpt(invalidKey)} is invalid`;
 }
 
+/** As for a `ViewHold`, keys with a lease do not count. */
 function isEmpty({ sections }: SavedView): boolean {
-  return sections.every(({ entries }) => entries.length === 0);
+  return sections.every(({ entries }) => !entries.some(isUnleased));
 }
 
 /** Whether a saved view has exactly these keys and prefixes, in any order. */

@@ -8,8 +8,9 @@ import { excerpt } from '../../src/wire/text.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';
-import { localError } from '../errors.ts';
+import { hasCode, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
+import { type Layers, parseLayers } from './layer-names.ts';
 import { SettingReader } from './setting-reader.ts';
 import type { SettingProblem, Validator } from './setting-values.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
@@ -43,7 +44,8 @@ export interface SettingsOptions<Values> extends CacheOptions {
 export type Settings<Values> = Readonly<Values> & {
   /**
    * Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults.
-   * Rejects with KEY_NOT_FOUND if a `required` one has no valid value. The updates then continue until `$close`.
+   * Rejects with KEY_NOT_FOUND if a layer is missing, or a `required` setting has no valid value. The updates then
+   * continue until `$close`.
    */
   readonly $ready: Promise<void>;
   /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
@@ -77,7 +79,8 @@ export function settings<Values extends object>(
   const { validate = {}, required = [], onInvalid = ({ message }) => warn(message), cacheFile } = options;
   for (const [name, value] of Object.entries(defaults)) checkDefault(name, value);
   const requiredNames = checkRequired(required, defaults);
-  const directories = directoriesOf(prefixes);
+  const layers = layersOf(prefixes);
+  const directories = layers.prefixes;
   const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
   const current: Record<string, unknown> = {};
@@ -98,6 +101,8 @@ export function settings<Values extends object>(
     );
   const view = new View(context, {
     subject: directories.map(name => excerpt(name)).join(', '),
+    layers,
+    hasDefaults: true,
     cacheFile,
     mayRead: key => readersOf([key]).size > 0,
     findSecrets(entriesOf, keys) {
@@ -110,6 +115,10 @@ export function settings<Values extends object>(
     },
   });
   const { ready, entries } = view.follow(directories);
+  // Nobody may be awaiting `$ready`, and the defaults look like any other values.
+  ready.catch(error => {
+    if (hasCode(error, 'KEY_NOT_FOUND')) warn(`the settings have their defaults, because ${error.message}`);
+  });
   const reported = new ReportedFindings();
 
   const namesByPath = new Map<string, string[]>();
@@ -128,10 +137,11 @@ export function settings<Values extends object>(
     return new Map(names.map(name => [name, readers.get(name) as SettingReader]));
   }
 
-  /** The layers that have just lost their last key, and with it the value of one of these settings. */
+  /** The required layers that have just lost their last value, and with it that of one of these settings. */
   function findVanishedLayers(changes: readonly CacheChange[], names: readonly string[]): string[] {
     const removed = changes.filter(({ entry, before }) => entry === undefined && before?.lease === undefined);
     return directories.filter((prefix, index) => {
+      if (!layers.required.includes(prefix)) return false;
       const affected = readersOf(removed.map(({ key }) => key).filter(key => key.startsWith(prefix)));
       return names.some(name => affected.has(name)) && !hasLastingKey(entries[index]?.values() ?? []);
     });
@@ -211,13 +221,13 @@ function hasLastingKey(entries: Iterable<Entry>): boolean {
   return false;
 }
 
-function directoriesOf(prefixes: string | readonly string[]): string[] {
+function layersOf(prefixes: string | readonly string[]): Layers {
   const list: readonly unknown[] = [prefixes].flat();
   if (list.length === 0 || !list.every(prefix => typeof prefix === 'string')) {
     const message = 'settings need a prefix, or a list of one or more prefixes, and each must be a string';
     throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: 'prefix' });
   }
-  return list.map(prefix => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`));
+  return parseLayers(list, prefix => (prefix === '' || prefix.endsWith('/') ? prefix : `${prefix}/`));
 }
 
 /** JavaScript has no compiler to notice a misspelt name, which would leave the setting optional. */

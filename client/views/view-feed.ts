@@ -23,6 +23,16 @@ export interface CacheChange {
   readonly rev: number;
 }
 
+/** Unpublished changes. */
+interface StagedChanges {
+  /** Undefined is a removal. */
+  readonly changes: Map<string, Entry | undefined>;
+  /** Whether all other keys are removed too. */
+  readonly isComplete: boolean;
+  /** The number of keys without a lease after these changes. */
+  unleasedCount: number;
+}
+
 export interface FeedOwner {
   /** `rev`, `isCurrent`, `refusal` or `denial` may have changed. After an update, the feed waits for `resume`. */
   onUpdate(): void;
@@ -48,6 +58,8 @@ export class Feed {
   /** The keys whose latest value was left out, each with the reason why it cannot be decrypted. */
   readonly ignoredKeys = new Map<string, Error>();
   isLoaded = false;
+  /** The number of published keys without a lease. */
+  unleasedCount = 0;
   /** The feed knows every change up to this revision. */
   rev = UNREAD_REV;
   /** The staged changes must not be published at an earlier revision than this. */
@@ -65,8 +77,7 @@ export class Feed {
   readonly #unreadableKeys = new Set<string>();
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
-  /** Unpublished changes, where undefined is a removal. If `isComplete`, all other keys are removed too. */
-  #staged: { readonly changes: Map<string, Entry | undefined>; readonly isComplete: boolean } | undefined;
+  #staged: StagedChanges | undefined;
   /** Becomes part of `ignoredKeys` when the staged changes are published. */
   readonly #discarded = new Map<string, Error>();
   #resume = (): void => {};
@@ -196,7 +207,7 @@ export class Feed {
       const published = this.storedEntries.get(entry.key);
       changes.set(entry.key, isSameEntry(published, entry) ? published : entry);
     }
-    this.#staged = { changes, isComplete: true };
+    this.#staged = { changes, isComplete: true, unleasedCount: entries.filter(isUnleased).length };
   }
 
   stageUpTo(rev: number): void {
@@ -211,14 +222,20 @@ export class Feed {
 
   /** The stored entries as they will be once the staged changes are published. */
   get nextEntries(): StoredEntries {
-    const { changes = new Map<string, Entry | undefined>(), isComplete = false } = this.#staged ?? {};
-    const get = (key: string) =>
-      isComplete || changes.has(key) ? changes.get(key) : this.storedEntries.get(key);
-    return {
-      get,
-      values: () =>
-        [...new Set([...this.storedEntries.keys(), ...changes.keys()])].flatMap(key => get(key) ?? []),
-    };
+    const get = (key: string) => this.#nextEntry(key);
+    const keys = () => new Set([...this.storedEntries.keys(), ...(this.#staged?.changes.keys() ?? [])]);
+    return { get, values: () => [...keys()].flatMap(key => get(key) ?? []) };
+  }
+
+  get nextUnleasedCount(): number {
+    return this.#staged?.unleasedCount ?? this.unleasedCount;
+  }
+
+  #nextEntry(key: string): Entry | undefined {
+    const staged = this.#staged;
+    return staged?.isComplete || staged?.changes.has(key)
+      ? staged.changes.get(key)
+      : this.storedEntries.get(key);
   }
 
   /** The staged entries that have yet to be decrypted. */
@@ -249,15 +266,20 @@ export class Feed {
   }
 
   #stage(key: string, entry: Entry | undefined): void {
-    this.#staged ??= { changes: new Map(), isComplete: false };
-    this.#staged.changes.set(key, entry);
+    this.#staged ??= { changes: new Map(), isComplete: false, unleasedCount: this.unleasedCount };
+    this.#staged.unleasedCount += Number(isUnleased(entry)) - Number(isUnleased(this.#nextEntry(key)));
+    // A hold may last, so a key that comes and goes meanwhile must leave nothing behind.
+    const isKnown = this.storedEntries.has(key) || this.ignoredKeys.has(key);
+    if (entry === undefined && !isKnown) this.#staged.changes.delete(key);
+    else this.#staged.changes.set(key, entry);
   }
 
   /** Applies the staged changes, and returns those that made a difference. */
   publish(rev: number): CacheChange[] {
     if (this.#staged === undefined) return [];
-    const { changes, isComplete } = this.#staged;
+    const { changes, isComplete, unleasedCount } = this.#staged;
     this.#staged = undefined;
+    this.unleasedCount = unleasedCount;
     this.isLoaded = true;
     if (isComplete) for (const key of this.entries.keys()) if (!changes.has(key)) changes.set(key, undefined);
     for (const key of this.ignoredKeys.keys())
@@ -277,6 +299,10 @@ export class Feed {
     }
     return published;
   }
+}
+
+export function isUnleased(entry: Entry | undefined): boolean {
+  return entry !== undefined && entry.lease === undefined;
 }
 
 function setOrDelete(entries: Map<string, Entry>, key: string, entry: Entry | undefined): void {

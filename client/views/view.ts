@@ -14,6 +14,7 @@ import { OfflineStart } from './offline-start.ts';
 import { SyncWaiters } from './sync.ts';
 import { ViewDecryption } from './view-decryption.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
+import { type HoldOptions, ViewHold } from './view-hold.ts';
 import { type SecretUse, ViewSecrets } from './view-secrets.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
 
@@ -41,14 +42,12 @@ export interface Staleness {
   readonly isFromFile: boolean;
 }
 
-export interface ViewOptions extends CacheOptions, SecretUse {
-  /** Names the keys in warnings. */
-  readonly subject: string;
+export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
   /** False for a view that is read only once. It opens a watch only if its reads saw different revisions. */
   readonly isLive?: boolean;
   /** Whether to fail, instead of waiting, if no node responds within the timeout of the client at the start. */
   readonly timesOut?: () => boolean;
-  /** Reports the use and the problems of the cache file. Default: a process warning. */
+  /** Reports a hold, and the use and the problems of the cache file. Default: a process warning. */
   readonly onWarning?: (message: string) => void;
   /** Default: that of the client. */
   readonly identity?: Identity | undefined;
@@ -61,7 +60,8 @@ export interface ViewOptions extends CacheOptions, SecretUse {
  *
  * Each key or prefix has a `Feed` with its own read and watch, so the view needs no wider permission. The view
  * publishes a revision once every feed has reached it. An idle feed learns that from a progress notification, which it
- * requests. A feed whose watch was refused is reread instead.
+ * requests. A feed whose watch was refused is reread instead. During a `ViewHold`, the feeds go on, and their changes
+ * stay staged.
  */
 export class View implements SyncableView {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
@@ -84,6 +84,7 @@ export class View implements SyncableView {
   readonly #denialWarning: DenialWarning;
   readonly #decryption: ViewDecryption | undefined;
   readonly #offlineStart: OfflineStart;
+  readonly #hold: ViewHold;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
   #wakeLoad = (): void => {};
   /** The revision at which the staged changes can be published. */
@@ -131,6 +132,7 @@ export class View implements SyncableView {
       onWarning,
     });
     this.#denialWarning = new DenialWarning(`the watch of ${subject}`, onWarning);
+    this.#hold = new ViewHold(options, onWarning);
     this.#syncWaiters = new SyncWaiters(context, subject, () => this.#scheduleAdvance());
     if (options.isLive !== false) context.openViews.add(this);
     const unregister = context.endOnClose(async () => this.close());
@@ -154,6 +156,11 @@ export class View implements SyncableView {
   get denial(): Error | undefined {
     if (this.#stopController.signal.aborted) return undefined;
     return [...this.#feeds.values()].find(({ denial }) => denial !== undefined)?.denial;
+  }
+
+  /** Whether the view keeps its entries, because a required layer or all its keys are missing. It has said so. */
+  get isHeld(): boolean {
+    return this.#hold.isActive;
   }
 
   /** Undefined while the view is current, and before it has entries. */
@@ -182,7 +189,8 @@ export class View implements SyncableView {
   /**
    * Calls `reader` until the view has everything that it looks up, and resolves with its last result and the
    * `checkpoint` of what it read. The view then consists of exactly those keys and prefixes. It may take several calls,
-   * since one value can name the next key. Only one `load` may be pending.
+   * since one value can name the next key. Only one `load` may be pending. Rejects with KEY_NOT_FOUND if a required
+   * layer is missing from the start. The view then goes on, and publishes once the layer is there.
    */
   async load<Result>(
     reader: (entriesOf: EntryLookup) => Result,
@@ -201,10 +209,15 @@ export class View implements SyncableView {
       }
       if (isClosed)
         throw this.failure ?? localError('SHUTTING_DOWN', 'this cache is closed', { op: 'watch' });
+      if (this.#isHeldAtStart) throw this.#hold.startError;
       await new Promise<void>(resolve => {
         this.#wakeLoad = resolve;
       });
     }
+  }
+
+  get #isHeldAtStart(): boolean {
+    return this.isHeld && this.#confirmation === undefined;
   }
 
   /** Loads a fixed list of prefixes. Their maps are empty until `ready` resolves, and are updated in place. */
@@ -330,7 +343,9 @@ export class View implements SyncableView {
     const latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
     this.#wantedRev = Math.max(latestEventRev, this.#syncWaiters.latestRev);
     const isWhole = reachedRev >= this.#dueRev;
-    const hasChanges = isWhole && feeds.some(feed => feed.hasStagedChanges);
+    if (isWhole) this.#updateHold(this.#context.identity.cluster);
+    const isUsable = isWhole && !this.isHeld;
+    const hasChanges = isUsable && feeds.some(feed => feed.hasStagedChanges);
     // The feeds are not resumed meanwhile, so that the next revision does not join this one.
     if (hasChanges && this.#decryption?.start()) return;
     if (hasChanges) this.#decryption?.discardUnreadable();
@@ -338,7 +353,7 @@ export class View implements SyncableView {
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
 
-    this.isCurrent = isWhole && feeds.every(feed => feed.isCurrent);
+    this.isCurrent = isUsable && feeds.every(feed => feed.isCurrent);
     if (isWhole) this.#rereads = 0;
     if (feeds.length > 0 && (hasChanges || this.isCurrent)) {
       const { identity, clock } = this.#context;
@@ -347,9 +362,17 @@ export class View implements SyncableView {
       if (hasChanges) this.#publish(this.#dueRev);
       else if (this.#content.sections !== undefined) this.checkpoint()();
     }
-    if (isWhole) this.#syncWaiters.reach(reachedRev);
+    if (isUsable) this.#syncWaiters.reach(reachedRev);
     // Rereading drops a feed's staged changes, so reread for later events only once those changes are published.
     this.#rereadUnwatchedBefore(isWhole ? this.#wantedRev : this.#dueRev);
+  }
+
+  /** `cluster` is where the staged entries come from. */
+  #updateHold(cluster: string): void {
+    this.#hold.update([...this.#feeds.values()], cluster !== (this.#confirmation?.cluster ?? cluster));
+    if (!this.#isHeldAtStart) return;
+    this.#offlineStart.end();
+    this.#wakeLoad();
   }
 
   /** Rereads all feeds without a watch if any is behind, since reads sent together usually see the same revision. */
@@ -390,6 +413,8 @@ export class View implements SyncableView {
     this.#select(targets);
     this.#restart();
     for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
+    this.#updateHold(confirmation.cluster);
+    if (this.isHeld) return;
     this.#confirmation = confirmation;
     this.#isFromFile = true;
     this.notesFromFile = notes;

@@ -15,7 +15,7 @@ interface CounterViews {
 
 function openViews(client: Client): CounterViews {
   return {
-    settings: client.settings([prefixOf('a'), prefixOf('b')], { a: 0, b: 0 }),
+    settings: client.settings([`optional:${prefixOf('a')}`, `optional:${prefixOf('b')}`], { a: 0, b: 0 }),
     cache: client.cached(prefixOf('b')),
   };
 }

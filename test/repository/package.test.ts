@@ -566,7 +566,7 @@ describe('the client-only package', function () {
         `import { connect } from 'raftline-client';
       const client = connect(process.argv[2]);
       const defaults = { pageSize: 20, db: { host: 'localhost', port: 5432 } };
-      const settings = client.settings(['/common/', '/production/'], defaults, { cacheFile: 'cache/settings.json' });
+      const settings = client.settings(['/common/', 'optional:/production/'], defaults, { cacheFile: 'cache/settings.json' });
       await settings.$ready;
       const report = () => console.log(JSON.stringify({ ...settings, isFromFile: settings.$stale?.isFromFile }));
       settings.$onChange(report);

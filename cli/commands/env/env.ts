@@ -1,6 +1,9 @@
 import { existsSync, statSync } from 'node:fs';
 import { currentPlatform } from '../../../client/connection/platform.ts';
+import { hasCode } from '../../../client/errors.ts';
+import { parseLayers, prefixOfLayer } from '../../../client/views/layer-names.ts';
 import type { View } from '../../../client/views/view.ts';
+import type { SecretFinder } from '../../../client/views/view-secrets.ts';
 import { isOutline, type Layer } from '../../../src/config/read.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
@@ -63,8 +66,8 @@ but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_H
 PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
 A binary value is passed as its data URL. With --keep-case, /app/db/host becomes db_host.
 
-Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision, and some
-may be empty. A null that was imported with --exact removes the variables of earlier layers at and below its path.
+Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. Write
+optional:PREFIX for a layer that may be empty. An imported null removes the variables of earlier layers at and below its path.
 --sources prints the name, the layer and the key of each variable instead of its value.
 
 With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
@@ -74,18 +77,18 @@ Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers
 the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
 spelling of a value. Never pass that output to a shell.
 
-If no key matches, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
+If no key matches or a layer is missing, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
 With --watch, COMMAND is restarted when its variables have changed: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
-It keeps running with its current variables while the cluster is unreachable, the keys are invalid or all removed, or the system
+It keeps running with its current variables while the cluster is unreachable, the keys are invalid or a layer is gone, or the system
 could not start it again, as with a value that is too large for a variable. --splay delays each restart by a random part of TIME,
 so that several machines do not restart at once. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
 (5 s), for the rest of a move or import.
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
-  raftline env /common/ /production/ --cache-file /var/cache/app/env.json -- ./server
+  raftline env /common/ /production/ optional:/canary/ --cache-file /var/cache/app/env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
   raftline env /app/ --format dotenv > .env`,
   flags: ENV_FLAGS,
@@ -94,21 +97,29 @@ so that several machines do not restart at once. Without --settle, a restart wai
   async perform(invocation, { client }) {
     const { args, flags, childArgv } = invocation;
     const hasCommand = childArgv.length > 0;
-    rejectCommandAsLayer(args);
+    rejectCommandAsLayer(args.map(prefixOfLayer));
     validateFlags(invocation);
     if (hasCommand) reserveChildSignals();
-    const prefixes = args.map(keyPrefix);
+    const named = parseLayers(args, keyPrefix);
+    const { prefixes } = named;
     const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
     const keepsCase = flags['keep-case'] === true;
-    const view = openCommandView('env', subject, invocation, client, entriesOf => {
+    const findSecrets: SecretFinder = entriesOf => {
       // `--sources` prints no values.
       if (flags.sources) return [];
       const stored = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
       return new Environment(stored, keepsCase).secrets;
-    });
+    };
+    const view = openCommandView('env', subject, invocation, client, { layers: named, findSecrets });
     const { ready, entries } = view.follow(prefixes);
     const layers = prefixes.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
-    await ready;
+    try {
+      await ready;
+    } catch (error) {
+      if (!hasCode(error, 'KEY_NOT_FOUND')) throw error;
+      printError(`env ${subject}: ${error.message}`);
+      return 1;
+    }
     if (isEmpty(layers)) {
       const problem = `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`;
       return reportNoResult(invocation, `env ${subject} at ${client.address}: ${problem}`);

@@ -1,5 +1,6 @@
 /* Renders the merged document of several prefixes, without a template. */
 import type { Client } from '../../../client/client.ts';
+import { hasCode } from '../../../client/errors.ts';
 import type { ReaderNotes } from '../../../client/views/cache-file.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
@@ -7,6 +8,7 @@ import type { Finding } from '../../../src/config/findings.ts';
 import { readProperties } from '../../../src/config/properties.ts';
 import {
   allMembers,
+  isOutline,
   type Layer,
   type Member,
   READERS,
@@ -64,7 +66,7 @@ export class DocumentRenderer implements Renderer {
       return this.#prefixes.map(prefix => ({ prefix, entries: new Map(entriesOf({ prefix })) }));
     });
     const { decryptedKeys } = this.#view;
-    if (layers.every(({ entries }) => entries.size === 0))
+    if (layers.every(isEmpty))
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
       );
@@ -79,13 +81,14 @@ export class DocumentRenderer implements Renderer {
   }
 
   reportError(error: unknown): number {
-    if (!(error instanceof EmptyLayersError || error instanceof DocumentError)) throw error;
+    const isMissing = error instanceof EmptyLayersError || hasCode(error, 'KEY_NOT_FOUND');
+    if (!(isMissing || error instanceof DocumentError)) throw error;
     const path =
       error instanceof DocumentError && error.path !== undefined ? `${quoteIfNeeded(error.path)} ` : '';
     printError(
       `render ${this.#prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ')}: ${path}${error.message}`,
     );
-    return error instanceof EmptyLayersError ? 1 : 2;
+    return isMissing ? 1 : 2;
   }
 
   /** The schemas that concern the layers. An outage must not change the types, so the last known ones are used then. */
@@ -106,6 +109,14 @@ export class DocumentRenderer implements Renderer {
       return this.#schemas;
     }
   }
+}
+
+/** `apply` leaves an outline without members in an empty layer. */
+function isEmpty({ entries }: Layer): boolean {
+  const [first, second] = entries.values();
+  return (
+    first === undefined || (second === undefined && first.value === '{}' && isOutline(first.key, first.value))
+  );
 }
 
 /** The schemas are not loaded yet. They rarely decide which key overrides another. */

@@ -2,6 +2,7 @@ import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
+import { parseLayers } from '../../../client/views/layer-names.ts';
 import type { View } from '../../../client/views/view.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
@@ -62,7 +63,7 @@ that takes several revisions counts as one change. All keys of one rendering are
 A --check or --then that has failed runs again at the next change. With --retry, it also runs again after 1, 2 and 4 s, and then every 8 s.
 A --then that is still failing when raftline stops is then noted in the --cache-file, and runs at the next start with --retry.
 
-With --format yaml, json or properties, the arguments are layers, and some may be empty. A key of a later layer overrides that of
+With --format yaml, json or properties, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides that of
 an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
 Members are sorted within each layer, unless import --keep-order has recorded their order. Properties are named and overridden
 as in Spring, such as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
@@ -86,7 +87,7 @@ until one registers, so a service that was really stopped stays listed. With --c
 A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
 template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
 
-If a key is missing or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
+If a key or a layer is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
 
 With --cache-file, the keys of the last rendering that passed --check are kept in a file that only this user can read. If the
 cluster is unavailable at the start, they are used instead, and a warning gives their revision and age. A denied login or
@@ -114,11 +115,15 @@ permission is still an error.
     if (cacheFile && [template, out].some(other => other && resolve(other) === resolve(cacheFile)))
       throw new UsageError('render: --cache-file must be another file than the template and --out');
     const subject = args.map(arg => quoteIfNeeded(arg)).join(' ');
-    const prefixes = args.map(keyPrefix);
+    const layers = format && parseLayers(args, keyPrefix);
+    const prefixes = layers?.prefixes ?? [];
     // This loads the YAML library, which a template does not need.
     const documents = format && (await import('./document-renderer.ts'));
     const findSecrets = format && documents?.secretFinderOf(prefixes, format);
-    const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, findSecrets);
+    const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, {
+      layers,
+      findSecrets,
+    });
     const report = findingPrinter('render');
     const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
     changeTracker.track(view);

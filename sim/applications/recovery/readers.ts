@@ -18,7 +18,7 @@ export const VIEWS: Readonly<Record<string, StartPart>> = {
     );
   },
   settings({ client }) {
-    const settings = client.settings(['/defaults/', PREFIX], { change: '' });
+    const settings = client.settings(['optional:/defaults/', PREFIX], { change: '' });
     settings.$ready.catch(() => {});
     return view(
       () => (settings.$isCurrent ? settings.change : undefined),

@@ -91,7 +91,7 @@ export class Follower {
       cache.onChange(() => see(cache.get(KEY)));
       this.#inBackground(cache.ready.then(() => see(cache.get(KEY))));
     } else if (way === 'settings') {
-      const settings = client.settings([IDLE_PREFIX, PREFIX], { change: '' });
+      const settings = client.settings([`optional:${IDLE_PREFIX}`, PREFIX], { change: '' });
       observer.isCurrent = () => settings.$isCurrent;
       settings.$onChange(() => see(settings.change));
       this.#inBackground(settings.$ready.then(() => see(settings.change)));

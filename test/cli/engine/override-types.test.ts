@@ -4,6 +4,7 @@ import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 const LAYERS = ['/common/', '/production/', '/canary/'];
+const optional = (prefix: string) => `optional:${prefix}`;
 
 /** The `image` that each layer imports exactly, and what a canary's `image/tag` of 1.10 then means. */
 const CASES = [
@@ -19,10 +20,12 @@ describe(
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
     async function readTags(layers: string[]) {
-      const rendered = await cluster.run('render', ...layers, '--format', 'json');
+      const rendered = await cluster.run('render', ...layers.map(optional), '--format', 'json');
       const tags = { warnings: rendered.err, render: JSON.parse(rendered.out).image.tag };
       for (const [name, defaults] of Object.entries({ map: {}, any: null, declared: { tag: null } })) {
-        const settings = cluster.client().settings(layers, { image: defaults as { tag?: unknown } | null });
+        const settings = cluster
+          .client()
+          .settings(layers.map(optional), { image: defaults as { tag?: unknown } | null });
         await settings.$ready;
         Object.assign(tags, { [name]: settings.image?.tag });
         settings.$close();

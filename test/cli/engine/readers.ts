@@ -12,10 +12,13 @@ const SETTINGS = {
   mail: { port: '', password: '' },
 };
 
+/** A writer may leave any layer empty. */
+const optional = (prefix: string): string => `optional:${prefix}`;
+
 export async function renderedDocument(team: Team, layers: readonly string[]): Promise<Document> {
   const { status, out, err } = await team.run(
     'render',
-    ...layers,
+    ...layers.map(optional),
     '--format=json',
     '--identity',
     team.identity,
@@ -39,11 +42,17 @@ function typedLike(
 /** Checks that `render`, `env` and `settings` see the same members, unless one of them warns. */
 export async function expectReadersToAgree(team: Team, layers: readonly string[]): Promise<void> {
   const document = await renderedDocument(team, layers);
-  const yaml = await team.run('render', ...layers, '--format=yaml', '--identity', team.identity);
+  const yaml = await team.run(
+    'render',
+    ...layers.map(optional),
+    '--format=yaml',
+    '--identity',
+    team.identity,
+  );
   expect(parse(yaml.out), 'render as YAML').to.deep.equal(document);
 
   const leaves = [...leavesOf(document)].filter(([, value]) => value !== null && !isObject(value));
-  const env = await team.run('env', ...layers, '--json', '--identity', team.identity);
+  const env = await team.run('env', ...layers.map(optional), '--json', '--identity', team.identity);
   expect(env.status, env.err).to.equal(0);
   const variables = Object.fromEntries(
     leaves.map(([path, value]) => [path.toUpperCase().replace(/\W/g, '_'), value]),
@@ -51,7 +60,7 @@ export async function expectReadersToAgree(team: Team, layers: readonly string[]
   if (env.isQuiet) expect(typedLike(variables, JSON.parse(env.out)), 'env').to.deep.equal(variables);
 
   await using application = team.application();
-  const settings = application.settings(layers, SETTINGS);
+  const settings = application.settings(layers.map(optional), SETTINGS);
   await settings.$ready;
   const { size, mode, db, mail } = settings;
   const all = Object.fromEntries(leaves);

@@ -15,7 +15,7 @@ import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../../shared/warnings.ts';
 
-const LAYERS = ['/common/', '/prod/'];
+const LAYERS = ['optional:/common/', 'optional:/prod/'];
 
 // On real time, since a simulation does not wait for Web Crypto.
 describe('secrets in layers', function () {

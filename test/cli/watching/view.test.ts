@@ -31,7 +31,7 @@ describe(
 
     it('a later layer of env overrides a variable, however its key is spelled, and --sources names it', async () => {
       await write({ '/common/db/host': 'dev', '/common/port': '80', '/prod/DB_HOST': 'pg' });
-      const env = ['env', '/common', '/prod', '/canary/'];
+      const env = ['env', '/common', '/prod', 'optional:/canary/'];
       expect(await cluster.run(...env)).to.deep.equal({ status: 0, out: 'DB_HOST=pg\nPORT=80\n', err: '' });
       expect((await cluster.run(...env, '--sources')).out).to.equal(
         'DB_HOST\t/prod/\t/prod/DB_HOST\nPORT\t/common/\t/common/port\n',

@@ -98,7 +98,7 @@ describe(
       slow.it(`views and watches get nothing during ${mistake}, and then catch up`, async () => {
         const client = app();
         const { rev } = await operator.root.set('/app/size', '1');
-        const settings = client.namespace('/').settings(['common/', 'app/'], { size: 0 });
+        const settings = client.namespace('/').settings(['optional:common/', 'app/'], { size: 0 });
         let watched: number | undefined;
         void client
           .watch('/app/', { from: rev + 1 })
@@ -212,7 +212,7 @@ long.describe('a client whose password changes, on real sockets', () => {
       const { address, grpcAddress } = cluster.node('n1').running ?? {};
       const target = transport === 'gRPC' ? `grpc://${grpcAddress}` : `${address}`;
       const client = closeLater(connect(target, { user: 'app', timeout: 60_000 }));
-      const settings = client.settings(['/common/', '/app/'], { size: 0 });
+      const settings = client.settings(['optional:/common/', '/app/'], { size: 0 });
       await settings.$ready;
       const expectUpdate = async (size: number) => {
         await operator.root.set('/app/size', String(size));

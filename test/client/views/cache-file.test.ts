@@ -34,7 +34,7 @@ describe(
       cacheFile = cluster.path('new/cache.json');
     });
 
-    const LAYERS = ['/common/', '/prod/'];
+    const LAYERS = ['optional:/common/', '/prod/'];
     const settingsOf = (client: Client, layers = LAYERS) =>
       client.settings(layers, { size: 0, name: '' }, { cacheFile });
     const impatientClient = () => cluster.client(undefined, { failFast: true });
@@ -155,8 +155,8 @@ describe(
         await cluster.stop('n1');
         cluster.node('n1').wipe();
         await cluster.node('n1').start();
-        await eventually('the settings are those of the new cluster', () => running.size === 0);
-        await advance(2_000);
+        await advance(10_000);
+        expect(running).to.include({ size: 1, $isCurrent: false });
         await client.close();
         await runOnce();
         expect(warnings.filter(text => text.includes('the new one has none of its keys'))).to.have.length(3);
@@ -203,7 +203,7 @@ describe(
     });
 
     slow.it('a denied login or permission is an error, although there is a file', async () => {
-      const root = await logIn(cluster, { read: LAYERS });
+      const root = await logIn(cluster, { read: ['/common/', '/prod/'] });
       await root.set('/prod/size', '1');
       await runOnce(clientAs(cluster, 'app'));
       await root.request('set-role', { role: 'app', read: ['/prod/'] });

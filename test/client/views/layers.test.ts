@@ -16,7 +16,7 @@ const AT_MOST_100: Validator<number> = {
 describe(
   'settings in layers',
   simulated(() => {
-    collectProcessWarnings(/ hides |all keys under/);
+    collectProcessWarnings(/ hides /);
     const cluster = TestCluster.forSuite({ nodes: 1 });
     let client: Client;
     let tests = 0;
@@ -36,10 +36,14 @@ describe(
     }
 
     async function load<Values extends object>(defaults: Values, options: SettingsOptions<Values> = {}) {
-      const settings = client.settings(['/common/', '/prod', '/canary/'], defaults, {
-        onInvalid() {},
-        ...options,
-      });
+      const settings = client.settings(
+        ['optional:/common/', 'optional:/prod', 'optional:/canary/'],
+        defaults,
+        {
+          onInvalid() {},
+          ...options,
+        },
+      );
       await settings.$ready;
       return settings;
     }

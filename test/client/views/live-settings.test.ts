@@ -25,10 +25,10 @@ describe(
     const warnings = collectProcessWarnings(/ hides |all keys under/);
     const cluster = TestCluster.forSuite();
 
-    it('a layer that vanishes causes a warning if that changes a setting', async () => {
+    it('the loss of the last keys causes a warning, and that of an optional layer does not', async () => {
       const client = cluster.client();
       for (const key of ['/live/size', '/live/limit', '/canary/size']) await client.set(key, '2');
-      const settings = client.settings(['/live/', '/canary/'], { size: 1, limit: 1 });
+      const settings = client.settings(['/live/', 'optional:/canary/'], { size: 1, limit: 1 });
       await settings.$ready;
       warnings.length = 0;
       for (const key of ['/canary/size', '/live/limit', '/live/size']) await client.remove(key);

@@ -6,7 +6,7 @@ import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../../shared/warnings.ts';
 
-const LAYERS = ['/common/', '/prod/'];
+const LAYERS = ['optional:/common/', 'optional:/prod/'];
 const MISSING = '"apiKey" is required, but has no valid value in "/common/" or "/prod/"';
 
 describe(

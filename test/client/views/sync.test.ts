@@ -23,7 +23,7 @@ describe(
       it('settings, caches and service lists have the writes of any client, also before they are ready', async () => {
         const [client, other] = [cluster.client(), cluster.client()];
         await other.set('/prod/size', '1');
-        const settings = client.settings(['/common/', '/prod/'], { size: 0, name: '' });
+        const settings = client.settings(['optional:/common/', 'optional:/prod/'], { size: 0, name: '' });
         const [cache, services] = [client.cached('/common/'), client.services('web')];
         await client.sync();
         expect(settings.size).to.equal(1);

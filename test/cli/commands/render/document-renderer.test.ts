@@ -11,7 +11,7 @@ describe(
   'render without a template',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
-    const RENDER = ['render', '/common/', '/prod/', '/canary/'];
+    const RENDER = ['render', 'optional:/common/', 'optional:/prod/', 'optional:/canary/'];
     let client: Client;
     beforeEach(() => {
       client = cluster.client();

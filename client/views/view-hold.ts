@@ -1,0 +1,76 @@
+/*
+ * Decides when a view must not publish what the store has, because a fault is more likely than an intent: a required
+ * layer is missing, or the cluster has been replaced by an empty one. Only keys without a lease count. The others come
+ * and go with their owners, who also write them again in a new cluster.
+ */
+import { excerpt } from '../../src/wire/text.ts';
+import { type ClientError, localError } from '../errors.ts';
+import { type Layers, OPTIONAL_MARK } from './layer-names.ts';
+import type { Feed } from './view-feed.ts';
+
+export interface HoldOptions {
+  /** Names the keys in warnings. */
+  readonly subject: string;
+  /** The layers of a reader that merges them. */
+  readonly layers?: Layers | undefined;
+  /** Whether the reader works without any key. Once it has found all its layers empty, it requires none. */
+  readonly hasDefaults?: boolean;
+}
+
+export class ViewHold {
+  readonly #options: HoldOptions;
+  readonly #onWarning: (message: string) => void;
+  #requiredLayers: readonly string[];
+  #reason: string | undefined;
+
+  constructor(options: HoldOptions, onWarning: (message: string) => void) {
+    const { prefixes = [], required = [] } = options.layers ?? {};
+    this.#options = options;
+    this.#onWarning = onWarning;
+    this.#requiredLayers = prefixes.length > 1 ? required : [];
+  }
+
+  get isActive(): boolean {
+    return this.#reason !== undefined;
+  }
+
+  /** Why a view that has published nothing cannot start. */
+  get startError(): ClientError | undefined {
+    return this.#reason === undefined
+      ? undefined
+      : localError('KEY_NOT_FOUND', this.#reason, { op: 'watch' });
+  }
+
+  /** Judges the next entries of the feeds, which must be from one revision. Warns when a hold starts or ends. */
+  update(feeds: readonly Feed[], isOtherCluster: boolean): void {
+    const { subject, hasDefaults } = this.#options;
+    const wasActive = this.isActive;
+    const isEmpty = feeds.every(feed => feed.nextUnleasedCount === 0);
+    if (isEmpty && isOtherCluster && feeds.some(feed => feed.unleasedCount > 0))
+      this.#reason = 'the cluster has been replaced, and the new one has none of its keys; restore them';
+    else {
+      if (isEmpty && hasDefaults) this.#requiredLayers = [];
+      // A reader without defaults has its own rule for having no key at all.
+      const hasNoKey = isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0);
+      this.#reason = hasNoKey ? undefined : this.#describeMissingLayers(feeds);
+    }
+    if (this.isActive === wasActive || !feeds.some(({ isLoaded }) => isLoaded)) return;
+    this.#onWarning(
+      this.isActive ? `${subject} keeps its values, because ${this.#reason}` : `${subject} is followed again`,
+    );
+  }
+
+  #describeMissingLayers(feeds: readonly Feed[]): string | undefined {
+    const missing = feeds.flatMap(({ target, nextUnleasedCount }) =>
+      nextUnleasedCount === 0 && 'prefix' in target && this.#requiredLayers.includes(target.prefix)
+        ? target.prefix
+        : [],
+    );
+    if (missing.length === 0) return undefined;
+    const names = missing.map(prefix => excerpt(prefix)).join(' and ');
+    const problem =
+      missing.length === 1 ? `the layer ${names} is missing` : `the layers ${names} are missing`;
+    const optional = excerpt(OPTIONAL_MARK + missing[0]);
+    return `${problem}; correct the name, create the layer with raftline apply, or write ${optional} if it may be empty`;
+  }
+}
