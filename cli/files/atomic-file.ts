@@ -43,6 +43,8 @@ const EXTENSION = /(?:\.[^.]{1,24}){1,2}$/;
 interface CommitOptions {
   /** Whether the file must survive a power loss. This needs an fsync, which takes some time. Default: true. */
   readonly isDurable?: boolean;
+  /** Another target, in the same directory. */
+  readonly path?: string | undefined;
 }
 
 interface AtomicFileOptions {
@@ -63,7 +65,8 @@ interface AtomicFileOptions {
  * removed if a signal terminates the process.
  */
 export class AtomicFile {
-  readonly #path: string;
+  /** The target, with symbolic links resolved. */
+  readonly path: string;
   readonly #mayOverwrite: boolean;
   readonly tempPath: string;
   /**
@@ -82,11 +85,11 @@ export class AtomicFile {
 
   /** `mode` is the file's permission bits, as for `open`. */
   constructor(path: string, mode: number, { mayOverwrite = false, keepsExtension }: AtomicFileOptions = {}) {
-    this.#path = resolveSymlinks(path);
+    this.path = resolveSymlinks(path);
     this.#mayOverwrite = mayOverwrite;
     const [extension = ''] = (keepsExtension && EXTENSION.exec(basename(path))) || [];
     const name = `.raftline-${randomBytes(8).toString('hex')}.tmp${extension}`;
-    let tempPath = `${dirname(this.#path)}/${name}`;
+    let tempPath = `${dirname(this.path)}/${name}`;
     let fd: number;
     try {
       fd = openSync(tempPath, 'wx', mode);
@@ -97,7 +100,7 @@ export class AtomicFile {
         path: errorCodeOf(error) === 'ENOENT' ? dirname(path) : path,
       });
       const isNotWritable = NOT_WRITABLE_CODES.includes(errorCodeOf(error) ?? '');
-      if (!mayOverwrite || !isNotWritable || !isWritable(this.#path)) throw errorWithPath;
+      if (!mayOverwrite || !isNotWritable || !isWritable(this.path)) throw errorWithPath;
       tempPath = join(tmpdir(), name);
       fd = openSync(tempPath, 'wx', FILE_MODE);
       this.isInTargetDirectory = false;
@@ -145,31 +148,31 @@ export class AtomicFile {
   }
 
   /** Renames the file into place. */
-  commit({ isDurable = true }: CommitOptions = {}): void {
+  commit({ isDurable = true, path = this.path }: CommitOptions = {}): void {
     // A signal handler has already discarded the file.
     if (!this.#isOpen) return;
     try {
       if (isDurable) fsyncSync(this.#fd);
       // Avoid `copyFile`: it also sets the mode, which fails if this user may write the file but does not own it.
-      if (!this.#tryRename()) writeFileSync(this.#path, readFileSync(this.tempPath), { flush: true });
+      if (!this.#tryRename(path)) writeFileSync(path, readFileSync(this.tempPath), { flush: true });
     } finally {
       this.discard(); // removes nothing after a rename
     }
     try {
-      if (isDurable) syncDirectory(REAL_FILE_SYSTEM, dirname(this.#path));
+      if (isDurable) syncDirectory(REAL_FILE_SYSTEM, dirname(path));
     } catch (error) {
       if (process.platform !== 'win32') throw error; // Windows network drives may not support it
     }
   }
 
   /** Renames the temporary file, or returns false if the target must be overwritten in place. */
-  #tryRename(): boolean {
+  #tryRename(path: string): boolean {
     if (!this.isInTargetDirectory) return false;
     try {
-      replaceFile(this.tempPath, this.#path);
+      replaceFile(this.tempPath, path);
       if (this.#lostReaders.length > 0)
         printError(
-          `warning: ${quoteIfNeeded(this.#path)} could not keep its ${this.#lostReaders.join(' and ')}, so an application may be unable to read it; restore that with chown, and run raftline as root, or as that user and in that group`,
+          `warning: ${quoteIfNeeded(path)} could not keep its ${this.#lostReaders.join(' and ')}, so an application may be unable to read it; restore that with chown, and run raftline as root, or as that user and in that group`,
         );
       return true;
     } catch (error) {

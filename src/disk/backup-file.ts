@@ -2,8 +2,10 @@ import { createReadStream } from 'node:fs';
 import { pipeline, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { decodeText } from '../files/text-stream.ts';
+import { isConfiguration } from '../raft/configuration.ts';
 import { RaftlineError } from '../wire/errors.ts';
 import { DataDirectoryError } from './disk-errors.ts';
+import { decodeRecord } from './record.ts';
 import { type LoadedSnapshot, readSnapshot } from './snapshot-format.ts';
 
 /** The start of each line of an export. No record of a backup starts like this. */
@@ -11,6 +13,8 @@ const EXPORT_LINE_PREFIX = '{"key":"';
 /** The checksum at the start of a backup. */
 const CHECKSUM_PATTERN = /^[0-9a-f]{8}/;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
+/** Far more than the first two records of a backup take. */
+const MAX_HEADER_BYTES = 1_048_576;
 
 /** A backup that was read to its end, and is valid. */
 export interface LoadedBackup extends LoadedSnapshot {
@@ -47,6 +51,33 @@ export async function loadBackup(backup: string, hint: string): Promise<LoadedBa
     if (!code.startsWith('Z_')) throw error;
     throw new DataDirectoryError('damaged', `${name} is a corrupt gzip file: ${message}. ${hint}`, backup);
   }
+}
+
+/** Which cluster a backup is from; undefined unless the file starts with a readable header. The rest may be corrupt. */
+export async function readBackupLineage(
+  path: string,
+): Promise<{ readonly origin?: string | undefined; readonly ancestors?: readonly string[] } | undefined> {
+  const [header, image] = (await readFirstLines(path, 2)).map(line => decodeRecord(line.trimEnd()));
+  const { configuration } = (header ?? {}) as Record<string, unknown>;
+  if (!isConfiguration(configuration)) return undefined;
+  const { ancestors } = (image ?? {}) as Record<string, unknown>;
+  return { origin: configuration.origin, ancestors: Array.isArray(ancestors) ? ancestors : [] };
+}
+
+async function readFirstLines(path: string, count: number): Promise<string[]> {
+  let start = Buffer.alloc(0);
+  const file = createReadStream(path);
+  try {
+    for await (const chunk of transcodeToUtf8(gunzipIfNeeded(file), path)) {
+      start = Buffer.concat([start, chunk]);
+      if (start.length >= MAX_HEADER_BYTES || start.toString().split('\n', count + 1).length > count) break;
+    }
+  } catch {
+    // The file is missing, truncated or corrupt. What was read until then decides.
+  } finally {
+    file.destroy();
+  }
+  return start.toString().split('\n', count);
 }
 
 /** Yields the input, decompressed if it is gzipped. */

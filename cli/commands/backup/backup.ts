@@ -1,30 +1,18 @@
-import { type BigIntStats, constants, createWriteStream, fstatSync, openSync, statSync } from 'node:fs';
-import { sep } from 'node:path';
-import { finished } from 'node:stream/promises';
-import { createGzip } from 'node:zlib';
 import { ClientError, connect } from '../../../client/client.ts';
 import { resolveAddress, type Targets } from '../../../client/connection/addresses.ts';
 import { ignoreUnsupported } from '../../../client/errors.ts';
 import { type BackupReply, streamBackup } from '../../../client/tooling/backup.ts';
 import { loadBackup } from '../../../src/disk/backup-file.ts';
 import { errorCodeOf } from '../../../src/disk/disk-errors.ts';
-import { FILE_MODE } from '../../../src/disk/file-system.ts';
 import { NULL_STATE_BUILDER, SnapshotReader } from '../../../src/disk/snapshot-format.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { type Address, formatAddress } from '../../../src/wire/address.ts';
-import { AtomicFile, withFileErrors } from '../../files/atomic-file.ts';
+import { withFileErrors } from '../../files/atomic-file.ts';
 import { clientFor, sendRequest, targetsOf } from '../../program/command-context.ts';
-import {
-  CONNECTION_FLAGS,
-  defineCommand,
-  type Invocation,
-  QUIET_FLAG,
-  UsageError,
-} from '../../program/command-spec.ts';
+import { CONNECTION_FLAGS, defineCommand, type Invocation, QUIET_FLAG } from '../../program/command-spec.ts';
 import {
   exitOnOutputError,
   formatCount,
-  ignoreWriteErrors,
   print,
   printError,
   quoteIfNeeded,
@@ -32,6 +20,7 @@ import {
 } from '../../program/output.ts';
 import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { formatLocalTime } from '../../program/times.ts';
+import { type BackupOutput, openOutput } from './backup-output.ts';
 
 const DEFAULT_BACKUP_TIMEOUT_MS = 3_600_000;
 const PING_TIMEOUT_MS = 5_000;
@@ -46,6 +35,9 @@ export const backup = defineCommand({
 acknowledged before it started. The file appears under its name only once it is complete and synced to disk, and is compressed if
 the name ends with .gz. With -, the backup goes to standard output, and is complete only if the exit status is 0. Use raftline
 restore to create a cluster from it.
+
+If FILE is a backup of another cluster, from which this one was not restored or recovered, it stays. The new backup is written
+beside it, with the cluster's origin in its name, and the exit status is 1.
 
 --check verifies every record of FILE without contacting a node, and prints a summary. If the file is corrupt, the error gives the
 position, and the exit status is 2. The check loads the data, and needs about as much memory as the store does in a node.
@@ -80,9 +72,16 @@ position, and the exit status is 2. The check loads the data, and needs about as
       // At a terminal, the progress would be printed in the middle of the backup.
       const hidesProgress = output.isStandardOutput && process.stdout.isTTY === true;
       const progress = hidesProgress ? undefined : new ProgressReporter(invocation.flags.progress);
-      const { reply, bytes } = await writeOrDiscard(output, () =>
+      const { reply, bytes, besidePath } = await writeOrDiscard(output, () =>
         fetchFromAnyNode(targetsOf(invocation), timeout, output, progress),
       ).finally(() => progress?.end()); // clears the progress line for the result
+      if (besidePath !== undefined) {
+        const problem = `${quoteIfNeeded(file)} is a backup of another cluster, so it stays, and the new backup is in ${quoteIfNeeded(besidePath)}`;
+        printError(
+          `backup: ${problem}: if the cluster has lost its data, restore the old file; otherwise move it away`,
+        );
+        return 1;
+      }
       await recordBackup(invocation);
       const message = `${file}: revision ${reply.rev}, ${formatCount(bytes, 'byte')}, hash ${reply.hash}`;
       if (invocation.flags.json) await printMessage(JSON.stringify(reply));
@@ -134,11 +133,10 @@ async function verifyBackupFile(file: string, { flags }: Invocation): Promise<nu
 async function writeOrDiscard(
   output: BackupOutput,
   download: () => Promise<FetchResult>,
-): Promise<FetchResult> {
+): Promise<FetchResult & { readonly besidePath: string | undefined }> {
   try {
     const fetched = await download();
-    await output.commit();
-    return fetched;
+    return { ...fetched, besidePath: await output.commit() };
   } catch (error) {
     output.discard();
     throw error;
@@ -236,118 +234,5 @@ async function verifyAndWriteChunks(
   } finally {
     // Close the stream even if it was not fully read, or its connection would keep this process alive.
     await chunks.return(undefined as never);
-  }
-}
-
-const STDOUT_FD = 1;
-export interface BackupOutput {
-  /** Whether the backup goes to standard output, in which case messages must go elsewhere. */
-  readonly isStandardOutput?: boolean;
-  /** Whether something was written that cannot be taken back, so that the download cannot restart. */
-  readonly isIrreversible?: boolean;
-  write(bytes: Buffer): Promise<void> | void;
-  /** Discards what was written. */
-  restart?(): void;
-  /** Finalises the output after a successful download. */
-  commit(): Promise<void> | void;
-  /** Cleans up after a failed download. */
-  discard(): void;
-}
-
-/** Opens the output before any node is contacted. Throws a UsageError or a system error. */
-function openOutput(path: string): BackupOutput {
-  if (path === '' || path.endsWith('/') || path.endsWith(sep))
-    throw new UsageError(`backup: ${quoteIfNeeded(path)} does not name a file`);
-  const stats = path === '-' ? undefined : statSync(path, { bigint: true, throwIfNoEntry: false });
-  if (stats?.isDirectory())
-    throw new UsageError(`backup: ${quoteIfNeeded(path)} is a directory: name a file`);
-  if (path === '-' || isStandardOutput(stats))
-    return new StreamOutput(process.stdout, { isStandardOutput: true });
-  if (stats === undefined || stats.isFile()) {
-    const file = new AtomicFile(path, FILE_MODE);
-    return path.endsWith('.gz') ? new GzipOutput(file) : file;
-  }
-  const fd = openSync(path, constants.O_WRONLY | constants.O_APPEND);
-  return new StreamOutput(createWriteStream(path, { fd }), { isStandardOutput: false });
-}
-
-function isStandardOutput(file: BigIntStats | undefined): boolean {
-  if (file === undefined) return false;
-  try {
-    const { dev, ino } = fstatSync(STDOUT_FD, { bigint: true });
-    return dev === file.dev && ino === file.ino;
-  } catch {
-    return false; // a program in the background of Windows may have no standard output
-  }
-}
-
-/** Compresses the backup into a file. */
-class GzipOutput implements BackupOutput {
-  readonly #file: AtomicFile;
-  #gzip = createGzip();
-  #pumping: Promise<void>;
-
-  constructor(file: AtomicFile) {
-    this.#file = file;
-    this.#pumping = this.#pump();
-  }
-
-  async #pump(): Promise<void> {
-    for await (const chunk of this.#gzip) this.#file.write(chunk);
-  }
-
-  async write(bytes: Buffer): Promise<void> {
-    // An error in writing the file must also end this wait.
-    const accepted = new Promise<void>(resolve => this.#gzip.write(bytes, () => resolve()));
-    await Promise.race([accepted, this.#pumping]);
-  }
-
-  restart(): void {
-    this.#file.restart();
-    this.#pumping.catch(() => {});
-    this.#gzip.destroy();
-    this.#gzip = createGzip();
-    this.#pumping = this.#pump();
-  }
-
-  async commit(): Promise<void> {
-    this.#gzip.end();
-    await this.#pumping;
-    this.#file.commit();
-  }
-
-  discard(): void {
-    this.#pumping.catch(() => {});
-    this.#gzip.destroy();
-    this.#file.discard();
-  }
-}
-
-/** An output that is not a regular file, such as a pipe. Lines are written as they arrive, and cannot be taken back. */
-class StreamOutput implements BackupOutput {
-  readonly isStandardOutput: boolean;
-  readonly #stream: NodeJS.WritableStream;
-  isIrreversible = false;
-
-  constructor(stream: NodeJS.WritableStream, { isStandardOutput }: { readonly isStandardOutput: boolean }) {
-    this.isStandardOutput = isStandardOutput;
-    this.#stream = stream;
-    // Ignore the event, because the failed write reports the same error.
-    ignoreWriteErrors(stream);
-  }
-
-  async write(bytes: Buffer): Promise<void> {
-    this.isIrreversible = true;
-    await new Promise<void>((resolve, reject) => {
-      this.#stream.write(bytes, error => (error ? reject(error) : resolve()));
-    });
-  }
-
-  async commit(): Promise<void> {
-    if (!this.isStandardOutput) await finished(this.#stream.end());
-  }
-
-  discard(): void {
-    if (!this.isStandardOutput) this.#stream.end();
   }
 }
