@@ -70,7 +70,11 @@ export function listChanges(
   const sinceMs = since === undefined ? undefined : parseIsoTime(since);
   const before =
     sinceMs === undefined ? store.history.momentOf((query.from ?? 1) - 1) : lastBefore(store, sinceMs);
-  const oldest = runToCompletion(oldestReadableRevision(store, rangeOf(query), new WorkMeter()));
+  const readable = runToCompletion(oldestReadableRevision(store, rangeOf(query), new WorkMeter()));
+  // A client that asks for the keys at a skipped revision must fail, as it does at a compacted one.
+  const { skipped } = store.history;
+  const isSkipped = before.rev > readable.rev && skipped.has(before.rev);
+  const oldest = isSkipped ? store.history.momentOf(skipped.next(before.rev)) : readable;
   const from = before.rev + 1;
   const canReadAuditLog = store.access.checkPermission(login, { op: 'users' }) === undefined;
   // A record that follows a listed revision is not older than that, whatever its own date says.
@@ -168,7 +172,8 @@ function* changesFrom(
     else if (!isSkipped(key))
       yield [[rev, item], fieldsOfChange(rev, attribution, { key, entry: entryAfter(store, change), prev })];
   }
-  for (let rev = Math.max(startRev, history.compacted + 1); rev <= history.lastRev; rev += 1) {
+  const firstRev = Math.max(startRev, history.compacted + 1);
+  for (let rev = firstRev; rev <= history.lastRev; rev = history.skipped.next(rev)) {
     const events = history.at(rev) ?? [];
     for (let item = rev === startRev ? startItem : 0; item < events.length; item += 1) {
       const event = events[item] as KeyEvent;

@@ -27,7 +27,8 @@ export class HistoricalKeys {
 
   *#readHistoryAfter(rev: number, meter: WorkMeter): Work<void> {
     const { from, to } = this.#range;
-    for (let revision = rev + 1; revision <= this.#store.rev; revision += 1) {
+    const { skipped } = this.#store.history;
+    for (let revision = skipped.next(rev); revision <= this.#store.rev; revision = skipped.next(revision)) {
       for (const { key, entry, prev } of this.#store.history.at(revision) ?? []) {
         if (meter.endsStep(1, key.length)) yield;
         if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
@@ -70,6 +71,10 @@ export class HistoricalKeys {
     if (rev > store.rev) {
       const message = `revision ${rev} is a future revision: the current revision is ${store.rev}`;
       return failure('FUTURE_REV', message, { rev: store.rev });
+    }
+    if (store.history.skipped.has(rev)) {
+      const message = `revision ${rev} does not exist here: this cluster skipped it after a restore or recovery`;
+      return failure('COMPACTED', message, { compacted: store.history.skipped.next(rev) });
     }
     const isInHistory = rev >= store.history.compacted;
     const compacted = isInHistory ? 0 : (yield* oldestReadableRevision(store, range, meter)).rev;

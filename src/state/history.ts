@@ -3,6 +3,7 @@ import type { Entry } from '../kv/keyspace.ts';
 import { entryBytes, OBJECT_BYTES, stringBytes } from '../memory/sizes.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
+import { SkippedRevisions } from './skipped-revisions.ts';
 import type { Work } from './work.ts';
 
 /** The change of one key in a revision. */
@@ -80,8 +81,9 @@ export class History {
   #bounds: HistoryBounds;
   /** The first chunk may start with revisions that are already compacted. */
   #chunks: HistoryChunk[] = [];
-  /** The revision at the start of the first chunk. */
-  #firstRev = 1;
+  #skipped = new SkippedRevisions();
+  /** The position of the revision at the start of the first chunk (see `SkippedRevisions`). */
+  #firstPosition = 1;
   #lastRev = 0;
   #compactedRev = 0;
   #inheritedRev = 0;
@@ -116,7 +118,8 @@ export class History {
     this.#chunks = source.#chunks.map((chunk, index) =>
       index === source.#chunks.length - 1 ? copyChunk(chunk) : chunk,
     );
-    this.#firstRev = source.#firstRev;
+    this.#skipped = source.#skipped;
+    this.#firstPosition = source.#firstPosition;
     this.#lastRev = source.#lastRev;
     this.#compactedRev = source.#compactedRev;
     this.#inheritedRev = source.#inheritedRev;
@@ -183,7 +186,8 @@ export class History {
   dropExtension(): void {
     const { revisions, characters, time, extendedTime } = this.#bounds;
     if (extendedTime === undefined) return;
-    const oldest = Math.max(this.#compactedRev, time === undefined ? this.#lastRev - revisions : 0);
+    const oldestByCount = this.#skipped.revAt(this.#skipped.positionOf(this.#lastRev) - revisions);
+    const oldest = Math.max(this.#compactedRev, time === undefined ? oldestByCount : 0);
     const rev = partitionPoint(
       oldest,
       this.#lastRev,
@@ -193,33 +197,48 @@ export class History {
     this.#removedCharacters = this.#addedCharacters - this.charactersAfter(rev);
     this.#removedBytes = this.#addedBytes - this.bytesAfter(rev);
     this.#compactedRev = rev;
-    const chunkCount = Math.floor((rev + 1 - this.#firstRev) / REVISIONS_PER_CHUNK);
+    const chunkCount = Math.floor((this.#indexOf(rev) + 1) / REVISIONS_PER_CHUNK);
     this.#chunks.splice(0, chunkCount);
-    this.#firstRev += chunkCount * REVISIONS_PER_CHUNK;
+    this.#firstPosition += chunkCount * REVISIONS_PER_CHUNK;
   }
 
   /** The characters of the retained revisions after this one. */
   charactersAfter(rev: number): number {
     if (rev >= this.#lastRev) return 0;
-    return rev <= this.#compactedRev
+    return this.#isNoneRetainedThrough(rev)
       ? this.characters
       : this.#addedCharacters - this.#offsetOf(rev, 'offsets');
   }
 
   bytesAfter(rev: number): number {
     if (rev >= this.#lastRev) return 0;
-    return rev <= this.#compactedRev ? this.bytes : this.#addedBytes - this.#offsetOf(rev, 'byteOffsets');
+    return this.#isNoneRetainedThrough(rev)
+      ? this.bytes
+      : this.#addedBytes - this.#offsetOf(rev, 'byteOffsets');
+  }
+
+  #isNoneRetainedThrough(rev: number): boolean {
+    return rev < this.#skipped.next(this.#compactedRev);
+  }
+
+  #countAfter(rev: number): number {
+    return this.#indexOf(this.#lastRev) - this.#indexOf(rev);
+  }
+
+  /** The index of a revision, counted through all chunks. */
+  #indexOf(rev: number): number {
+    return this.#skipped.positionOf(rev) - this.#firstPosition;
   }
 
   /** Whether the revisions after this one exceed `maxCharacters`, or a quarter of what the history can retain. */
   isFarBehind(rev: number, maxCharacters: number): boolean {
     const { revisions, characters } = this.#bounds;
-    if (this.#lastRev - rev > revisions / 4 || this.bytesAfter(rev) > this.#maxBytes / 4) return true;
+    if (this.#countAfter(rev) > revisions / 4 || this.bytesAfter(rev) > this.#maxBytes / 4) return true;
     return this.charactersAfter(rev) > Math.min(maxCharacters, characters / 4);
   }
 
   #offsetOf(rev: number, unit: 'offsets' | 'byteOffsets'): number {
-    return this.#chunkOf(rev)[unit][(rev - this.#firstRev) % REVISIONS_PER_CHUNK] as number;
+    return this.#chunkOf(rev)[unit][this.#indexOf(rev) % REVISIONS_PER_CHUNK] as number;
   }
 
   /**
@@ -270,7 +289,8 @@ export class History {
 
   /** See `rebaseForNewCluster`. */
   rebase(offset: number): void {
-    this.#firstRev += offset;
+    this.#skipped = this.#skipped.rebase(offset);
+    this.#firstPosition += offset;
     this.#lastRev += offset;
     this.#compactedRev += offset;
     this.#backdatedRevs = this.#backdatedRevs.map(rev => rev + offset);
@@ -281,22 +301,42 @@ export class History {
     this.#inheritedRev = rev;
   }
 
+  get skipped(): SkippedRevisions {
+    return this.#skipped;
+  }
+
+  /** Must be followed by `resetTo`. */
+  restoreSkipped(skipped: SkippedRevisions): void {
+    this.#skipped = skipped;
+  }
+
+  /**
+   * Appends `rev` as an empty, inherited revision, and skips the numbers before it. It has the date of the last revision,
+   * since it has the same keys, so that a search by time never ends at a skipped number.
+   */
+  skipTo(rev: number, time: number): void {
+    const { date } = this.attributionOf(this.#lastRev);
+    this.#skipped = this.#skipped.with([this.#lastRev, rev]);
+    this.add([], time, 0, { date, user: undefined });
+    this.#inheritedRev = rev;
+  }
+
   get lastRev(): number {
     return this.#lastRev;
   }
 
-  /** The events of a revision; undefined if it was compacted or does not exist yet. */
+  /** The events of a revision; undefined if it was compacted or skipped, or does not exist yet. */
   at(rev: number): Revision | undefined {
-    if (rev <= this.#compactedRev || rev > this.#lastRev) return undefined;
-    const revision = this.#chunkOf(rev).revisions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK];
+    if (rev <= this.#compactedRev || rev > this.#lastRev || this.#skipped.has(rev)) return undefined;
+    const revision = this.#chunkOf(rev).revisions[this.#indexOf(rev) % REVISIONS_PER_CHUNK];
     return revision === undefined || isRevision(revision) ? revision : [revision];
   }
 
   /** The time and user of a retained revision, or of the last compacted one. */
   attributionOf(rev: number): Attribution {
-    if (rev === this.#compactedRev) return this.#compactedAttribution;
     if (rev < this.#compactedRev || rev > this.#lastRev) return UNATTRIBUTED;
-    return this.#chunkOf(rev).attributions[(rev - this.#firstRev) % REVISIONS_PER_CHUNK] ?? UNATTRIBUTED;
+    if (this.#isNoneRetainedThrough(rev)) return this.#compactedAttribution;
+    return this.#chunkOf(rev).attributions[this.#indexOf(rev) % REVISIONS_PER_CHUNK] ?? UNATTRIBUTED;
   }
 
   momentOf(rev: number): { readonly rev: number; readonly date: number | undefined } {
@@ -309,7 +349,7 @@ export class History {
   }
 
   #chunkOf(rev: number): HistoryChunk {
-    const chunk = this.#chunks[Math.floor((rev - this.#firstRev) / REVISIONS_PER_CHUNK)];
+    const chunk = this.#chunks[Math.floor(this.#indexOf(rev) / REVISIONS_PER_CHUNK)];
     if (chunk === undefined) throw new BrokenInvariantError(`revision ${rev} is not in the history`);
     return chunk;
   }
@@ -322,12 +362,10 @@ export class History {
     attribution = UNATTRIBUTED,
     bytes = revision.reduce((sum, event) => sum + eventBytes(event), 0),
   ): void {
+    const rev = this.#skipped.next(this.#lastRev);
     if ((attribution.date ?? 0) < (this.attributionOf(this.#lastRev).date ?? 0))
-      this.#backdatedRevs = [
-        ...this.#backdatedRevs.filter(rev => rev > this.#compactedRev),
-        this.#lastRev + 1,
-      ];
-    this.#lastRev += 1;
+      this.#backdatedRevs = [...this.#backdatedRevs.filter(other => other > this.#compactedRev), rev];
+    this.#lastRev = rev;
     this.#time = time;
     this.#attribution = attribution;
     if (this.#bounds.revisions === 0) {
@@ -378,7 +416,7 @@ export class History {
   resetTo(rev: number, date = rev === this.#lastRev ? this.#attribution.date : undefined): void {
     this.#compactedAttribution = { date, user: undefined };
     this.#chunks = [];
-    this.#firstRev = rev + 1;
+    this.#firstPosition = this.#skipped.positionOf(rev) + 1;
     this.#lastRev = rev;
     this.#compactedRev = rev;
     this.#removedCharacters = this.#addedCharacters;
@@ -395,7 +433,7 @@ export class History {
   get #reasonToCompact(): 'request' | 'memory' | 'bounds' | undefined {
     if (this.#compactedRev < Math.min(this.#compactTargetRev, this.#dispatchedRev)) return 'request';
     const { revisions, characters, extendedTime } = this.#bounds;
-    const count = this.#lastRev - this.#compactedRev;
+    const count = this.#countAfter(this.#compactedRev);
     const isOldestUndelivered = this.#compactedRev >= this.#deliveredRev;
     if (isOldestUndelivered && count <= 1) return undefined;
     if (this.bytes > this.#maxBytes && this.bytes - this.awaitedBytes > this.#maxBytes) return 'memory';
@@ -414,10 +452,10 @@ export class History {
   #compact(): void {
     for (let reason = this.#reasonToCompact; reason !== undefined; reason = this.#reasonToCompact) {
       if (reason === 'memory' && this.#isOldestRecent) this.#earlyCompactions += 1;
-      this.#compactedRev += 1;
+      this.#compactedRev = this.#skipped.next(this.#compactedRev);
       // The oldest revision is always in the first chunk.
       const { attributions, offsets, byteOffsets } = this.#chunks[0] as HistoryChunk;
-      const index = this.#compactedRev - this.#firstRev;
+      const index = this.#indexOf(this.#compactedRev);
       this.#compactedAttribution = attributions[index] as Attribution;
       const characters = (offsets[index] as number) - this.#removedCharacters;
       this.#removedCharacters += characters;
@@ -429,13 +467,13 @@ export class History {
         continue;
       }
       this.#chunks.shift();
-      this.#firstRev += REVISIONS_PER_CHUNK;
+      this.#firstPosition += REVISIONS_PER_CHUNK;
     }
   }
 
   /** Frees the events of one revision, without affecting copies that share its chunk. */
   #clearRevision(rev: number): void {
-    const index = rev - this.#firstRev;
+    const index = this.#indexOf(rev);
     const chunk = copyChunk(this.#chunkOf(rev));
     chunk.revisions[index % REVISIONS_PER_CHUNK] = [];
     this.#chunks[Math.floor(index / REVISIONS_PER_CHUNK)] = chunk;

@@ -27,7 +27,7 @@ export interface QuietRange {
  */
 export function* proveQuiet(store: Store, target: Target): Work<QuietRange | undefined> {
   const { key, prefix = '' } = target;
-  const { compacted, inherited } = store.history;
+  const { compacted, inherited, skipped } = store.history;
   const meter = new WorkMeter();
   const deletions = store.deletions.lastDeletions(key ?? stemOfPrefix(prefix), key !== undefined, compacted);
   const survivors = new Survivors();
@@ -42,7 +42,7 @@ export function* proveQuiet(store: Store, target: Target): Work<QuietRange | und
   }
   // A retained overwrite or deletion hides a compacted write. The history is not read at all for keys that are idle.
   let nextRev = store.rev + 1;
-  for (let rev = compacted + 1; rev <= lastChangeRev; rev += 1) {
+  for (let rev = compacted + 1; rev <= lastChangeRev; rev = skipped.next(rev)) {
     for (const { key: name, prev } of store.history.at(rev) ?? []) {
       if (meter.endsStep(1)) yield;
       if (key === undefined ? !hasPrefix(name, prefix) : name !== key) continue;

@@ -213,7 +213,7 @@ export class Watches {
   *#dispatch(): Work<void> {
     const { store } = this.#context;
     while (this.#dispatchedRev < store.rev) {
-      const rev = this.#dispatchedRev + 1;
+      const rev = store.history.skipped.next(this.#dispatchedRev);
       const revision = store.history.at(rev);
       if (revision === undefined) this.#skipCompacted();
       else {
