@@ -1,7 +1,7 @@
 import { formatIsoTime } from '../../src/text/time.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
-import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
+import { explainRenumbering, generationOf, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { warn } from '../connection/notifications.ts';
 import type { ClientContext, WithEvery } from '../context/context.ts';
 import { keyFilterOf } from '../context/outlines.ts';
@@ -103,14 +103,20 @@ export async function getAt(
     const message = `the store is at revision ${current.rev}; a later revision cannot be read yet`;
     throw localError('FUTURE_REV', message, { op: 'get' }, { rev: current.rev });
   }
-  if (current.value !== null && wasWrittenBy(current.mod, rev)) return entryOf(current);
+  // A later generation's revision may be from another restore of the same backup. Only the history can tell.
+  const isKnownWithoutHistory = (mod: number) =>
+    wasWrittenBy(mod, rev) && generationOf(mod) === generationOf(rev);
+  if (current.value !== null && isKnownWithoutHistory(current.mod)) return entryOf(current);
   const later = await readHistory(context, key, { ...options, from: rev + 1 });
   const { from, events } = later;
-  const [next] = events;
+  const hasHistory = from <= rev + 1;
+  const isKnown = (mod: number) => (hasHistory ? wasWrittenBy(mod, rev) : isKnownWithoutHistory(mod));
+  if (current.value !== null && isKnown(current.mod)) return entryOf(current);
   // The next change's `prev` is the entry at `rev`, unless the history between `rev` and that change was compacted.
-  if (next?.prev && wasWrittenBy(next.prev.mod, rev)) return { key, ...next.prev };
+  const [next] = events;
+  if (next?.prev && isKnown(next.prev.mod)) return { key, ...next.prev };
   warnIfIncomplete(context, later);
-  if (from <= rev + 1) return { key, value: null, create: 0, mod: 0, version: 0 };
+  if (hasHistory) return { key, value: null, create: 0, mod: 0, version: 0 };
   const message =
     explainRenumbering(rev, from - 1) ??
     `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;

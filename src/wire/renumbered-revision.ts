@@ -1,5 +1,13 @@
 import { NEW_CLUSTER_OFFSET } from './limits.ts';
 
+/** The last twelve digits of a revision skip to the next multiple of this after a restore (see `state/new-cluster.ts`). */
+export const REVISIONS_PER_GENERATION = 10_000_000_000;
+
+/** How many restores the data had been through when this revision was written. */
+export function generationOf(rev: number): number {
+  return Math.floor((rev % NEW_CLUSTER_OFFSET) / REVISIONS_PER_GENERATION);
+}
+
 /**
  * Whether an entry with this mod revision was written at or before `rev`. A restore adds `NEW_CLUSTER_OFFSET` to the
  * revisions of the history but not to those of entries, so they are also compared without the offsets.

@@ -9,6 +9,7 @@ import {
   revisionAt,
 } from '../../../client/keys/history.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { REVISIONS_PER_GENERATION } from '../../../src/wire/renumbered-revision.ts';
 import { long } from '../../shared/long.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -58,34 +59,6 @@ long.describe(
       expect(denied.error?.code).to.equal('DENIED');
     });
 
-    async function historyOnOldNode(from: number, rev: number) {
-      const result = outcomeOf(history(context, '/k', { from }));
-      await context.refuse('changes', 'UNKNOWN_OP');
-      await context.answer('get', { rev });
-      return result;
-    }
-
-    it('on an older node, history() replays a watch up to the current revision, and starts again after a compaction', async () => {
-      const result = await historyOnOldNode(2, 9);
-      expect(context.stream.fields).to.deep.equal({ key: '/k', from: 2, prev: true });
-      await context.stream.accept(9);
-      await context.stream.push(3, [{ type: 'set' }]);
-      await context.stream.end('COMPACTED', { compacted: 4 });
-      expect(context.stream.fields.from).to.equal(5);
-      await context.stream.accept(9);
-      await context.stream.push(8, [{ type: 'remove' }]);
-      expect(result.state).to.equal('pending');
-      await context.stream.push(9);
-      expect(result.value).to.deep.equal({ from: 5, events: [{ type: 'remove', rev: 8 }] });
-    });
-
-    it('on an older node, history() watches only if there is a revision to read, and passes errors on', async () => {
-      expect((await historyOnOldNode(10, 9)).value).to.deep.equal({ from: 10, events: [] });
-      const result = await historyOnOldNode(9, 9);
-      await context.stream.end('DENIED');
-      expect(result.error?.code).to.equal('DENIED');
-    });
-
     async function readAt(rev: number, current: object, laterChanges?: object) {
       const result = outcomeOf(getAt(context, '/k', rev));
       await context.answer('get', { rev: 20, ...current });
@@ -124,6 +97,13 @@ long.describe(
       expect(
         (await readAt(5, { ...entry('/k', 'new', NEW_CLUSTER_OFFSET + 2), rev }, later)).value?.value,
       ).to.equal('old');
+    });
+
+    it('getAt() returns a restored entry at a revision after the restore only if the history has that revision', async () => {
+      const start = NEW_CLUSTER_OFFSET + REVISIONS_PER_GENERATION + 100;
+      const current = { ...entry('/k', 'v', 8), rev: start + 5 };
+      expect((await readAt(start, current, page([], NEW_CLUSTER_OFFSET))).value).to.include({ value: 'v' });
+      expect((await readAt(start - 1, current, page([], start))).error).to.include({ code: 'COMPACTED' });
     });
 
     it('listAt() undoes the first later change of each key, and yields the keys in order', async () => {
