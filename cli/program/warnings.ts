@@ -1,19 +1,21 @@
 /* How the CLI prints the findings of the configuration engine, and the warnings of the client library. */
 import { WARNING_NAME } from '../../client/errors.ts';
-import { describeFindings, type Finding, ReportedFindings } from '../../src/config/findings.ts';
+import { describeFindings, type Finding, isNote, ReportedFindings } from '../../src/config/findings.ts';
 import { printError } from './output.ts';
 
 export type FindingPrinter = (findings: Iterable<Finding>) => void;
 
 /**
- * Returns a function that prints findings on standard error, also with `--quiet`. A command creates one, which prints
- * each finding once, however often the command reads or plans.
+ * Returns a function that prints findings on standard error. `--quiet` omits the notes, but no warning. A command
+ * creates one, which prints each finding once, however often the command reads or plans.
  */
-export function findingPrinter(command: string): FindingPrinter {
+export function findingPrinter(command: string, isQuiet = false): FindingPrinter {
   const reported = new ReportedFindings();
   return findings => {
-    for (const text of describeFindings(reported.add(findings), 'cli'))
-      printError(`${command}: warning: ${text}`);
+    const added = reported.add(findings);
+    const [notes, warnings] = [added.filter(isNote), added.filter(finding => !isNote(finding))];
+    for (const text of describeFindings(isQuiet ? [] : notes, 'cli')) printError(`${command}: ${text}`);
+    for (const text of describeFindings(warnings, 'cli')) printError(`${command}: warning: ${text}`);
   };
 }
 

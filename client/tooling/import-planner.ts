@@ -12,12 +12,12 @@ import {
   type Version,
   type Write,
 } from '../../src/config/plan.ts';
-import { isBlankText, secretsOf } from '../../src/config/secrets.ts';
+import { mayBeRefused, secretsOf } from '../../src/config/secrets.ts';
 import { directoriesOf, isOutline } from '../../src/document/outline.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
-import { byKey, contextOfClient, withoutReencryptions } from '../config/target.ts';
+import { byKey, contextOfClient, rejectRefusals, withoutReencryptions } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
 import { WITH_OUTLINES } from '../context/outlines.ts';
 import { hasCode } from '../errors.ts';
@@ -46,7 +46,7 @@ export interface ImportedKey {
   readonly value: string;
 }
 
-export interface ImportRequest extends Pick<ImportGoal, 'keepSecrets'> {
+export interface ImportRequest extends Pick<ImportGoal, 'isExport' | 'parseJson'> {
   /** What the keys begin with. Undefined for an export. */
   readonly prefix: string | undefined;
   /** Can be called repeatedly. */
@@ -73,11 +73,9 @@ export interface ParsedAgainst {
 interface Pruned {
   /** Those that `plan` must see: outlines, and secrets, which the source may keep or rename. */
   readonly planned: Map<string, Version>;
-  /** The secrets that `keepSecrets` keeps, and whose values did not fit in `planned`. */
+  /** The secrets whose values did not fit in `planned`. They stay. */
   readonly kept: string[];
   readonly others: Write[];
-  /** Those of the others that hold a secret. */
-  readonly lost: string[];
   /** How many keys without a lease the prefix has. */
   readonly storedCount: number;
 }
@@ -127,7 +125,7 @@ export class ImportPlanner {
     const keys = [...(values?.keys() ?? [])];
     const base = request.prefix ?? commonDirectoryOf(keys);
     const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
-    const items = request.keepSecrets ? await this.#findListItems(base, names) : [];
+    const items = await this.#findListItems(base, names);
     const segments = [...names, ...request.segments, ...items];
     const members = values && (await readMembers(this.#context, base, segments, key => values.has(key)));
     return values && members
@@ -154,14 +152,20 @@ export class ImportPlanner {
 
   /** Only the removals are planned at once. */
   async #planBulkData(base: string): Promise<ImportPlan> {
+    // A refusal must come before the first batch is written.
+    if (!this.#request.isExport) for await (const _ of this.#planBatches(this.#suspects()));
     const pruned = await this.#findPruned(base, []);
     const goal = { values: new Map(), ...this.#pruningGoal(base, pruned), isVerbatim: true };
     const planned = await this.#planGoal({ base, entries: new Map(pruned?.planned) }, goal);
     return this.#assemble(planned, pruned, this.#planBatches(), () => this.#bulkResults());
   }
 
-  async *#planBatches(): AsyncGenerator<Plan> {
-    const keys = this.#request.keys();
+  async *#suspects(): AsyncGenerator<ImportedKey> {
+    for await (const item of this.#request.keys())
+      if (mayBeRefused(this.#basis.policies, item.key, item.value)) yield item;
+  }
+
+  async *#planBatches(keys = this.#request.keys()): AsyncGenerator<Plan> {
     for await (const batch of batchesOf(keys, ({ key, value }) => [{ op: 'set', key, value }])) {
       const values = new Map(batch.map(({ key, value }) => [key, { value }]));
       const entries = byKey(await readEntries(this.#context, [...values.keys()]));
@@ -170,8 +174,7 @@ export class ImportPlanner {
   }
 
   async *#bulkResults(): AsyncGenerator<ImportedKey> {
-    if (this.#request.keepSecrets === undefined) yield* this.#request.keys();
-    else for await (const batch of this.#planBatches()) yield* resultsOf(batch, []);
+    for await (const batch of this.#planBatches()) yield* resultsOf(batch, []);
   }
 
   #pruningGoal(base: string, pruned: Pruned | undefined): Pick<ImportGoal, 'keeps' | 'removes'> {
@@ -179,13 +182,27 @@ export class ImportPlanner {
     return { keeps: key => kept.has(key), removes: key => pruned !== undefined && key.startsWith(base) };
   }
 
-  async #planGoal(stored: Omit<Target, 'policies'>, goal: Omit<ImportGoal, 'kind'>): Promise<Plan> {
-    const { keepSecrets, isReviewed } = this.#request;
+  /** Rejects if a rule forbids the plan. */
+  async #planGoal(
+    stored: Omit<Target, 'policies'>,
+    goal: Omit<ImportGoal, 'kind' | 'parseJson'>,
+  ): Promise<Plan> {
+    const { isExport, parseJson, isReviewed } = this.#request;
     const { policies, identity, parsedAgainst } = this.#basis;
     const target = { ...stored, policies };
     const values = await withoutReencryptions(target, goal.values, identity);
     const mergedMods = parsedAgainst?.objectMods;
-    return plan(target, { ...goal, kind: 'import', values, keepSecrets, isReviewed, mergedMods });
+    const planned = plan(target, {
+      ...goal,
+      kind: 'import',
+      values,
+      isExport,
+      parseJson,
+      isReviewed,
+      mergedMods,
+    });
+    rejectRefusals(planned.findings);
+    return planned;
   }
 
   /** Takes the removals and conditions from `planned`, and the values to set from `batches`. */
@@ -202,7 +219,7 @@ export class ImportPlanner {
     ];
     removals.sort((a, b) => byCodePoint(a.key, b.key));
     const findings = [...planned.findings];
-    if (pruned?.lost.length) findings.push({ code: 'secret-lost', keys: pruned.lost, by: 'import' });
+    if (pruned?.kept.length) findings.push({ code: 'secret-kept', keys: pruned.kept });
     const counts = { imported: 0, unchanged: maskedKeys.length, removed: 0 };
 
     async function* sets(): AsyncGenerator<Write> {
@@ -250,7 +267,7 @@ export class ImportPlanner {
     const { sourceKeys, showsValues } = request.prune;
     const planned = new Map<string, Version>();
     const others: Write[] = [];
-    const [kept, lost]: [string[], string[]] = [[], []];
+    const kept: string[] = [];
     const comparedKeys = new Set(compared.map(({ key }) => key));
     let [storedCount, secretChars] = [0, 0];
     for await (const entry of this.#client.list(base, { values: true, ...WITH_OUTLINES })) {
@@ -262,16 +279,15 @@ export class ImportPlanner {
       if (secrets.length > 0) secretChars += comparedCharsOf(key, value);
       const isPlannedSecret = secrets.length > 0 && secretChars <= MAX_PRUNED_SECRET_CHARS;
       if (isPlannedSecret || comparedKeys.has(key) || isOutline(key, value)) planned.set(key, entry);
-      else if (request.keepSecrets && secrets.length > 0) {
+      else if (secrets.length > 0) {
         planned.set(key, { value: '', mod: entry.mod });
         kept.push(key);
       } else {
         const guard = request.isReviewed ? entry.mod : undefined;
         others.push({ key, before: showsValues ? entry : undefined, after: undefined, guard });
-        if (secrets.some(({ text }) => !isBlankText(text))) lost.push(key);
       }
     }
-    return { planned, kept, others, lost, storedCount };
+    return { planned, kept, others, storedCount };
   }
 }
 

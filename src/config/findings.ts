@@ -12,12 +12,19 @@ const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS
 const REFUSALS: ReadonlySet<Finding['code']> = new Set([
   'secret-exposed',
   'secret-in-invalid-json',
+  'secret-hidden',
+  'near-miss',
   'unusable-token',
 ] as const);
 
-/** Whether a plan with this finding must not be applied. Any other finding is a warning. */
+/** Whether a plan with this finding must not be applied. */
 export function isRefusal({ code }: Finding): boolean {
   return REFUSALS.has(code);
+}
+
+/** Whether a finding is routine, so that nobody has to act. A finding that is no note and no refusal is a warning. */
+export function isNote({ code }: Finding): boolean {
+  return code === 'secret-kept';
 }
 
 /** One text for all findings that differ only in their keys, in the order of their first occurrence. */

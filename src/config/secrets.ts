@@ -6,6 +6,7 @@
 import {
   type EncryptionPolicy,
   encryptedParts,
+  encryptsKey,
   isCiphertext,
   recipientsOf,
   type ValuePart,
@@ -14,7 +15,7 @@ import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-member
 import { isOutline } from '../document/outline.ts';
 import { parentsOf } from '../document/paths.ts';
 import { isSensitive } from '../document/sensitive.ts';
-import { unwrapTokens } from '../document/token.ts';
+import { mayHoldToken, unwrapTokens } from '../document/token.ts';
 import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
 import type { SecretFinding } from './secrets/warnings.ts';
 
@@ -199,6 +200,28 @@ export function looksSecret({ key, text }: ValuePart): boolean {
     .replace(/[^a-z\d]/g, '');
   if (REFERENCE_NAME.test(name)) return false;
   return PASSWORD_NAME.test(name) || (CREDENTIAL_NAME.test(name) && !/^\d+$/.test(text));
+}
+
+/**
+ * The pattern of `encrypt` that would match a key but for its case or a dot. Whoever writes `*password` or `db.password`
+ * expects it to protect `DB_PASSWORD` or `db/password`.
+ */
+export function nearMissOf(policies: readonly EncryptionPolicy[], key: string): string | undefined {
+  const normalise = (text: string): string => text.toLowerCase().replaceAll('.', '/');
+  return policies
+    .filter(({ prefix }) => key.startsWith(prefix))
+    .flatMap(({ prefix, base = '', encrypt = [] }) => {
+      const path = normalise(base + key.slice(prefix.length));
+      return encrypt.filter(pattern => encryptsKey([{ prefix: '', encrypt: [normalise(pattern)] }], path));
+    })[0];
+}
+
+/** False if no rule refuses the import of a value as bulk data, whatever is stored. */
+export function mayBeRefused(policies: readonly EncryptionPolicy[], key: string, value: string): boolean {
+  if (mayHoldToken(value)) return true;
+  return (
+    policies.some(({ encrypt }) => encrypt !== undefined) && leavesOf(key, value, looksSecret).length > 0
+  );
 }
 
 /**

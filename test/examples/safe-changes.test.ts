@@ -80,7 +80,7 @@ describe(
       await client.setPolicy('/app/', { sensitive: ['*password'] });
       await client.set('/app/db', JSON.stringify(rows.map(({ stored }) => stored)));
       cluster.write('values.json', JSON.stringify({ db: rows.map(({ wanted }) => wanted) }));
-      await cluster.run('import', cluster.path('values.json'), '--prefix', '/app/', '--keep-secrets');
+      await cluster.run('import', cluster.path('values.json'), '--prefix', '/app/');
       const { value } = await client.get('/app/db');
       expect(JSON.parse(value ?? '')).to.deep.equal(rows.map(({ expected }) => expected));
     });

@@ -1,25 +1,21 @@
 /* Finds the secrets that the patterns of `encrypt` miss, or have missed until now. */
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
-import { isSecretKey } from '../../../client/tooling/apply/tokens.ts';
 import {
   ciphertextsOf,
   isArmoured,
   isBlankText,
   leavesOf,
   looksSecret,
+  nearMissOf,
 } from '../../../src/config/secrets.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
 import type { Problems } from '../../manifest/problems.ts';
 
-/** Whoever writes `*password` or `db.password` expects it to protect `DB_PASSWORD` or `db/password`. */
 export function checkMisspeltPatterns(file: LayerFile, problems: Problems): void {
-  const normalise = (text: string): string => text.toLowerCase().replaceAll('.', '/');
   for (const key of likelySecretsOf(file, [...file.values.keys()])) {
     const path = key.slice(file.prefix.length);
-    const pattern = file.encrypt.find(text =>
-      isSecretKey({ prefix: '', encrypt: [normalise(text)] }, normalise(path)),
-    );
+    const pattern = nearMissOf([file], key);
     if (pattern !== undefined)
       problems.add(
         locateKey(file, key),

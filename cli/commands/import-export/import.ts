@@ -57,7 +57,7 @@ const IMPORT_FLAGS = {
   'keep-order': { type: 'boolean', about: 'import exactly, and also keep the order of the names' },
   'keep-secrets': {
     type: 'boolean',
-    about: 'leave a stored secret alone if its value is blank, null or missing',
+    about: 'has no effect: an import always keeps stored secrets',
   },
   'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
   bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
@@ -94,7 +94,7 @@ export const importKeys = clientCommand({
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
   usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--keep-order] [--keep-secrets] [--prune] [--compare | --dry-run] [--diff-id ID]',
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--keep-order] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
 etcdctl get -w json. The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply.
 
@@ -109,10 +109,11 @@ same, and each object also gets a key named .raftline-outline, which records typ
 into that prefix are exact as well. Without it, a note names the values that an export would change. A warning names any stored
 value that hides imported keys. --keep-order is --exact, and also records the order of the names, which export and render then follow.
 
-A warning names each stored secret that the import empties or removes, as a line such as 'password: ""' does. With --keep-secrets, a
-blank, null or missing value leaves such a secret alone. A secret is a value that a policy encrypts or marks as sensitive. In a
-list, a secret stays with the one item that has the same other members, or else the same name. A warning names each secret that has no
-such item, that a text in the file replaces, or that is created empty.
+A secret is a value that a policy encrypts or marks as sensitive. A blank, null or missing value leaves a stored secret alone, even
+with --prune, and a note names its key. In a list, a secret stays with the one item that has the same other members, or else the same
+name. A warning names each secret that has no such item, that a text in the file replaces, or that is created empty. The import
+refuses a value in the place of a section with a secret, a token that does not fit its key, and a new key that an encrypted
+pattern misses only by case or by a dot.
 
 In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
 as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
@@ -171,7 +172,15 @@ cluster, and its value in the source.
       }),
     );
     const progress = new ProgressReporter(flags.progress);
-    const run = { invocation, client, importer, source, isExact, progress, report: findingPrinter('import') };
+    const run = {
+      invocation,
+      client,
+      importer,
+      source,
+      isExact,
+      progress,
+      report: findingPrinter('import', flags.quiet),
+    };
     try {
       for (let isFirst = true; ; isFirst = false) {
         const status = await attemptImport(run, isFirst);
@@ -275,7 +284,8 @@ async function planImport({
     segments: source.segments ?? [],
     maskedKeys: scan.keptKeys,
     prune: prefix === undefined ? undefined : { sourceKeys: scan.keys, showsValues },
-    keepSecrets: flags['keep-secrets'] ? { parseJson: await loadJsonParser() } : undefined,
+    isExport: source.isExport,
+    parseJson: await loadJsonParser(),
     isReviewed,
     onProgress: counts => isDryRun(invocation) || progress.update(() => describeProgress(counts)),
   });

@@ -51,6 +51,8 @@ export interface KeySource {
    * The prefix under which --prune removes keys that the source lacks. Undefined for an export, which cannot be pruned.
    */
   readonly prefix: string | undefined;
+  /** True for the JSON lines of `raftline export`, also if a tool such as jq has reformatted them. */
+  readonly isExport?: boolean;
   /** True for an empty file or pipe, which is typically the output of a failed command. */
   readonly isZeroBytes: boolean;
   /** The revision of the etcd cluster that the keys come from, if they do. */
@@ -169,6 +171,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   return {
     name,
     prefix: isSettings ? prefix : undefined,
+    isExport: layout.kind === 'lines' || layout.kind === 'objects',
     isZeroBytes: await isEmpty(bytes()),
     ...(layout.kind === 'etcd' && { etcdRev: layout.rev }),
     warnings,

@@ -51,15 +51,20 @@ interface NewValues {
   readonly isVerbatim?: boolean;
 }
 
-/** Stores the keys of a file. It alone replaces keys that have a lease, since those would expire. */
+/**
+ * Stores the keys of a file. A blank, null or missing value leaves a stored secret alone. Only an import replaces keys
+ * that have a lease, since those would expire.
+ */
 export interface ImportGoal extends NewValues {
   readonly kind: 'import';
   /** Whether the diff is shown for approval, so that no written key may change before it is applied. */
   readonly isReviewed?: boolean;
   /** The mod revisions of the JSON objects that the file's members may have been merged into, by key. */
   readonly mergedMods?: ReadonlyMap<string, number> | undefined;
-  /** Set if a blank, null or missing value leaves a stored secret alone. The parser must keep the digits of numbers. */
-  readonly keepSecrets?: { readonly parseJson: JsonParser } | undefined;
+  /** Whether the file is the JSON lines of `export`. Its values were stored once, so none is a placeholder or a typo. */
+  readonly isExport?: boolean | undefined;
+  /** Parses a JSON value whose secrets stay. It must keep the digits of numbers. */
+  readonly parseJson: JsonParser;
 }
 
 /** Stores what a user has made of the stored values. */
@@ -141,7 +146,7 @@ export interface Draft {
   readonly hidden?: readonly HiddenKey[];
   /** The keys of the goal that already have their values, by key. */
   readonly unchanged?: ReadonlyMap<string, string>;
-  /** The secrets that stay because of `keepSecrets`, although the goal has another value for them. */
+  /** The secrets that stay, although the imported file has another value for them. */
   readonly kept?: readonly string[];
   /** The keys that differ from the goal, but that a pattern or a policy protects. */
   readonly skipped?: ReadonlyMap<string, SkipReason>;

@@ -1,8 +1,10 @@
 /* What must still hold when a plan is committed, so that it loses no concurrent change. */
 import { isJsonObject } from '../../document/json-members.ts';
 import { isOutline } from '../../document/outline.ts';
+import { isSensitive } from '../../document/sensitive.ts';
 import { isInRange, type KeyRange } from '../../wire/key-ranges.ts';
 import { LIMITS } from '../../wire/limits.ts';
+import { mayHoldCiphertext } from '../secrets.ts';
 import type { Goal, ImportGoal, Plan, Target, Write } from './goals.ts';
 
 export function withGuards(
@@ -11,7 +13,10 @@ export function withGuards(
   writes: readonly Write[],
 ): Pick<Plan, 'writes' | 'conditions'> {
   const conditions = conditionsOf(target);
-  return { conditions, writes: writes.map(write => ({ guard: guardOf(goal, write, conditions), ...write })) };
+  return {
+    conditions,
+    writes: writes.map(write => ({ guard: guardOf(target, goal, write, conditions), ...write })),
+  };
 }
 
 /**
@@ -27,10 +32,10 @@ function conditionsOf({ entries, guarded }: Target): Plan['conditions'] {
   });
 }
 
-function guardOf(goal: Goal, write: Write, ranges: readonly KeyRange[]): number | undefined {
+function guardOf(target: Target, goal: Goal, write: Write, ranges: readonly KeyRange[]): number | undefined {
   const { key, before, after } = write;
   const mod = before?.mod ?? 0;
-  if (goal.kind === 'import') return importGuardOf(goal, write, mod);
+  if (goal.kind === 'import') return importGuardOf(target, goal, write, mod);
   if (goal.kind === 'move') {
     const isCopy = after?.key !== undefined && !isOutline(key, before?.value);
     if (isCopy) return goal.overwrites ? undefined : 0;
@@ -40,9 +45,16 @@ function guardOf(goal: Goal, write: Write, ranges: readonly KeyRange[]): number 
 }
 
 /** The last writer of a key wins, unless a user has reviewed the stored value or the new one depends on it. */
-function importGuardOf(goal: ImportGoal, { key, after }: Write, mod: number): number | undefined {
+function importGuardOf(
+  { policies }: Target,
+  goal: ImportGoal,
+  { key, before, after }: Write,
+  mod: number,
+): number | undefined {
   if (after === undefined) return goal.isReviewed ? mod : undefined;
   if (!goal.isVerbatim && isOutline(key, after.value)) return mod;
   if (goal.mergedMods?.has(key) && isJsonObject(after.value ?? '')) return goal.mergedMods.get(key);
-  return goal.isReviewed || goal.keepSecrets ? mod : undefined;
+  const mayKeepSecret =
+    mayHoldCiphertext(before?.value) || isSensitive(policies, key, before?.value, after.value);
+  return goal.isReviewed || mayKeepSecret ? mod : undefined;
 }

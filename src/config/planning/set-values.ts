@@ -15,10 +15,9 @@ import { findingsOfHidden, type PlanFinding } from './warnings.ts';
 
 export function planValues(target: Target, goal: ValuesGoal): Draft {
   if (goal.kind === 'rollback') return compare(target, keepEmptyLayers(target, goal));
-  if (goal.kind !== 'import' || goal.keepSecrets === undefined)
-    return compare(target, keepHiddenKeys(target, goal));
+  if (goal.kind !== 'import') return compare(target, keepHiddenKeys(target, goal));
   const keeper = new SecretKeeper(target, goal);
-  const draft = compare(target, keeper.goalWithSecrets(goal.keepSecrets.parseJson), keeper.kept);
+  const draft = compare(target, keeper.goalWithSecrets(), keeper.kept);
   return { ...draft, findings: [...draft.findings, ...keeper.findings] };
 }
 
@@ -87,7 +86,9 @@ function keepEmptyLayers({ entries, policies }: Target, goal: CopyGoal): CopyGoa
     .map(({ prefix }) => outlineKeyOf(prefix))
     .filter(key => goal.selects(key) && entries.get(key)?.value === EMPTY_OUTLINE)
     .map(key => [key, { value: EMPTY_OUTLINE }] as const);
-  return outlines.length === 0 ? goal : { ...goal, values: new Map([...goal.values, ...outlines]) };
+  return outlines.length === 0
+    ? goal
+    : { ...goal, values: new Map<string, Version>([...goal.values, ...outlines]) };
 }
 
 function isCopy(goal: ValuesGoal): goal is CopyGoal {

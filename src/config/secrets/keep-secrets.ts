@@ -1,17 +1,15 @@
-/* With `import --keep-secrets`, a blank, null or missing value leaves a stored secret alone. */
+/* In an import, a blank, null or missing value leaves a stored secret alone. */
 
 import type { ValuePart } from '../../document/encrypted.ts';
 import { jsonTextOf } from '../../document/flatten.ts';
+import { isJsonObject } from '../../document/json-members.ts';
+import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
+import { isSensitive } from '../../document/sensitive.ts';
 import { trimName } from '../../document/shape.ts';
-import {
-  type ConfigMap,
-  type ConfigNode,
-  type JsonParser,
-  Literal,
-  unlessTooComplex,
-} from '../../document/tree.ts';
+import { type ConfigMap, type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
 import type { ImportGoal, Target } from '../planning/goals.ts';
+import { nullsOf } from '../planning/merge-outlines.ts';
 import { filledKeysOf, isBlankText, isContainer, isSecret, leavesOf, secretsOf } from '../secrets.ts';
 import {
   contentOf,
@@ -34,13 +32,14 @@ export class SecretKeeper {
   readonly #newKeys = new Map<string, string | undefined>();
   /** Those members whose position in the list the file fills. */
   readonly #overwritten = new Set<string>();
+  #nulls: ReadonlySet<string> | undefined;
 
   constructor(target: Target, goal: ImportGoal) {
     this.#target = target;
     this.#goal = goal;
   }
 
-  goalWithSecrets(parseJson: JsonParser): ImportGoal {
+  goalWithSecrets(): ImportGoal {
     const { base, entries, policies } = this.#target;
     const goal = this.#goal;
     const values = new Map(goal.values);
@@ -59,14 +58,20 @@ export class SecretKeeper {
       }
       const wanted = goal.values.get(key)?.value ?? '';
       if (isContainer(stored) && isContainer(wanted)) {
-        const value = unlessTooComplex(() => this.#restoreJson(oldKey, stored, wanted, parseJson));
+        const value = unlessTooComplex(() => this.#restoreJson(oldKey, stored, wanted));
         values.set(key, { value: value ?? wanted });
-      } else if (leavesOf(key, wanted).some(({ text }) => !isBlankText(text))) continue;
-      else if (key !== oldKey) {
+        if (value !== undefined && value !== wanted) this.findings.push({ code: 'secret-kept', keys: [key] });
+      } else if (leavesOf(key, wanted).some(({ text }) => !isBlankText(text))) {
+        if (isJsonObject(stored)) this.#refuseValueOver(key, secrets);
+      } else if (key !== oldKey) {
         values.set(key, { ...origin, key: oldKey, value: stored });
         shifted.add(key);
       } else if (!secrets.every(secret => isFilled(secret.key))) {
+        const isEmpty = secrets.every(({ text }) => isBlankText(text));
+        // An empty secret may be removed, but need not be encrypted again.
+        if (isEmpty && !goal.values.has(key)) continue;
         this.kept.add(key);
+        if (!isEmpty && this.#wouldErase(key)) this.findings.push({ code: 'secret-kept', keys: [key] });
         // A section without settings, as in `auth:`, would hide the secret.
         for (const parent of parentsOf(key))
           if (isBlankText(values.get(parent)?.value ?? 'absent')) this.kept.add(parent);
@@ -74,6 +79,22 @@ export class SecretKeeper {
     }
     const keeps = (key: string) => !shifted.has(key) && (this.kept.has(key) || goal.keeps?.(key) === true);
     return { ...goal, values, keeps, removes: key => shifted.has(key) || goal.removes?.(key) === true };
+  }
+
+  /** Whether the file would empty or remove a key if that were no secret. A masked value asks for nothing. */
+  #wouldErase(key: string): boolean {
+    const { values, removes, keeps } = this.#goal;
+    if (keeps?.(key)) return false;
+    if (values.has(key) || removes?.(key)) return true;
+    this.#nulls ??= nullsOf(new OutlineIndex([...values].map(([name, { value }]) => [name, value ?? ''])));
+    return [key, ...parentsOf(key)].some(name => this.#nulls?.has(name) || values.has(name));
+  }
+
+  /** The file has a value in the place of a stored JSON object. That may only be a new secret for the whole object. */
+  #refuseValueOver(key: string, leaves: readonly ValuePart[]): void {
+    const { isExport, isVerbatim } = this.#goal;
+    if (!isExport && !isVerbatim && !isSensitive(this.#target.policies, key))
+      this.findings.push({ code: 'secret-hidden', keys: this.#secretKeysAmong(leaves), hiddenBy: key });
   }
 
   /** Finds the new keys for the lists of properties in a document or in an item. */
@@ -127,8 +148,8 @@ export class SecretKeeper {
       const secrets = old.leaves.filter(leaf => isSecret(policies, leaf));
       // A secret that was set before the first import has no item yet.
       if (secrets.length === old.leaves.length) return true;
-      // The item may only have been edited. Its secret stays if the list has not shifted, or if even
-      // an import without --keep-secrets would leave it.
+      // The item may only have been edited. Its secret stays if the list has not shifted, or if the
+      // file does not touch its key.
       return !hasShifted || secrets.every(stays);
     };
     for (const [index, item] of wanted.entries()) {
@@ -142,7 +163,8 @@ export class SecretKeeper {
   }
 
   /** Returns `wanted` itself if it lacks no secret, and `stored` if nothing else differs. */
-  #restoreJson(key: string, stored: string, wanted: string, parseJson: JsonParser): string {
+  #restoreJson(key: string, stored: string, wanted: string): string {
+    const { parseJson } = this.#goal;
     const [old, next] = [parseJson(stored), parseJson(wanted)];
     const text = jsonTextOf(this.#restore(key, old, next) ?? next, key);
     if (text === jsonTextOf(next, key)) return wanted;
@@ -152,7 +174,10 @@ export class SecretKeeper {
   /** `wanted` is undefined for a missing member, and so is the result if that has no secret. */
   #restore(key: string, stored: ConfigNode, wanted: ConfigNode | undefined): ConfigNode | undefined {
     if (stored instanceof Map) {
-      if (!(wanted instanceof Map) && !isBlankNode(wanted)) return wanted;
+      if (!(wanted instanceof Map) && !isBlankNode(wanted)) {
+        this.#refuseValueOver(key, leavesOf(key, jsonTextOf(stored, key)));
+        return wanted;
+      }
       const members: ConfigMap = new Map(wanted instanceof Map ? wanted : []);
       for (const [name, old] of stored) {
         const member = this.#restore(`${key}/${trimName(name)}`, old, members.get(name));
@@ -187,8 +212,12 @@ export class SecretKeeper {
   }
 
   #report(code: 'secret-unmatched' | 'secret-misplaced', leaves: readonly ValuePart[]): void {
+    this.findings.push({ code, keys: this.#secretKeysAmong(leaves) });
+  }
+
+  #secretKeysAmong(leaves: readonly ValuePart[]): string[] {
     const secrets = leaves.filter(leaf => isSecret(this.#target.policies, leaf) && !isBlankText(leaf.text));
-    this.findings.push({ code, keys: secrets.map(({ key }) => key) });
+    return secrets.map(({ key }) => key);
   }
 }
 

@@ -3,6 +3,7 @@
  * a function, list it in `RULES`, and give its finding a text in warnings.ts. A finding without keys is dropped.
  */
 
+import { isPlaceholder } from '../../document/document.ts';
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
 import { isOutline } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
@@ -23,6 +24,7 @@ import {
   leavesOf,
   looksSecret,
   markedLeavesOf,
+  nearMissOf,
   secretsOf,
 } from '../secrets.ts';
 import { exposedSecrets, secretsInInvalidJson } from './exposure.ts';
@@ -40,6 +42,8 @@ const RULES: readonly Rule[] = [
   // Only the first refusal is reported, and invalid JSON is the cause of the secrets that it exposes.
   secretsInInvalidJson,
   exposedSecrets,
+  hiddenSecrets,
+  nearMisses,
   plainSecrets,
   plainSources,
   foreignCiphertext,
@@ -59,7 +63,7 @@ export function reviewSecrets(target: Target, goal: Goal, draft: Draft): SecretF
 
 /** A secret is emptied or removed, other than by moving it, or by a caller that names its key for removal. */
 function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
-  if (goal.kind === 'rotate' || goal.kind === 'apply' || keepsSecrets(goal)) return;
+  if (goal.kind === 'rotate' || goal.kind === 'apply' || goal.kind === 'import') return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const emptied = writes.flatMap(({ key, before, after }) => {
     if (named.has(key) || (goal.kind === 'move' && after === undefined)) return [];
@@ -80,12 +84,12 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<Secre
   for (const [key, text] of lost)
     if (encryptedTexts.has(text) || parentsOf(key).some(parent => encryptedKeys.has(parent)))
       lost.delete(key);
-  const by = goal.kind === 'import' ? 'import' : 'exclusion' in goal ? 'copy' : 'edit';
-  yield { code: 'secret-lost', keys: [...lost.keys()], by };
+  yield { code: 'secret-lost', keys: [...lost.keys()], by: 'exclusion' in goal ? 'copy' : 'edit' };
 }
 
-function keepsSecrets(goal: Goal): boolean {
-  return goal.kind === 'import' && goal.keepSecrets !== undefined;
+/** Whether the values come from a file that a person or another program has written. */
+function isForeignFile(goal: Goal): boolean {
+  return goal.kind === 'import' && !goal.isExport;
 }
 
 function filledSecretsOf(policies: readonly PlanPolicy[], key: string, version?: Version): ValuePart[] {
@@ -94,9 +98,9 @@ function filledSecretsOf(policies: readonly PlanPolicy[], key: string, version?:
   );
 }
 
-/** A file that should keep the secrets has a text for one, such as `changeme`. New ciphertext is no placeholder. */
+/** An imported file has a text for a stored secret, such as `changeme`. New ciphertext is no placeholder. */
 function* replacedSecrets({ goal, policies, writes, draft }: Change): Iterable<SecretFinding> {
-  if (!keepsSecrets(goal)) return;
+  if (!isForeignFile(goal)) return;
   const old = writes.flatMap(({ key, before }) => filledSecretsOf(policies, key, before));
   const next = writes.flatMap(({ key, after }) => filledSecretsOf(policies, key, after));
   const [oldTexts, texts] = [new Set(old.map(({ text }) => text)), new Set(next.map(({ text }) => text))];
@@ -119,7 +123,7 @@ function jsonKeyOf(key: string, version: Version | undefined): string | undefine
 
 /** Such a file has a blank or a null where there is no secret to keep. */
 function* emptySecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (!keepsSecrets(goal)) return;
+  if (!isForeignFile(goal)) return;
   const blanksOf = (key: string, version: Version | undefined) => [
     ...leavesOf(key, version?.value, ({ text }) => ['', 'null'].includes(text.trim())).map(leaf => leaf.key),
     ...nullsOf(new OutlineIndex([[key, version?.value ?? '']])),
@@ -168,6 +172,34 @@ function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<
   }
   const keys = [...misplacedIn(propertiesOf(base, stored), propertiesOf(base, result))].map(({ key }) => key);
   yield { code: 'secret-misplaced', keys: keys.filter(key => draft.skipped?.get(key) === 'encrypted') };
+}
+
+/** A new value takes the place of a section whose secret stays, so readers would lose that secret. */
+function* hiddenSecrets({ goal, policies, stored, draft, keyOf }: Change): Iterable<SecretFinding> {
+  if (goal.kind !== 'import' && goal.kind !== 'promote' && goal.kind !== 'rollback') return;
+  const isValue = (version?: Version) => version !== undefined && !isPlaceholder(version.value ?? '');
+  const newValues = new Set(
+    draft.writes.flatMap(({ key, before, after }) => (isValue(after) && !isValue(before) ? key : [])),
+  );
+  for (const { key, hiddenBy } of draft.hidden ?? []) {
+    // A source may have both keys, as loggers do.
+    if (!newValues.has(hiddenBy) || goal.values.has(key)) continue;
+    if (filledSecretsOf(policies, keyOf(key), stored.get(key)).length > 0)
+      yield { code: 'secret-hidden', keys: [key], hiddenBy };
+  }
+}
+
+/** A new key looks like a secret, and a pattern of `encrypt` misses it only by case or by a dot. */
+function* nearMisses({ goal, policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
+  if (!isForeignFile(goal) && goal.kind !== 'edit') return;
+  if (!policies.some(({ encrypt }) => encrypt !== undefined)) return;
+  const hasValue = filledKeysOf(new Map([...stored].map(([key, version]) => [keyOf(key), version])));
+  for (const { key, after } of writes)
+    for (const leaf of markedLeavesOf(policies, key, after?.value)) {
+      const pattern = !leaf.isEncrypted && looksSecret(leaf) ? nearMissOf(policies, leaf.key) : undefined;
+      if (pattern !== undefined && !hasValue(leaf.key))
+        yield { code: 'near-miss', keys: [leaf.key], pattern };
+    }
 }
 
 /** A value that looks like a secret stays plain, although its prefix encrypts others. */
@@ -234,13 +266,14 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
 /** A new token does not fit the place that it is written to, so it would be stored like any other text. */
 function* unusableTokens({ goal, policies, writes }: Change): Iterable<SecretFinding> {
   if (goal.kind !== 'import' && goal.kind !== 'edit' && goal.kind !== 'set') return;
+  const code = goal.kind === 'import' && goal.isExport ? 'copied-token' : 'unusable-token';
   const isToken = ({ text }: ValuePart) => startsWithToken(text);
   for (const { key, before, after } of writes) {
     const value = unwrapTokens(policies, key, after?.value ?? '');
     if (!mayHoldToken(value)) continue;
     const known = new Set(leavesOf(key, before?.plain ?? before?.value, isToken).map(({ text }) => text));
     const tokens = leavesOf(key, value, isToken).filter(({ text }) => !known.has(text));
-    yield { code: 'unusable-token', keys: tokens.map(token => token.key) };
+    yield { code, keys: tokens.map(token => token.key) };
   }
 }
 

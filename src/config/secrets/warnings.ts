@@ -4,20 +4,24 @@ import { quoteForShell } from '../../wire/shell.ts';
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 type Facts =
+  | { readonly code: 'secret-kept' }
+  | { readonly code: 'secret-hidden'; readonly hiddenBy: string }
   | { readonly code: 'secret-unmatched' }
   | { readonly code: 'secret-misplaced' }
   // If the secrets are members of a JSON value, a command must name the key of that value.
   | { readonly code: 'secret-replaced'; readonly jsonKey: string | undefined }
   | { readonly code: 'secret-empty'; readonly jsonKey: string | undefined }
   | { readonly code: 'secret-missing'; readonly by: 'promote' | 'rollback'; readonly isJson: boolean }
-  | { readonly code: 'secret-lost'; readonly by: 'import' | 'copy' | 'edit' }
+  | { readonly code: 'secret-lost'; readonly by: 'copy' | 'edit' }
   | { readonly code: 'secret-exposed'; readonly into: string }
   | { readonly code: 'secret-copied'; readonly into: readonly string[] }
   | { readonly code: 'secret-in-invalid-json' }
+  | { readonly code: 'near-miss'; readonly pattern: string }
   | { readonly code: 'plain-secret'; readonly prefix: string }
   | { readonly code: 'plain-source'; readonly prefix: string }
   | { readonly code: 'foreign-ciphertext'; readonly prefix: string }
   | { readonly code: 'unusable-token' }
+  | { readonly code: 'copied-token' }
   | { readonly code: 'secret-newline' }
   | { readonly code: 'unrotated-ciphertext' }
   | { readonly code: 'identity-locked-out' }
@@ -40,6 +44,10 @@ function listSecrets(keys: readonly string[]): string {
 }
 
 export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
+  'secret-kept': ({ keys }) =>
+    `the stored ${keys.length === 1 ? 'secret stays' : 'secrets stay'} in ${keys.map(quoteKey).join(', ')}`,
+  'secret-hidden': ({ keys, hiddenBy }) =>
+    `the value of ${quoteKey(hiddenBy)} would take the place of the section that has the ${listSecrets(keys)}; if that is intended, first delete the stored section with raftline remove`,
   'secret-unmatched': ({ keys }) =>
     `this drops the ${listSecrets(keys)}, because no list item in the file matches the item that was stored there one to one; unless you have removed that item, import its secret again, and give each item a unique "name"`,
   'secret-misplaced': ({ keys }) =>
@@ -54,7 +62,6 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
       : `the target lacks a secret in ${listKeys(keys)}, which this rollback does not restore; restore each key with ${restoreCommandOf()}`,
   'secret-lost': ({ keys, by }, audience) => {
     const remedy = {
-      import: 'to keep stored secrets, import with --keep-secrets',
       copy: `to keep a secret, ${audience === 'cli' ? 'name it in --exclude' : 'exclude its key'}`,
       edit: `if that is a mistake, set the value again, or run ${restoreCommandOf()}`,
     }[by];
@@ -66,6 +73,8 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the plain text of ${listKeys(into)} contains the secret of ${listKeys(keys)}; add it to the encrypted patterns of the policy, and change the secret`,
   'secret-in-invalid-json': ({ keys }) =>
     `the value of ${listKeys(keys)} is no longer valid JSON, so its encrypted members would be stored as plain text; correct the JSON`,
+  'near-miss': ({ keys, pattern }) =>
+    `${listKeys(keys)} would be stored as plain text, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; add a matching pattern with raftline policy set --encrypt, or store a value that is no secret with raftline set`,
   'plain-secret': ({ keys, prefix }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteForShell(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
   'plain-source': ({ keys, prefix }) =>
@@ -74,6 +83,8 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the ciphertext in ${listKeys(keys)} may not be for the recipients of ${quoteKey(prefix)}, whose readers would then fail to start; if so, write the plain text instead, or run raftline secrets rotate ${quoteForShell(prefix)} with an identity file that has the old and the new secret key`,
   'unusable-token': ({ keys }) =>
     `readers of ${listKeys(keys)} would get the text of a token, not its secret, because the token is for other recipients, is damaged, has moved into or out of a list, or is not at an encrypted path; write the secret itself, which raftline secrets decrypt prints`,
+  'copied-token': ({ keys }) =>
+    `readers of ${listKeys(keys)} get the text of a token, not its secret; if they need the secret, store it with raftline set`,
   'secret-newline': ({ keys }) =>
     `readers get the final newline of the ${listSecrets(keys)} too; unless it belongs there, write the value again without it`,
   'unrotated-ciphertext': ({ keys }) =>

@@ -33,6 +33,9 @@ export interface Change {
 
 type Writer = (team: Team, layer: string, before: Observation) => Promise<Change>;
 
+/** After this note, a layer has more than the imported file. */
+const KEPT_SECRET_NOTE = /the stored secrets? stays? in/;
+
 const whole = (layer: string): string[] => [layer.slice(0, -1)];
 const flagIf = (isGiven: boolean, ...flag: string[]): string[] => (isGiven ? flag : []);
 
@@ -45,24 +48,33 @@ function differences(layer: string, before: Document, after: Document, isPartial
     .map(path => layer + path);
 }
 
-function runImport(team: Team, layer: string, document: Document, flags: readonly string[]) {
+/** The random files have real passwords, so a warning that one replaces a stored secret excuses nothing. */
+async function runImport(team: Team, layer: string, document: Document, flags: readonly string[]) {
   const file = team.write('json', JSON.stringify(document));
-  return team.change('import', file, '--prefix', layer, ...flagIf(team.isExact, '--exact'), ...flags);
+  const outcome = await team.change(
+    'import',
+    file,
+    '--prefix',
+    layer,
+    ...flagIf(team.isExact, '--exact'),
+    ...flags,
+  );
+  const hasWarning = /warning: (?!the text of the file replaces)/.test(outcome.err);
+  return { ...outcome, isQuiet: outcome.status === 0 && !hasWarning };
 }
 
 const importFile: Writer = async (team, layer, before) => {
   const { rng } = team;
   const document = randomDocument(rng, team.isExact);
-  const [prunes, keepsSecrets] = [rng.chance(0.3), rng.chance(0.4)];
+  const prunes = rng.chance(0.3);
   const { status, err, isQuiet } = await runImport(team, layer, document, [
     ...flagIf(prunes, '--prune'),
-    ...flagIf(keepsSecrets, '--keep-secrets'),
     ...flagIf(team.isExact && rng.chance(0.3), '--keep-order'),
     ...flagIf(rng.chance(0.5), '--identity', team.identity),
   ]);
   expect(status, err).to.equal(0);
   const named = prunes ? whole(layer) : [...leavesOf(document).keys()].map(path => layer + path);
-  if (keepsSecrets) return { isQuiet, named };
+  if (KEPT_SECRET_NOTE.test(err)) return { isQuiet, named };
   return { isQuiet, named, expected: [prunes ? document : merged(before.document, document)] };
 };
 
@@ -78,7 +90,9 @@ const importConcurrently: Writer = async (team, layer, before) => {
   return {
     isQuiet: outcomes.every(({ isQuiet }) => isQuiet),
     named: prunes ? whole(layer) : [first, second].flatMap(document => differences(layer, {}, document)),
-    expected: [inOrder(first, second), inOrder(second, first)],
+    ...(!outcomes.some(({ err }) => KEPT_SECRET_NOTE.test(err)) && {
+      expected: [inOrder(first, second), inOrder(second, first)],
+    }),
   };
 };
 
@@ -95,23 +109,16 @@ const rearrangeList: Writer = async (team, layer) => {
   const edited = old.flatMap((user, index) =>
     isInPlace && !staying.includes(user) ? { ...next[index], password: user.password } : [],
   );
-  const importUsers = (prefix: string, users: readonly Document[], ...flags: string[]) => {
-    if (prefix !== SPRING) return runImport(team, prefix, { users }, flags);
+  const importUsers = (prefix: string, users: readonly Document[]) => {
+    if (prefix !== SPRING) return runImport(team, prefix, { users }, []);
     const lines = users.flatMap((user, index) =>
       Object.entries(user).map(([name, text]) => `users[${index}].${name}=${text}`),
     );
-    return team.change(
-      'import',
-      team.write('properties', lines.join('\n')),
-      '--prefix',
-      prefix,
-      '--prune',
-      ...flags,
-    );
+    return team.change('import', team.write('properties', lines.join('\n')), '--prefix', prefix, '--prune');
   };
   for (const prefix of [layer, SPRING]) {
     await importUsers(prefix, old);
-    const { err } = await importUsers(prefix, next, '--keep-secrets');
+    const { err } = await importUsers(prefix, next);
     const kept = prefix === SPRING ? [...staying, ...edited] : staying;
     expect(passwordsOf((await team.observe(prefix)).document), prefix).to.deep.equal(
       passwordsOf({ users: kept }),

@@ -42,11 +42,11 @@ const findingsOf = ({ findings }: Pick<Plan, 'findings'>) =>
   findings.map(({ code, keys }) => `${code} ${keys}`);
 
 describe('the plan of an import', () => {
-  const importing = (values: Texts, { prune = false, keep = false } = {}): Goal => ({
+  const importing = (values: Texts, { prune = false } = {}): Goal => ({
     kind: 'import',
     values: versionsOf(values),
     removes: () => prune,
-    keepSecrets: keep ? { parseJson: parsePlainJson } : undefined,
+    parseJson: parsePlainJson,
   });
   const json = JSON.stringify;
 
@@ -54,58 +54,58 @@ describe('the plan of an import', () => {
     ['a blank value', { 'db/password': SECRET }, { 'db/password': '' }, false],
     ['an exact null', { 'db/password': SECRET }, { 'db/.raftline-outline': '{"password":"null"}' }, false],
     ['an exact null above it', { 'db/password': SECRET }, { '.raftline-outline': '{"db":"null"}' }, false],
+    ['an empty object above it', { 'db/password': SECRET }, { db: '{}' }, false],
     ['a pruned key', { 'db/password': SECRET }, { size: '1' }, true],
     ['a blank member', { db: json({ password: SECRET }) }, { db: json({ password: '' }) }, false],
     ['a missing member', { db: json({ password: SECRET, pool: 1 }) }, { db: json({ pool: 2 }) }, false],
   ] as const) {
-    it(`finds that ${change} loses a secret`, () => {
-      expect(findingsOf(planOf(stored, importing(values, { prune })))).to.deep.equal([
-        'secret-lost /p/db/password',
-      ]);
-    });
-
-    it(`with keepSecrets, ${change} leaves a secret alone`, () => {
-      const planned = planOf(stored, importing(values, { prune, keep: true }));
+    it(`${change} leaves a secret alone, and names its key`, () => {
+      const planned = planOf(stored, importing(values, { prune }));
       const after = { ...stored, ...writesOf(planned) } as Record<string, string | null>;
       expect(after['db/password'] ?? JSON.parse(after.db ?? '{}').password).to.equal(SECRET);
-      expect(findingsOf(planned)).to.deep.equal([]);
+      expect(findingsOf(planned)).to.deep.equal([`secret-kept /p/${Object.keys(stored)}`]);
     });
   }
 
-  it('takes a sensitive value for a secret too', () => {
-    const planned = planOf({ token: 'abc' }, importing({ token: '' }), [
-      { prefix: '/p/', sensitive: ['token'] },
-    ]);
-    expect(describeFindings(planned.findings, 'cli')).to.deep.equal([
-      'this empties or removes the secret "/p/token"; to keep stored secrets, import with --keep-secrets',
-    ]);
-  });
-
-  it('finds nothing if a secret gets a new value, or was empty already', () => {
-    const stored = { password: SECRET, 'db/password': ciphertextOf(0) };
-    expect(planOf(stored, importing({ password: 'new', 'db/password': '' })).findings).to.deep.equal([]);
-  });
-
-  it('with keepSecrets, stores a new value and a blank one that replaces no secret', () => {
-    const values = { password: 'new', 'db/password': '', name: '' };
-    expect(
-      writesOf(planOf({ password: SECRET, name: 'x' }, importing(values, { keep: true }))),
-    ).to.deep.equal(values);
-  });
-
-  it('with keepSecrets, a blank section does not hide a secret', () => {
-    expect(writesOf(planOf({ 'db/password': SECRET }, importing({ db: '' }, { keep: true })))).to.deep.equal(
-      {},
+  it('takes a sensitive value for a secret too, and names each one that stays', () => {
+    const paths = [...'abcdefg'];
+    const planned = planOf(
+      Object.fromEntries(paths.map(path => [path, 'abc'])),
+      importing({}, { prune: true }),
+      [{ prefix: '/p/', sensitive: ['*'] }],
     );
+    expect(describeFindings(planned.findings, 'cli')).to.deep.equal([
+      `the stored secrets stay in ${paths.map(path => `"/p/${path}"`).join(', ')}`,
+    ]);
   });
 
-  it('with keepSecrets, the items of a reordered list keep their own secrets', () => {
+  it('guards the write of a secret, but lets the last writer of another key win', () => {
+    const { writes } = planOf({}, importing({ password: '', size: '1' }));
+    const guards = Object.fromEntries(writes.map(({ key, guard }) => [key, guard]));
+    expect(guards).to.deep.equal({ '/p/password': 0, '/p/size': undefined });
+  });
+
+  it('finds nothing if the file does not touch a secret, or that is empty already', () => {
+    const stored = { password: SECRET, 'db/password': ciphertextOf(0) };
+    expect(planOf(stored, importing({ 'db/password': '' })).findings).to.deep.equal([]);
+  });
+
+  it('stores a new value and a blank one that replaces no secret', () => {
+    const values = { password: 'new', 'db/password': '', name: '' };
+    expect(writesOf(planOf({ password: SECRET, name: 'x' }, importing(values)))).to.deep.equal(values);
+  });
+
+  it('a blank section does not hide a secret', () => {
+    expect(writesOf(planOf({ 'db/password': SECRET }, importing({ db: '' })))).to.deep.equal({});
+  });
+
+  it('the items of a reordered list keep their own secrets', () => {
     const users = (...pairs: [string, string][]) =>
       json(pairs.map(([name, password]) => ({ name, password })));
-    const goal = importing({ users: users(['c', ''], ['b', ''], ['a', '']) }, { keep: true });
+    const goal = importing({ users: users(['c', ''], ['b', ''], ['a', '']) });
     const planned = planOf({ users: users(['a', SECRET], ['b', OTHER_SECRET]) }, goal);
     expect(writesOf(planned)).to.deep.equal({ users: users(['c', ''], ['b', OTHER_SECRET], ['a', SECRET]) });
-    expect(findingsOf(planned)).to.deep.equal(['secret-empty /p/users/0/password']);
+    expect(findingsOf(planned)).to.deep.equal(['secret-kept /p/users', 'secret-empty /p/users/0/password']);
   });
 
   it('finds ciphertext that the key did not have before', () => {

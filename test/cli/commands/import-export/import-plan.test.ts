@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import type { Client } from '../../../../client/client.ts';
 import { Importer } from '../../../../client/tooling/import.ts';
+import { parsePlainJson } from '../../../../src/document/tree.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { backUpAndRestore, logIn, startHeldAt } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
@@ -82,7 +83,12 @@ describe(
         }
         const importer = new Importer(client, {});
         const request = { prefix: '/p/', keys, segments: [], maskedKeys: [], prune: undefined };
-        const plan = await importer.plan({ ...request, isReviewed, onProgress() {} });
+        const plan = await importer.plan({
+          ...request,
+          isReviewed,
+          parseJson: parsePlainJson,
+          onProgress() {},
+        });
         const writer = await plan.openWriter();
         await client.set('/p/a', 'theirs');
         const code = await importer.apply(writer, {}).then(
@@ -252,11 +258,12 @@ describe(
           },
         };
         for (const [path, value] of Object.entries(values)) await client.set(`/p/${path}`, value);
-        const id = await idOf('flag: off');
+        const file = `db: '{"password":"new"}'`;
+        const id = await idOf(file);
         client = await backUpAndRestore(cluster);
-        expect(await idOf('flag: off')).to.equal(id);
+        expect(await idOf(file)).to.equal(id);
         await client.set('/p/db', values.db);
-        expect(await idOf('flag: off'), 'the id covers the revision of a secret').not.to.equal(id);
+        expect(await idOf(file), 'the id covers the revision of a secret').not.to.equal(id);
         await client.set('/p/lock', 'me', { ttl: 600 });
         client = await logIn(cluster, { write: ['/p/'], limits: { keys: 1 } });
         for (const format of ['yaml', 'json']) {

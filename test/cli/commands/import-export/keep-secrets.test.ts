@@ -51,7 +51,7 @@ const YAML_CASES: typeof CASES = [
 ];
 
 describe(
-  'import --keep-secrets',
+  'the stored secrets in an import',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     beforeEach(() => cluster.client().setPolicy('/p/', { sensitive: ['*password'] }));
@@ -61,10 +61,53 @@ describe(
     const withBlanks = (items: Item[]) => items.map(item => ({ ...item, password: '' }));
     async function importText(format: string, text: string, ...flags: string[]) {
       const file = cluster.write(`app.${format}`, text);
-      const { status, err } = await cluster.run('import', file, '--prefix=/p/', '--keep-secrets', ...flags);
+      const { status, err } = await cluster.run('import', file, '--prefix=/p/', '--quiet', ...flags);
       expect(status, err).to.equal(0);
       return err;
     }
+
+    for (const [blank, text, ...flags] of [
+      ['an empty string', 'db: {password: ""}'],
+      ['a null', 'db: {password: null}'],
+      ['a name without a value', 'db:\n  password:'],
+      ['a null above it', 'db: null'],
+      ['a name without a value above it', 'db:'],
+      ['--prune', 'size: 1', '--prune'],
+    ] as const)
+      slow.it(`a secret outlasts ${blank}, with a note that names it`, async () => {
+        await importText('yaml', 'db: {host: pg, password: "1234"}', '--exact');
+        const file = cluster.write('app.yaml', text);
+        expect(await cluster.run('import', file, '--prefix=/p/', ...flags)).to.include({
+          status: 0,
+          err: 'raftline: import: the stored secret stays in "/p/db/password"\n',
+        });
+        const { out } = await cluster.run('export', '/p/', '--format=json', '--reveal');
+        expect(JSON.parse(out).db).to.include({ password: '1234' });
+      });
+
+    for (const [form, key, value] of [
+      ['keys', '/p/db/password', 'hunter2'],
+      ['a JSON object', '/p/db', '{"password":"hunter2"}'],
+    ] as const)
+      slow.it(
+        `a value cannot replace a section of ${form} with a secret, until that is removed`,
+        async () => {
+          const { rev } = await cluster.client().set(key, value);
+          const file = cluster.write('app.yaml', 'size: 1\ndb: none');
+          const { status, err } = await cluster.run('import', file, '--prefix=/p/');
+          expect(err).to.match(/section that has the secret "\/p\/db\/password".*raftline remove/);
+          expect({ status, rev: (await cluster.client().ping()).rev }).to.deep.equal({ status: 2, rev });
+          await cluster.client().remove(key);
+          await importText('yaml', 'db: none');
+          expect(await stored('db')).to.equal('none');
+        },
+      );
+
+    slow.it('the JSON lines of an export replace a secret without a warning', async () => {
+      await cluster.client().set('/p/password', 'new');
+      expect(await importText('ndjson', '{"key":"password","value":"old"}')).to.equal('');
+      expect(await stored('password')).to.equal('old');
+    });
 
     for (const [format, print] of Object.entries(FORMATS))
       for (const [title, before, after, expected] of format === 'yaml' ? [...CASES, ...YAML_CASES] : CASES)
@@ -80,7 +123,7 @@ describe(
           const [, keys = ''] = /drops the secrets? (".*"), because/.exec(err) ?? [];
           const named = [...keys.matchAll(/"\/p\/db.(\d+)]?\/password"/g)].map(([, index]) => Number(index));
           expect(named, err).to.have.members(dropped);
-          expect(err).not.to.match(/--keep-secrets|replaces/);
+          expect(err).not.to.match(/replaces/);
           expect(err.includes('creates the empty secret'), err).to.equal(expected.includes(''));
           if (dropped.length === 0 && !expected.includes('')) expect(err).to.equal('');
         });

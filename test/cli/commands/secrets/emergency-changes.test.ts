@@ -41,7 +41,7 @@ describe(
         await createToken('1234', [recipient], true),
       ];
       const file = cluster.write('app.yaml', `db: {password: ${inKey}}\nusers: [{password: ${inList}}]`);
-      const run = () => cluster.run('import', file, '--prefix=/p/', '--exact', '--keep-secrets');
+      const run = () => cluster.run('import', file, '--prefix=/p/', '--exact');
       expect(await run()).to.include({ status: 0, err: '' });
       expect(await read('/p/db/password')).to.equal('1234');
       expect(await read('/p/users')).to.equal('[{"password":"1234"}]');
@@ -60,12 +60,22 @@ describe(
       ['was made for a list', 'pin', () => createToken('1', [recipient], true)],
       ['is not at an encrypted path', 'url', () => createToken('a', [recipient], false)],
     ] as const)
-      slow.it(`set and txn refuse a token that ${fault}`, async () => {
+      slow.it(`set, txn and import refuse a token that ${fault}`, async () => {
         const [key, value] = [`/p/${name}`, await create()];
         await set(key, 'hunter2');
         const txn = (branch: string) =>
           cluster.run('txn', JSON.stringify({ then: [], [branch]: [{ op: 'set', key, value }] }));
-        for (const { status, err } of [await set(key, value), await txn('then'), await txn('else')]) {
+        const imported = await cluster.run(
+          'import',
+          cluster.write('app.yaml', `${name}: ${value}`),
+          '--prefix=/p/',
+        );
+        for (const { status, err } of [
+          imported,
+          await set(key, value),
+          await txn('then'),
+          await txn('else'),
+        ]) {
           expect(err).to.include(`readers of "${key}" would get the text of a token`);
           expect(status).to.equal(2);
         }
@@ -80,6 +90,13 @@ describe(
       const error = await backend.save({ ...write, keepLease: false, message: '' }).catch(String);
       expect(error).to.include('would get the text of a token');
       expect(await read('/p/url')).to.equal(null);
+    });
+
+    slow.it('the JSON lines of an export may have any token, with a warning', async () => {
+      const line = { key: '/p/url', value: await createToken('a', [recipient], false) };
+      const { err } = await cluster.run('import', cluster.write('keys.ndjson', JSON.stringify(line)));
+      expect(err).to.include('warning: readers of "/p/url" get the text of a token');
+      expect(await read('/p/url')).to.equal(line.value);
     });
 
     slow.it('a value that has a token already can still be changed', async () => {

@@ -44,25 +44,23 @@ describe('the rules about secrets in commands', function () {
     return cluster.run('edit', ...args, '--identity', identity);
   }
 
-  it('import warns before it empties a secret, and --keep-secrets keeps the secret', async () => {
+  it('import keeps an encrypted secret, and accepts --keep-secrets', async () => {
     const values = (...flags: string[]) =>
       importText('values.yaml', 'replicas: 2\nauth: {password: ""}', '--exact', ...flags);
-    for (const _ of ['first', 'again']) expect(await values()).to.include({ status: 0, err: '' });
+    expect((await values()).err).to.include('creates the empty secret');
+    expect(await values()).to.include({ status: 0, err: '' });
     await client.set('/p/auth/password', 'hunter2');
-    expect(await values('--keep-secrets', '--prune')).to.include({
-      out: '0 keys imported, 4 keys unchanged\n',
-      err: '',
-    });
-    const warning = /warning: this empties or removes the secret "\/p\/auth\/password".*--keep-secrets/g;
-    expect((await values('--dry-run')).err.match(warning)).to.have.length(1);
+    for (const flags of [[], ['--keep-secrets']])
+      expect(await values(...flags)).to.include({
+        out: '0 keys imported, 4 keys unchanged\n',
+        err: 'raftline: import: the stored secret stays in "/p/auth/password"\n',
+      });
     expect(await plainAt('/p/auth/password')).to.equal('hunter2');
-    expect((await values()).err.match(warning)).to.have.length(1);
-    expect(await plainAt('/p/auth/password')).to.equal('');
   });
 
-  long.it('--keep-secrets keeps a secret and its type when its whole section is pruned', async () => {
+  long.it('import keeps a secret and its type when its whole section is pruned', async () => {
     await importText('values.yaml', 'size: 1\nauth: {password: "1234", user: x}', '--exact');
-    expect(await importText('values.yaml', 'size: 1', '--prune', '--keep-secrets')).to.include({
+    expect(await importText('values.yaml', 'size: 1', '--prune', '--quiet')).to.include({
       status: 0,
       err: '',
     });

@@ -69,7 +69,7 @@ describe('the warnings about secrets of get, set and policy set', function () {
   });
 
   const importInto = (prefix: string, name: string, text: string) =>
-    errorsOf('import', cluster.write(name, text), '--prefix', prefix, '--keep-secrets');
+    errorsOf('import', cluster.write(name, text), '--prefix', prefix);
 
   long.it('the remedy for a secret in a list applies to the key of the whole list', async () => {
     for (const prefix of ['/list/', '/list-copy/']) await setRecipients(prefix, first);
