@@ -28,8 +28,17 @@ long.describe('apply at a terminal', function () {
     return { status, size: (await cluster.client().get('/common/size')).value };
   }
 
-  it('writes nothing if the user declines, and does not ask with --yes', async function () {
+  before(function () {
     if (spawnSync('script', ['--version']).status !== 0) skip(this, 'needs script from util-linux');
+  });
+
+  it('asks on the terminal wherever its output goes, but not if its input is redirected', async () => {
+    for (const redirection of ['2>/dev/null', '</dev/tty >/dev/null 2>&1'])
+      expect(await applyAndDecline(redirection), redirection).to.deep.equal({ status: 1, size: null });
+    expect(await applyAndDecline('</dev/null')).to.deep.equal({ status: 0, size: '10' });
+  });
+
+  it('writes nothing if the user declines, and does not ask with --yes', async () => {
     expect(await applyAndDecline('')).to.deep.equal({ status: 1, size: null });
     expect(await applyAndDecline('--yes')).to.deep.equal({ status: 0, size: '10' });
   });
