@@ -71,7 +71,7 @@ export interface Layer {
 
 export interface Manifest {
   readonly path: string;
-  /** A manifest with a name owns its layers, and stops where one without a name only warns. */
+  /** A manifest with a name owns its layers. */
   readonly name: string | undefined;
   readonly layers: readonly Layer[];
 }

@@ -95,10 +95,7 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     const selected = selectDeclaredLayers(invocation, manifest);
     const files = await readLayerFiles(selected, problems);
     for (const file of files.values()) checkMisspeltPatterns(file, problems);
-    for (const { location, message } of findMisplacedTokens(files)) {
-      if (manifest.name === undefined) warn(`${location}: ${message}`);
-      else problems.add(location, message);
-    }
+    for (const { location, message } of findMisplacedTokens(files)) problems.add(location, message);
     checkSchemas(files, problems);
     const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
     if (flags.check) {

@@ -39,15 +39,6 @@ describe(
       expect(await repo.apply('--check')).to.equal('3 layers checked: no problems\n');
     });
 
-    async function expectProblemOnlyWithName(text: string) {
-      repo.setName(undefined);
-      const { status, err } = await repo.run(['apply', '--check']);
-      expect(err).to.include(`apply: warning: ${text}`);
-      expect(status).to.equal(0);
-      repo.setName('shop');
-      await expectProblem(text);
-    }
-
     for (const [path, pattern, text] of [
       ['pins/0', '*pins/*', 'pins: [TOKEN]'],
       ['licence', 'licence', 'licence: TOKEN'],
@@ -55,7 +46,7 @@ describe(
     ] as const)
       slow.it(`reports a token at ${path} until it has the advised pattern`, async () => {
         repo.write({ 'canary.yaml': text.replaceAll('TOKEN', await repo.token('hunter2')) });
-        await expectProblemOnlyWithName(
+        await expectProblem(
           `canary.yaml:1: /canary/${path} has a token, but matches no pattern, so the nodes would accept plain text in its place; add "${pattern}"`,
         );
         repo.replace('raftline.yaml', "'*password'", `'*password', '${pattern}'`);
@@ -65,7 +56,7 @@ describe(
     slow.it('reports an inherited token until the layer overrides it or shares a recipient', async () => {
       writePassword(await repo.token('hunter2'));
       repo.replace('raftline.yaml', 'base: /prod/', `base: /prod/, recipients: [${repo.otherRecipient}]`);
-      await expectProblemOnlyWithName('canary.yaml: /canary/db/password inherits a token from prod.yaml:3');
+      await expectProblem('canary.yaml: /canary/db/password inherits a token from prod.yaml:3');
       for (const db of ['null', `{password: ${await repo.token('hunter2', repo.otherRecipient)}}`]) {
         repo.write({ 'canary.yaml': `db: ${db}` });
         await repo.apply('--check');
