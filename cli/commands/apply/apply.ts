@@ -36,7 +36,7 @@ import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
 import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
 import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
-import { readRunSource } from './read-source.ts';
+import { type GitSource, readRunSource } from './read-source.ts';
 import { describeRecipientChanges } from './recipients.ts';
 import {
   hasFile,
@@ -70,16 +70,15 @@ no secret key.
 
 It writes nothing and exits with 2 if a file has a problem, such as plain text in place of a token, or a violation of the schema once
 the layer is merged over its bases. It writes nothing and exits with 1 if it would undo a change that was made in the store. Put that
-change into the file, or pass --overwrite. The same holds for a layer that was last applied under another name. If this checkout has not
-seen the file that was last applied, --strict exits with 1, as it does if git cannot tell, in a shallow clone or outside git.
-Without --strict, that is a warning, unless the manifest has a name and the checkout lacks the applied commit too.
+change into the file, or pass --overwrite. The same holds for a layer that was last applied under another name, or from a file that this
+checkout has not seen. It looks for that file in the git history, so a CI job must fetch the history.
 
 To recognise such changes, it keeps a record of each layer under ${RECORD_PREFIX}. So applying /app/ needs write permission for /app/
 and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both. Only a changed policy needs all permissions.
 
   raftline apply --check
   raftline apply --dry-run
-  raftline apply /staging/ --strict -m 'pull request 12'`,
+  raftline apply /staging/ -m 'pull request 12'`,
   flags: APPLY_FLAGS,
   arity: [0, Number.POSITIVE_INFINITY],
   contactsNode: ({ flags }) => !flags.check,
@@ -107,9 +106,8 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     const layers = [...wanted, ...(await selectRemovedLayers(invocation, client, manifest))];
     try {
       const source = readRunSource(invocation, manifest, layers);
-      const plans = await planAndShow(invocation, client, layers, manifest, source, problems);
-      if (!(await reviewDrift(invocation, client, source, plans))) return 1;
-      return await carryOut(invocation, client, plans);
+      const compare = () => planAndShow(invocation, client, layers, manifest, source, problems);
+      return await reconcile(invocation, client, source, compare);
     } catch (error) {
       if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
         const directories = layers.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
@@ -121,6 +119,27 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     }
   },
 });
+
+/** Resolves with the exit status. */
+async function reconcile(
+  invocation: ApplyInvocation,
+  client: Client,
+  source: GitSource,
+  compare: () => Promise<Plans>,
+): Promise<number> {
+  for (let attempt = 1; ; attempt += 1) {
+    const plans = await compare();
+    if (!(await reviewDrift(invocation, client, source, plans))) return 1;
+    const status = await carryOut(invocation, client, plans).catch(ignoring('CONFLICT'));
+    if (status !== undefined) return status;
+    // Jobs that change nothing may race to move a record forward, so the loser compares once more.
+    if (attempt > 1 || plans.some(changesLayer))
+      rejectRequest(
+        'CONFLICT',
+        'the layers have changed since they were compared, so no data was written; run apply again',
+      );
+  }
+}
 
 async function planAndShow(
   invocation: ApplyInvocation,
@@ -222,11 +241,6 @@ async function write({ flags }: ApplyInvocation, client: Client, plans: Plans): 
     if (withNewPolicy.length > 0)
       printError(
         `apply: the policy of ${withNewPolicy.join(', ')} is already changed, and the next run completes the change`,
-      );
-    if (hasCode(error, 'CONFLICT'))
-      rejectRequest(
-        'CONFLICT',
-        'the layers have changed since they were compared, so no data was written; run apply again',
       );
     throw error;
   }

@@ -1,6 +1,7 @@
 /* Explains what `apply` would undo: the changes made in the store, by another manifest, or from files that it has not seen. */
 import type { Change, Client } from '../../../client/client.ts';
-import type { ProvenanceConflict } from '../../../client/tooling/apply/layer-source.ts';
+import { OUTSIDE_GIT } from '../../../client/tooling/apply/file-versions.ts';
+import type { NotSeen, ProvenanceConflict } from '../../../client/tooling/apply/layer-source.ts';
 import { countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { tokensOfStored } from '../../../client/tooling/apply/tokens.ts';
@@ -24,8 +25,9 @@ const REMEDIES = {
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
   unseen: 'pull or merge those changes, and update any submodules, to keep them',
   uncommitted: 'commit that edit where it was applied, and pull or merge it, to keep it',
-  'no-version':
+  commit:
     'only commits were compared, since the file is generated, renamed or removed, or its record has no blob id; use a checkout that has that commit',
+  'outside-git': 'run apply in a checkout that has that commit, and tracks the manifest',
   drift: 'put these changes into the files to keep them',
 };
 
@@ -50,7 +52,8 @@ export async function reviewDrift(
     if (conflict !== undefined) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
       const remedy = remedyFor(conflict);
-      if (!stopsRun(conflict, flags, name)) warn(`${finding}; ${remedy}`);
+      // The branch of a pull request may lack a change that its merge will have.
+      if (flags['dry-run'] && conflict.code === 'not-seen') warn(`${finding}; ${remedy}`);
       else {
         printError(`apply: ${finding}`);
         if (name === undefined && conflict.code === 'other-name') remedies.add(REMEDIES.unnamed);
@@ -70,37 +73,33 @@ export async function reviewDrift(
   return Boolean(flags.overwrite);
 }
 
-function stopsRun(
-  conflict: ProvenanceConflict,
-  flags: ApplyInvocation['flags'],
-  name: string | undefined,
-): boolean {
-  if (conflict.code === 'other-name') return true;
-  // The branch of a pull request may lack a change that its merge will have.
-  if (flags['dry-run']) return false;
-  // Without --strict, a run that raftline 0.10.0 lets pass must still pass.
-  return Boolean(flags.strict) || (name !== undefined && conflict.lacksCommit);
-}
-
 function describeConflict(conflict: ProvenanceConflict): string {
   if (conflict.code === 'other-name')
     return `was last applied by the manifest named ${JSON.stringify(conflict.name)}`;
-  const { commit, applied, knowledge, lacksCommit } = conflict;
+  const { commit, applied, knowledge, hasSeenCommit } = conflict;
+  const lacks = `which this checkout ${knowledge.is === 'unseen' ? 'lacks' : 'may lack'}`;
+  if (hasSeenCommit && applied !== undefined) {
+    const change = `${applied.editId === undefined ? 'a' : 'an uncommitted'} change to ${quoteIfNeeded(applied.path)}`;
+    return `was last applied with ${change} (blob ${applied.blob.slice(0, SHORT_ID_CHARS)}), ${lacks} in its history`;
+  }
+  const source = `was last applied from ${describeCommit(commit)}`;
+  return knowledge === OUTSIDE_GIT ? `${source}, but these files are not in git` : `${source}, ${lacks}`;
+}
+
+function describeCommit(commit: NotSeen['commit']): string {
+  if (commit === undefined) return 'an unknown commit';
   const kind = commit.isDirty ? 'uncommitted changes to commit' : 'commit';
-  const source = `${kind} ${commit.id.slice(0, SHORT_ID_CHARS)} of ${commit.time}`;
-  const lacks = lacksCommit || knowledge.is === 'unseen' ? 'lacks' : 'may lack';
-  if (lacksCommit || applied === undefined)
-    return `was last applied from ${source}, which this checkout ${lacks}`;
-  const change = `${applied.editId === undefined ? 'a' : 'an uncommitted'} change to ${quoteIfNeeded(applied.path)}`;
-  return `was last applied with ${change} (blob ${applied.blob.slice(0, SHORT_ID_CHARS)}), which this checkout ${lacks} in its history`;
+  return `${kind} ${commit.id.slice(0, SHORT_ID_CHARS)} of ${commit.time}`;
 }
 
 function remedyFor(conflict: ProvenanceConflict): string {
   if (conflict.code === 'other-name') return REMEDIES['other-name'];
-  const { knowledge, applied } = conflict;
+  const { knowledge, commit, applied, isJudgedByCommit } = conflict;
   // A pull does not help a checkout that may be the newest one.
   if (knowledge.is === 'unknown')
-    return knowledge.cause === 'no-version' ? REMEDIES['no-version'] : describeGap(knowledge);
+    return knowledge.cause === 'outside-git' ? REMEDIES['outside-git'] : describeGap(knowledge);
+  if (commit?.isOutside && commit.isDirty) return REMEDIES.uncommitted;
+  if (isJudgedByCommit) return REMEDIES.commit;
   return applied?.editId === undefined ? REMEDIES.unseen : REMEDIES.uncommitted;
 }
 

@@ -7,7 +7,7 @@ export const APPLY_FLAGS = {
   check: { type: 'boolean', about: 'only validate the files, without a cluster' },
   strict: {
     type: 'boolean',
-    about: 'stop unless the git history shows that this checkout has seen what it replaces',
+    about: 'stop outside git and in a shallow clone, even if nothing would be undone',
   },
   overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
   prune: {

@@ -9,6 +9,7 @@ import type {
   CommitRelation,
   FileChange,
   GitHistory,
+  HistoryAnswer,
   HistoryGap,
   TrackedFile,
 } from '../../../client/tooling/apply/run-source.ts';
@@ -72,7 +73,7 @@ export class GitCheckout implements Checkout, GitHistory {
     this.gap = isShallow ? { is: 'unknown', cause: 'shallow', root } : undefined;
   }
 
-  lookUp(id: string): ReturnType<GitHistory['lookUp']> {
+  lookUp(id: string): HistoryAnswer {
     const base = this.#mergeBaseWith(id);
     if (isFailure(base)) return base;
     return base === id ? { is: 'seen' } : (this.gap ?? { is: 'unseen' });
@@ -80,13 +81,13 @@ export class GitCheckout implements Checkout, GitHistory {
 
   compareWith({ id, time, isDirty }: Commit): CommitRelation {
     const { head } = this;
-    const base = this.#mergeBaseWith(id);
-    const failure = isFailure(base) ? base : undefined;
-    if (base === id)
-      return { is: 'contains', lacksCommit: Boolean(isDirty && id === head.id && !head.isDirty), failure };
-    const isOlder = base === head.id || Date.parse(head.time) < Date.parse(time);
-    const hasWholeHistory = failure === undefined && this.gap === undefined;
-    return { is: isOlder ? 'older' : 'newer', lacksCommit: isOlder || hasWholeHistory, failure };
+    const knowledge = this.lookUp(id);
+    if (knowledge.is === 'seen') {
+      const lacksChanges = isDirty && id === head.id && !head.isDirty;
+      return { is: 'contains', knowledge: lacksChanges ? { is: 'unseen' } : knowledge };
+    }
+    const isOlder = this.#mergeBaseWith(id) === head.id || Date.parse(head.time) < Date.parse(time);
+    return { is: isOlder ? 'older' : 'newer', knowledge };
   }
 
   logOf(path: string): ReturnType<GitHistory['logOf']> {

@@ -21,14 +21,19 @@ export function readRunSource(
   layers: readonly SelectedLayer[],
 ): GitSource {
   const reader = new SourceReader(manifest.path);
+  if (reader.failure !== undefined)
+    warn(
+      `git cannot read the repository of ${manifest.path} (${reader.failure.error}), so this run cannot record its commit`,
+    );
   const files = new Map(layers.map(layer => [layer.prefix, reader.readFilesOf(layer)]));
   return {
     name: manifest.name,
     checkout: reader.checkout,
+    failure: reader.failure,
     files,
+    overwrites: Boolean(flags.overwrite),
     // An --overwrite that is meant for one layer must not take over the others.
     takesOver: Boolean(flags.overwrite) && args.length > 0,
-    refreshesFiles: Boolean(flags.strict),
     missingHistory: reader.describeMissingHistory(),
   };
 }
@@ -37,7 +42,7 @@ class SourceReader {
   /** Undefined unless git tracks the manifest in a repository with a commit. */
   readonly checkout: GitCheckout | undefined;
   /** Why git could not tell whether it does. */
-  readonly #failure: HistoryGap | undefined;
+  readonly failure: HistoryGap | undefined;
   readonly #manifestPath: string;
   readonly #checkoutsByRoot = new Map<string, GitCheckout | HistoryGap | undefined>();
   readonly #filesByPath = new Map<string, RunFile | undefined>();
@@ -49,13 +54,8 @@ class SourceReader {
     if (root === undefined) return;
     const listed = runGit(root, ['ls-files', '--', relative(root, join(directory, basename(manifestPath)))]);
     const opened = isFailure(listed) ? listed : listed === '' ? undefined : this.#openCheckout(directory);
-    if (!isFailure(opened)) this.checkout = opened;
-    else {
-      this.#failure = opened;
-      warn(
-        `git cannot read the repository of ${manifestPath} (${opened.error}), so an old checkout would go unnoticed`,
-      );
-    }
+    if (isFailure(opened)) this.failure = opened;
+    else this.checkout = opened;
   }
 
   readFilesOf(layer: SelectedLayer): ByRole<RunFile> | undefined {
@@ -72,7 +72,7 @@ class SourceReader {
   }
 
   describeMissingHistory(): string | undefined {
-    if (this.#failure !== undefined) return describeGap(this.#failure);
+    if (this.failure !== undefined) return describeGap(this.failure);
     if (this.checkout === undefined) return `git has no history of ${this.#manifestPath}; commit it first`;
     for (const checkout of this.#checkoutsByRoot.values())
       if (checkout instanceof GitCheckout && checkout.gap !== undefined) return describeGap(checkout.gap);

@@ -11,7 +11,7 @@ import { isObject } from '../../../src/wire/json.ts';
 import {
   type Commit,
   type FileChange,
-  type HistoryGap,
+  type HistoryAnswer,
   isTracked,
   type RunFile,
   type TrackedFile,
@@ -37,28 +37,35 @@ export interface FileVersion {
   readonly editId?: string | undefined;
 }
 
-/** Only a complete history can show that the applied version is unseen. */
-export type Knowledge = { readonly is: 'seen' | 'unseen' } | HistoryGap | typeof NO_VERSION;
+export type Knowledge = HistoryAnswer | typeof OUTSIDE_GIT;
 
-const SEEN = { is: 'seen' } as const;
-/** There are no two versions of one file to compare: it is generated, renamed or removed, or the record has no blob. */
-const NO_VERSION = { is: 'unknown', cause: 'no-version' } as const;
+export const SEEN = { is: 'seen' } as const;
+export const UNSEEN = { is: 'unseen' } as const;
+/** The files have left git, so they have no history to search. */
+export const OUTSIDE_GIT = { is: 'unknown', cause: 'outside-git' } as const;
 
 export interface ClassifiedFile {
   readonly current: RunFile | undefined;
   readonly applied: FileVersion | undefined;
   readonly knowledge: Knowledge;
+  /** There are no two versions to compare: the file is generated, renamed or removed, or the record has no blob. */
+  readonly isJudgedByCommit: boolean;
 }
 
-/** `commit` is the recorded one. If git could not look for that either, `commitFailure` says why. */
+/** `commit` is the recorded one, and `ofCommit` says whether the run has seen that. */
 export function classify(
   current: RunFile | undefined,
   applied: FileVersion | undefined,
   commit: Commit | undefined,
-  commitFailure: HistoryGap | undefined,
+  ofCommit: Knowledge,
 ): ClassifiedFile {
-  const knowledge = compareVersions(current, applied, Date.parse(commit?.time ?? ''));
-  return { current, applied, knowledge: knowledge ?? commitFailure ?? NO_VERSION };
+  const ofFile = compareVersions(current, applied, Date.parse(commit?.time ?? ''));
+  return { current, applied, knowledge: ofFile ?? ofCommit, isJudgedByCommit: ofFile === undefined };
+}
+
+/** Whether the history has the applied version itself, and not only its commit. */
+export function hasSeenVersion({ knowledge, isJudgedByCommit }: ClassifiedFile): boolean {
+  return knowledge.is === 'seen' && !isJudgedByCommit;
 }
 
 /** Undefined if there are no two versions to compare. */
@@ -78,8 +85,7 @@ function compareVersions(
 function searchHistory(file: TrackedFile, applied: FileVersion, appliedDate: number): Knowledge {
   if (file.blob === applied.blob || file.committedBlob === applied.blob) return SEEN;
   if (applied.editId !== undefined && applied.editId === file.editId) return SEEN;
-  let knowledge: Knowledge =
-    applied.commit === undefined ? { is: 'unseen' } : file.history.lookUp(applied.commit);
+  let knowledge = applied.commit === undefined ? UNSEEN : file.history.lookUp(applied.commit);
   if (knowledge.is === 'seen') return SEEN;
   for (const path of [file.path, applied.path]) {
     const { changes, gap } = file.history.logOf(path);
@@ -150,8 +156,9 @@ export function versionAfterRollback(file: ClassifiedFile): FileVersion | undefi
 }
 
 /** Whether the file was changed and reverted since `applied`. The job of the reverted commit may still be to come. */
-export function hasNewRevert({ current, applied, knowledge }: ClassifiedFile): boolean {
-  if (!isTracked(current) || applied === undefined || knowledge.is !== 'seen') return false;
+export function hasNewRevert(file: ClassifiedFile): boolean {
+  const { current, applied } = file;
+  if (!isTracked(current) || applied === undefined || !hasSeenVersion(file)) return false;
   const { blob, editId, history } = current;
   if (editId !== undefined || applied.commit === history.head.id) return false;
   const reverted = revertedBy(current) ?? [];

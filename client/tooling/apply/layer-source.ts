@@ -8,6 +8,11 @@ import {
   classify,
   type FileVersion,
   hasNewRevert,
+  hasSeenVersion,
+  type Knowledge,
+  OUTSIDE_GIT,
+  SEEN,
+  UNSEEN,
   versionAfterRollback,
   versionOf,
   wasCommittedSince,
@@ -22,17 +27,22 @@ import {
   type RunSource,
 } from './run-source.ts';
 
-export type ProvenanceConflict =
-  | { readonly code: 'other-name'; readonly name: string }
-  | (ClassifiedFile & { readonly code: 'not-seen'; readonly commit: Commit; readonly lacksCommit: boolean });
+export type ProvenanceConflict = { readonly code: 'other-name'; readonly name: string } | NotSeen;
+
+export interface NotSeen extends ClassifiedFile {
+  readonly code: 'not-seen';
+  readonly commit: Commit | undefined;
+  readonly hasSeenCommit: boolean;
+}
 
 export class LayerSource {
   /** Whether the layer belongs to a manifest with another name. */
   readonly isForeign: boolean;
   readonly #run: RunSource;
   readonly #recorded: Provenance;
-  /** Undefined outside git, or if no commit is recorded. */
-  readonly #relation: CommitRelation | undefined;
+  /** Undefined without a checkout, or if no commit is recorded. */
+  readonly #relation: CommitRelation['is'] | undefined;
+  readonly #hasSeenCommit: boolean;
   readonly #files: Readonly<Record<FileRole, ClassifiedFile>>;
 
   constructor(run: RunSource, prefix: string, recorded: Provenance) {
@@ -40,9 +50,12 @@ export class LayerSource {
     this.isForeign = name !== undefined && name !== run.name;
     this.#run = run;
     this.#recorded = recorded;
-    this.#relation = commit && run.checkout?.compareWith(commit);
+    const relation = commit && run.checkout?.compareWith(commit);
+    const ofCommit = run.failure ?? knowledgeOf(commit, relation);
+    this.#relation = relation?.is;
+    this.#hasSeenCommit = ofCommit.is === 'seen';
     const [layer, manifest, schema] = FILE_ROLES.map(role =>
-      classify(run.files?.get(prefix)?.[role], files?.[role], commit, this.#relation?.failure),
+      classify(run.files?.get(prefix)?.[role], files?.[role], commit, ofCommit),
     );
     this.#files = { layer, manifest, schema } as Record<FileRole, ClassifiedFile>;
   }
@@ -51,28 +64,19 @@ export class LayerSource {
   conflictOf(changed: readonly FileRole[]): ProvenanceConflict | undefined {
     const { name = '', commit } = this.#recorded;
     if (this.isForeign) return { code: 'other-name', name };
-    if (commit === undefined || this.#relation === undefined) return undefined;
-    const { lacksCommit } = this.#relation;
-    const files = this.#withManifestIfMoved(changed).map(role => this.#files[role]);
-    const risky = files.find(file => mayUndoApplied(file, lacksCommit));
-    return risky && { code: 'not-seen', commit, lacksCommit, ...risky };
+    const file = this.#findNotSeen(this.#withManifestIfMoved(changed));
+    return file && { code: 'not-seen', commit, hasSeenCommit: this.#hasSeenCommit, ...file };
   }
 
-  /** Whether the checkout is older than the one that was applied, and has not seen one of these files. */
+  /** Whether the run may be older than the recorded one, and has not seen one of these files. */
   isBehindIn(roles: readonly FileRole[]): boolean {
-    return this.#relation?.is === 'older' && roles.some(role => this.#files[role].knowledge.is !== 'seen');
-  }
-
-  /** Whether one of the files was changed and reverted after the recorded run. */
-  hasNewRevert(): boolean {
-    return this.#relation?.is !== 'older' && Object.values(this.#files).some(hasNewRevert);
+    return this.#mayBeOlder() && this.#findNotSeen(roles) !== undefined;
   }
 
   /** `drifted` has the roles whose part of the layer was changed in the store. */
   provenanceAfterChange(changed: readonly FileRole[], drifted: readonly FileRole[]): Provenance {
     const { name, checkout } = this.#run;
-    // Files outside git keep the recorded commit, which still stops the checkouts that are older.
-    const earlier = this.#recorded.name === name ? this.#recorded.commit : undefined;
+    const earlier = this.#commitWithoutCheckout();
     const replaced = this.isForeign ? FILE_ROLES : this.#withManifestIfMoved(changed);
     return {
       name,
@@ -85,28 +89,54 @@ export class LayerSource {
 
   /**
    * For a layer that already equals its files. The commit never moves back. It moves forward if the history lacks it, as
-   * after a squash merge, or if the layer has got its content since that commit (`isOutdated`).
+   * after a squash merge, or if it does not stand for the layer's content: that is newer (`isOutdated`), was not committed,
+   * or was changed and reverted since.
    */
   provenanceAfterMatch(drifted: readonly FileRole[], isOutdated: boolean): Provenance {
+    const { name, checkout } = this.#run;
+    const files = mapRoles(role => this.#adoptedVersion(role, drifted));
+    if (checkout === undefined) return { name, commit: this.#commitWithoutCheckout(), files };
     const { commit } = this.#recorded;
-    const relation = this.#relation?.is;
-    const advances = relation === 'newer' || (relation === 'contains' && (isOutdated || commit?.isDirty));
-    return {
-      name: this.#run.name,
-      commit: commit === undefined || advances ? this.#run.checkout?.head : commit,
-      files: mapRoles(role => this.#adoptedVersion(role, drifted)),
-    };
+    const stays =
+      this.#relation === 'older' ||
+      (this.#relation === 'contains' &&
+        !(
+          isOutdated ||
+          commit?.isDirty ||
+          commit?.isOutside ||
+          Object.values(this.#files).some(hasNewRevert)
+        ));
+    return { name, commit: stays ? commit : checkout.head, files };
+  }
+
+  #findNotSeen(roles: readonly FileRole[]): ClassifiedFile | undefined {
+    return roles.map(role => this.#files[role]).find(({ knowledge }) => knowledge.is !== 'seen');
+  }
+
+  /** Files without a history have no date, so only `overwrites` says that they are the newer ones. */
+  #mayBeOlder(): boolean {
+    const { checkout, overwrites } = this.#run;
+    if (checkout !== undefined) return this.#relation === 'older';
+    return this.#recorded.commit !== undefined && !overwrites;
+  }
+
+  /** The recorded commit stays, since the versions of the files are stored with it. */
+  #commitWithoutCheckout(): Commit | undefined {
+    const { commit } = this.#recorded;
+    const { overwrites, failure } = this.#run;
+    return commit && overwrites && failure === undefined ? { ...commit, isOutside: true } : commit;
   }
 
   /** For a file that equals the store. An old file must not be recorded as if it were new: everybody has seen it. */
   #adoptedVersion(role: FileRole, drifted: readonly FileRole[]): FileVersion | undefined {
     const file = this.#files[role];
-    const { applied, knowledge } = file;
-    if (drifted.includes(role)) return knowledge.is === 'seen' ? versionOf(file) : versionAfterRollback(file);
-    if (!isTracked(file.current) || this.#relation?.is === 'older') return applied;
+    const { current, applied } = file;
+    if (drifted.includes(role)) return hasSeenVersion(file) ? versionOf(file) : versionAfterRollback(file);
+    if (!isTracked(current) || this.#relation === 'older') return applied;
     // An edit that is not seen, but has the same effect, was committed with other comments or formatting.
-    const isNewer =
-      knowledge.is === 'seen' ? hasNewRevert(file) : wasCommittedSince(file.current, this.#recorded.commit);
+    const isNewer = hasSeenVersion(file)
+      ? hasNewRevert(file)
+      : wasCommittedSince(current, this.#recorded.commit);
     return applied === undefined || isNewer ? versionOf(file) : applied;
   }
 
@@ -118,10 +148,11 @@ export class LayerSource {
   }
 }
 
-/** Routine runs lack a version or a deep history. There the commits decide, or those runs would always warn. */
-function mayUndoApplied({ current, applied, knowledge }: ClassifiedFile, lacksCommit: boolean): boolean {
-  if (knowledge.is !== 'unknown') return knowledge.is === 'unseen';
-  if (knowledge.cause === 'no-version') return lacksCommit;
-  if (knowledge.cause === 'shallow') return lacksCommit || current?.blob === applied?.before;
-  return true;
+/** Whether a run has seen the recorded commit. Outside git, there is no `relation`. */
+function knowledgeOf(commit: Commit | undefined, relation: CommitRelation | undefined): Knowledge {
+  // The files were never in git.
+  if (commit === undefined) return SEEN;
+  if (relation === undefined) return commit.isOutside ? SEEN : OUTSIDE_GIT;
+  // No commit stands for a change from outside git.
+  return commit.isOutside && commit.isDirty ? UNSEEN : relation.knowledge;
 }

@@ -1,6 +1,5 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 
-import { isDeepStrictEqual } from 'node:util';
 import { type Plan, plan, type Target, type Write } from '../../../src/config/plan.ts';
 import type { JsonParser } from '../../../src/document/tree.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
@@ -55,7 +54,7 @@ export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan
   readonly recordWrite?: Write | undefined;
   /** Without a `recordWrite`, these need no condition but their own guards. */
   readonly provenanceWrites: readonly Write[];
-  /** Set if a user who may not make the `provenanceWrites` goes on without them. */
+  /** Set if the run only moves the record forward. A user who may not write it goes on without that. */
   readonly isOptional?: boolean;
   /** Holds until another run locks or records this layer. */
   readonly noOtherRun: Plan['conditions'][number];
@@ -114,13 +113,13 @@ async function withoutForbiddenWrites<Planned extends LayerPlan>(
   context: ClientContext,
   plans: readonly Planned[],
 ): Promise<readonly Planned[]> {
-  if (!plans.some(({ isOptional }) => isOptional)) return plans;
+  const optionalWritesOf = ({ isOptional, recordWrite, provenanceWrites }: Planned): Write[] =>
+    isOptional ? [recordWrite ?? [], provenanceWrites].flat() : [];
+  if (plans.flatMap(optionalWritesOf).length === 0) return plans;
   const { access, all, write } = await context.request('whoami', {});
   const mayWrite = ({ key }: Write): boolean =>
     !access || all || write.some(prefix => key.startsWith(prefix));
-  return plans.map(plan =>
-    plan.isOptional ? { ...plan, provenanceWrites: plan.provenanceWrites.filter(mayWrite) } : plan,
-  );
+  return plans.map(plan => (optionalWritesOf(plan).every(mayWrite) ? plan : { ...plan, ...KEEP_RECORD }));
 }
 
 function planLayer<Layer extends WantedLayer>(
@@ -179,7 +178,7 @@ function changedRolesOf(writes: readonly Write[], { settings }: LayerChanges): F
 
 type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites' | 'isOptional'>;
 
-const KEEP_RECORD: RecordPlan = { provenanceWrites: [] };
+const KEEP_RECORD: RecordPlan = { recordWrite: undefined, provenanceWrites: [] };
 
 function planRecord(
   { target, record, provenance }: StoredLayer,
@@ -187,33 +186,32 @@ function planRecord(
   wanted: LayerState,
   { changed, drifted }: Readonly<Record<'changed' | 'drifted', readonly FileRole[]>>,
 ): RecordPlan {
-  const recorded = record.value === null ? {} : parseProvenance(provenance, record.version);
-  const source = new LayerSource(run, target.base, recorded);
-  const { name } = run;
+  const isFirstRun = record.value === null;
+  const source = new LayerSource(
+    run,
+    target.base,
+    isFirstRun ? {} : parseProvenance(provenance, record.version),
+  );
   const rewrite = (next: Provenance): RecordPlan => ({
     recordWrite: recordWriteOf(record, wanted),
     provenanceWrites: provenanceWritesOf(provenance, next, record.version + 1),
   });
   if (changed.length > 0 || (source.isForeign && run.takesOver))
     return {
-      conflict: source.conflictOf(changed),
+      conflict: isFirstRun ? undefined : source.conflictOf(changed),
       ...rewrite(source.provenanceAfterChange(changed, drifted)),
     };
   // New digests would let the next run of the owner, or of a newer checkout, undo a change that was made in the store.
   if (source.isForeign || source.isBehindIn(drifted)) return KEEP_RECORD;
-  if (!isRecorded(record, wanted)) return rewrite(source.provenanceAfterMatch(drifted, true));
-
-  const writesOf = (next: Provenance): Write[] =>
-    provenanceWritesOf(provenance, next, record.version).filter(
-      ({ after }) => after?.value !== provenance.value,
-    );
-  // raftline 0.9.0 writes a record without its provenance.
+  if (!isRecorded(record, wanted))
+    return { ...rewrite(source.provenanceAfterMatch(drifted, true)), isOptional: true };
+  // raftline 0.9.0 wrote a record without its provenance.
   const next = source.provenanceAfterMatch([], provenance.mod < record.mod);
-  const adopts =
-    name !== undefined && (name !== recorded.name || !isDeepStrictEqual(next.commit, recorded.commit));
-  if (source.hasNewRevert())
-    return { provenanceWrites: writesOf(source.provenanceAfterMatch([], true)), isOptional: !adopts };
-  return adopts || run.refreshesFiles ? { provenanceWrites: writesOf(next) } : KEEP_RECORD;
+  const writes = provenanceWritesOf(provenance, next, record.version);
+  return {
+    provenanceWrites: writes.filter(({ after }) => after?.value !== provenance.value),
+    isOptional: true,
+  };
 }
 
 function planRecordRemoval({ target, record, provenance }: StoredLayer, source: RunSource): RecordPlan {

@@ -2,9 +2,8 @@
  * The part of a layer's record that says where it came from: the name of the manifest, the git commit, and the version
  * of each file.
  *
- * Its layout lets earlier releases share a cluster with this one. Each of them rewrites a key whose text is not exactly
- * what it would write, even in a run that changes nothing. So for 0.9.0, the provenance has a key of its own. For
- * 0.10.0, the files are stored inside the commit, which that release copies or replaces as a whole.
+ * It has a key of its own, and the files are stored inside the commit. Earlier releases wrote the record without the one
+ * or the other, so the files count only while they name the record's version.
  */
 import type { Write } from '../../../src/config/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
@@ -48,10 +47,15 @@ export function withoutFiles(write: Write): Write {
 export function parseProvenance({ value }: Pick<Entry, 'value'>, recordVersion?: number): Provenance {
   const json = fieldsOf(parseJson(value ?? ''));
   const name = typeof json.name === 'string' ? json.name : undefined;
-  const { id, time, isDirty, files } = fieldsOf(json.commit);
+  const { id, time, isDirty, isOutside, files } = fieldsOf(json.commit);
   // The id becomes an argument of git.
   if (!isObjectId(id) || typeof time !== 'string') return { name };
-  const commit: Commit = { id, time, ...(isDirty === true && { isDirty }) };
+  const commit: Commit = {
+    id,
+    time,
+    ...(isDirty === true && { isDirty }),
+    ...(isOutside === true && { isOutside }),
+  };
   const versions = fieldsOf(files);
   if (versions.recordVersion !== recordVersion) return { name, commit };
   return {

@@ -11,19 +11,23 @@ export interface Commit {
   readonly time: string;
   /** The files had uncommitted changes, so their own commit is a later one. */
   readonly isDirty?: true;
+  /** Files outside git have taken the layer over since this commit. With `isDirty`, they have also changed it. */
+  readonly isOutside?: true;
 }
 
 /** Where the files of this run come from. */
 export interface RunSource {
   readonly name?: string | undefined;
-  /** Undefined outside git. */
+  /** Undefined outside git, and after a `failure`. */
   readonly checkout?: Checkout | undefined;
+  /** Set if git failed to say whether it tracks the manifest. */
+  readonly failure?: HistoryGap | undefined;
   /** By the prefix of their layer. */
   readonly files?: ReadonlyMap<string, ByRole<RunFile> | undefined>;
+  /** Whether the run may replace what it has not seen. */
+  readonly overwrites?: boolean;
   /** Whether the run takes over the layers of another name even if it does not change them. */
   readonly takesOver?: boolean;
-  /** Whether the run writes a provenance only to update its files. A run that is up to date then needs write permission. */
-  readonly refreshesFiles?: boolean;
 }
 
 /** The repository of the manifest. */
@@ -35,10 +39,8 @@ export interface Checkout {
 export interface CommitRelation {
   /** Whether the history of `HEAD` contains the commit, and otherwise whether `HEAD` is older or newer. */
   readonly is: 'contains' | 'older' | 'newer';
-  /** Whether the checkout lacks what was applied from that commit. Without the whole history, only the time counts. */
-  readonly lacksCommit: boolean;
-  /** Set if git failed to look for the commit. */
-  readonly failure: HistoryGap | undefined;
+  /** Whether the checkout has seen what was applied from that commit. */
+  readonly knowledge: HistoryAnswer;
 }
 
 export type RunFile = TrackedFile | UntrackedFile;
@@ -69,10 +71,13 @@ export function isTracked(file: RunFile | undefined): file is TrackedFile {
 /** The history of `HEAD` in one repository. */
 export interface GitHistory {
   readonly head: { readonly id: string };
-  lookUp(commit: string): { readonly is: 'seen' | 'unseen' } | HistoryGap;
+  lookUp(commit: string): HistoryAnswer;
   /** Oldest first. With a `gap`, some or all of the changes are missing. */
   logOf(path: string): { readonly changes: readonly FileChange[]; readonly gap: HistoryGap | undefined };
 }
+
+/** Only a complete history can show that something is unseen. */
+export type HistoryAnswer = { readonly is: 'seen' | 'unseen' } | HistoryGap;
 
 /** Why the history of a repository cannot show that it lacks something. */
 export interface HistoryGap {

@@ -32,7 +32,7 @@ jobs:
         with:
           node-version: 24
       - run: npm install --global --allow-remote=all "$TARBALL"
-      - run: raftline apply --strict --dry-run
+      - run: raftline apply --dry-run
         env:
           RAFTLINE_USER: reviewer
           RAFTLINE_PASSWORD: ${{ secrets.REVIEWER_PASSWORD }}
@@ -47,13 +47,13 @@ jobs:
       - uses: actions/checkout@v7
         with:
           ref: main
-          fetch-depth: 0 # --strict searches the whole history
+          fetch-depth: 0 # apply searches the whole history
           submodules: recursive
       - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: npm install --global --allow-remote=all "$TARBALL"
-      - run: raftline apply --strict -m "$(git log -1 --format='%h %s')"
+      - run: raftline apply -m "$(git log -1 --format='%h %s')"
         env:
           RAFTLINE_USER: deployer
           RAFTLINE_PASSWORD: ${{ secrets.DEPLOYER_PASSWORD }}

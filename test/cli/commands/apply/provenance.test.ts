@@ -64,7 +64,7 @@ describe(
         expect(await repo.apply()).to.equal(UP_TO_DATE);
       });
 
-      long.it('is added without a warning, and without a change to the record that 0.9.0 reads', async () => {
+      long.it('is added without a warning, and without a change to the digests', async () => {
         repo.setName(undefined);
         await repo.apply();
         const { value, mod } = await cluster.client().get(RECORD);
@@ -81,6 +81,7 @@ describe(
       const MISSING = 'raftline.yaml:2: /app/ was last applied from commit';
       const UNCOMMITTED = 'raftline.yaml:2: /app/ was last applied from uncommitted changes to commit';
       const UNSEEN = 'raftline.yaml:2: /app/ was last applied with';
+      const OUTSIDE = 'but these files are not in git';
       const runner = new Git();
       const git = (...args: string[]) => runner.run(repo.path(''), ...args);
 
@@ -102,12 +103,14 @@ describe(
         renameSync(repo.path('remote'), repo.path('.git'));
       }
 
-      async function expectWarning(text: string): Promise<string> {
-        const { status, out, err } = await repo.run(['apply']);
-        expect(err).to.include(`warning: ${text}`);
-        expect(out).to.include('changed in revision');
-        expect(status).to.equal(0);
-        return err;
+      /** Runs `action` on a copy of the files, as an image or an archive has them. */
+      async function outsideGit<Result>(action: () => Promise<Result>): Promise<Result> {
+        renameSync(repo.path('.git'), repo.path('history'));
+        try {
+          return await action();
+        } finally {
+          renameSync(repo.path('history'), repo.path('.git'));
+        }
       }
 
       function commit(size: number): void {
@@ -150,24 +153,21 @@ describe(
         await repo.expectNoWrite(1, MISSING);
       });
 
-      long.it('only warns a manifest without a name, and is recorded only with its changes', async () => {
+      long.it('stops an old checkout of a manifest without a name', async () => {
         repo.setName(undefined);
         commit(2);
         await repo.overwrite();
-        git('commit', '--amend', '-m', 'reworded');
-        expect(await repo.apply()).to.equal(UP_TO_DATE);
         git('checkout', 'old');
         repo.setName(undefined);
-        await repo.expectNoWrite(1, MISSING, '--strict');
-        await expectWarning(MISSING);
+        await repo.expectNoWrite(1, MISSING);
       });
 
-      long.it('is no field of the record, which 0.9.0 would then have to rewrite', async () => {
-        repo.setName(undefined);
+      long.it('stops another repository with the same manifest', async () => {
+        rmSync(repo.path('.git'), { recursive: true });
+        git('init');
+        git('add', '.');
         commit(2);
-        await repo.overwrite();
-        const { value } = await cluster.client().get(RECORD);
-        expect(JSON.parse(value ?? '')).to.have.all.keys('version', 'members', 'settings');
+        await repo.expectNoWrite(1, MISSING);
       });
 
       long.it('keeps an old checkout from pruning a layer that was added since', async () => {
@@ -212,11 +212,7 @@ describe(
           const record = JSON.parse((await client.get(RECORD)).value ?? '');
           await client.set(RECORD, JSON.stringify({ ...record, version: record.version + 1 }));
         },
-        async 'a change from outside git'() {
-          renameSync(repo.path('.git'), repo.path('history'));
-          await repo.apply();
-          renameSync(repo.path('history'), repo.path('.git'));
-        },
+        'a change from outside git': () => outsideGit(() => repo.overwrite()),
       }))
         long.it(`catches up with the commit that has ${subject}`, async () => {
           writeSize(2);
@@ -238,56 +234,115 @@ describe(
         await deploy(4);
       });
 
-      long.it('is compared by time in a shallow clone', async () => {
+      long.it('stops a shallow clone until it has fetched the history', async () => {
         await deploy(2);
         commit(3);
         cloneShallow('old');
         await repo.expectNoWrite(1, MISSING);
         cloneShallow('main');
+        await repo.expectNoWrite(1, 'is a shallow clone; run git fetch --unshallow');
+        git('fetch', '--unshallow', 'origin', 'main');
         expect(await repo.apply()).to.include('size: 2 -> 3');
       });
 
-      long.it('is not compared with a repository that does not track the manifest, but is kept', async () => {
-        await deploy(2);
-        git('checkout', 'old');
-        git('rm', '--cached', 'raftline.yaml');
-        writeSize(4);
+      long.it('lets a shallow clone pass that changes nothing, or has the applied file', async () => {
+        commit(1);
+        cloneShallow('main');
         await repo.apply();
-        git('add', 'raftline.yaml');
-        writeSize(3);
-        await repo.expectNoWrite(1, UNCOMMITTED);
+        await repo.expectNoWrite(1, '--strict needs the whole history', '--strict');
+        await repo.expectNoWrite(0, 'warning: --strict needs the whole history', '--strict', '--dry-run');
+        expect(await deploy(2)).to.include('size: 1 -> 2');
       });
 
-      long.it('is not compared with a repository without commits', async () => {
-        git('checkout', '--orphan', 'new');
+      for (const [subject, command] of Object.entries({
+        'does not track the manifest': ['rm', '--cached', 'raftline.yaml'],
+        'has no commit': ['checkout', '--orphan', 'new'],
+      }))
+        long.it(`takes a repository that ${subject} for files outside git`, async () => {
+          git(...command);
+          writeSize(2);
+          await repo.expectNoWrite(1, OUTSIDE);
+        });
+
+      long.it('stops files outside git until they overwrite once', async () => {
+        await outsideGit(async () => {
+          expect(await repo.apply()).to.equal(UP_TO_DATE);
+          writeSize(2);
+          expect(await repo.expectNoWrite(1, OUTSIDE)).not.to.include('pull');
+          await repo.expectNoWrite(0, `warning: ${MISSING}`, '--dry-run');
+          await repo.overwrite();
+          writeSize(3);
+          expect(await repo.apply()).to.include('size: 2 -> 3');
+        });
+      });
+
+      long.it('counts an --overwrite from outside git for a layer that it does not change', async () => {
+        await outsideGit(async () => {
+          await repo.apply('--overwrite');
+          writeSize(2);
+          await repo.apply();
+        });
+      });
+
+      long.it('does not take a failure of git for files outside git', async () => {
+        await outsideGit(() => repo.apply('--overwrite'));
         writeSize(2);
-        await repo.apply();
+        await withFailingGit('ls-files', () => repo.expectNoWrite(1, 'make git log work'));
       });
 
-      long.it('is dropped when a manifest outside git takes over, until that is in git', async () => {
-        git('checkout', '--orphan', 'billing');
-        repo.setName('billing');
-        await repo.overwrite('/app/');
-        commit(2);
-        expect(await repo.expectNoWrite(0, '--diff-id', '--dry-run')).not.to.include(MISSING);
-        await deploy(1);
-        git('checkout', 'HEAD~');
-        await repo.expectNoWrite(1, MISSING);
+      for (const name of ['shop', undefined])
+        long.it(
+          `protects a change from outside git, made ${name ? 'with' : 'without'} its name`,
+          async () => {
+            repo.setName(name);
+            writeSize(2);
+            await outsideGit(() => repo.overwrite());
+            commit(3);
+            await repo.expectNoWrite(1, UNCOMMITTED);
+            commit(2);
+            await deploy(4);
+            writeSize(5);
+            await outsideGit(() => repo.expectNoWrite(1, OUTSIDE));
+          },
+        );
+
+      long.it('protects a change from outside git to a generated file', async () => {
+        git('rm', '--cached', 'app.yaml');
+        await deploy(2);
+        writeSize(3);
+        await outsideGit(() => repo.overwrite());
+        commit(4);
+        await repo.expectNoWrite(1, UNCOMMITTED);
+        await deploy(3);
+        await deploy(4);
       });
 
-      long.it('warns if git cannot read the repository', async () => {
-        repo.write({ '.git/config': '[' });
-        await repo.expectNoWrite(0, 'warning: git cannot read the repository of raftline.yaml (');
+      long.it('keeps a rollback from being recorded by old files outside git', async () => {
+        const { rev } = await cluster.client().ping();
+        await deploy(2);
+        await cluster.run('rollback', '/app/', `--rev=${rev}`);
+        writeSize(1);
+        expect(await outsideGit(() => repo.apply())).to.equal(UP_TO_DATE);
+        commit(3);
+        await repo.expectNoWrite(1, '/app/size was set in the store');
+      });
+
+      long.it('lets only a first run change a layer if git cannot read the repository', async () => {
+        repo.write({ '.git/config': '[', 'raftline.yaml': 'layers:\n  /new/: { file: app.yaml }\n' });
+        const { status, err } = await repo.run(['apply']);
+        expect(err).to.include('warning: git cannot read the repository of raftline.yaml (');
+        expect(status).to.equal(0);
+        writeSize(2);
+        await repo.expectNoWrite(1, 'make git log work');
       });
 
       long.it('does not hide an uncommitted edit from the next merge', async () => {
         writeSize(2);
-        await repo.apply('--strict');
+        await repo.apply();
         commit(1);
-        const err = await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`, '--strict');
+        const err = await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`);
         expect(err).to.include('commit that edit where it was applied');
-        await repo.expectNoWrite(0, `warning: ${UNSEEN}`, '--strict', '--dry-run');
-        await expectWarning(UNSEEN);
+        await repo.expectNoWrite(0, `warning: ${UNSEEN}`, '--dry-run');
       });
 
       long.it('does not hide the fix of a branch from a newer shallow clone', async () => {
@@ -296,9 +351,7 @@ describe(
         git('checkout', 'main');
         commit(1);
         cloneShallow('main');
-        await repo.expectNoWrite(1, 'is a shallow clone', '--strict');
-        await repo.expectNoWrite(0, 'warning: --strict needs the whole history', '--strict', '--dry-run');
-        await expectWarning(UNSEEN);
+        await repo.expectNoWrite(1, 'is a shallow clone');
       });
 
       for (const isShallow of [false, true])
@@ -310,7 +363,7 @@ describe(
             commit(1);
             if (isShallow) {
               cloneShallow('fix');
-              await expectWarning(UNSEEN);
+              await repo.overwrite();
               returnToFullClone();
             } else await repo.apply();
             git('checkout', 'main');
@@ -335,7 +388,7 @@ describe(
         await deploy(2);
         git('revert', '--no-edit', 'HEAD');
         cloneShallow('main');
-        expect(await expectWarning(UNSEEN))
+        expect(await repo.expectNoWrite(1, MISSING))
           .to.include('may lack')
           .and.include('is a shallow clone')
           .and.not.include('pull');
@@ -346,23 +399,23 @@ describe(
         await repo.apply();
         for (const size of [2, 3]) commit(size);
         cloneTreeless('main');
-        expect(await repo.expectNoWrite(1, 'is a partial clone', '--strict')).not.to.include('pull');
+        expect(await repo.expectNoWrite(1, 'is a partial clone')).not.to.include('pull');
         cloneWith('--filter=blob:none', 'main');
-        expect(await repo.apply('--strict')).to.include('size: 2 -> 3');
+        expect(await repo.apply()).to.include('size: 2 -> 3');
       });
 
       for (const command of ['ls-files', 'rev-parse', 'rev-list', 'ls-tree', 'merge-base', 'log'])
-        long.it(`is unknown if git ${command} fails, which stops --strict and otherwise warns`, async () => {
+        long.it(`is unknown if git ${command} fails, which stops the run`, async () => {
           // Only the log shows that this checkout has seen an uncommitted edit, and only commits cover a generated file.
           if (command === 'merge-base') git('rm', '--cached', 'app.yaml');
           writeSize(2);
           await repo.apply();
           for (const size of [2, 3]) commit(size);
           await withFailingGit(command, async () => {
-            const err = await repo.expectNoWrite(1, '(fatal: injected failure)', '--strict');
+            const err = await repo.expectNoWrite(1, '(fatal: injected failure)');
             expect(err).not.to.match(/pull|commit it first/);
-            expect(await expectWarning('')).to.include('(fatal: injected failure)');
           });
+          await repo.apply();
         });
 
       long.it('finds an edit that was committed with the CRLF of the index', async () => {
@@ -371,34 +424,30 @@ describe(
         git('config', 'core.autocrlf', 'true');
         for (const size of [2, 3]) {
           repo.write({ 'app.yaml': `size: ${size}\r\n` });
-          await repo.apply('--strict');
+          await repo.apply();
           git('commit', '--all', '-m', 'change');
         }
       });
 
-      for (const flags of [[], ['--strict']])
-        long.it(
-          `stops the delayed job of a commit whose revert has run first (${flags[0] ?? 'no flag'})`,
-          async () => {
-            for (const size of [2, 3]) {
-              commit(size);
-              commit(1);
-              expect(await repo.apply(...flags)).to.include('which is recorded');
-              expect(await repo.apply(...flags)).to.equal(UP_TO_DATE);
-              git('checkout', 'HEAD~');
-              await repo.expectNoWrite(1, MISSING, ...flags);
-              git('checkout', 'old');
-              expect(await repo.apply(...flags)).to.equal(UP_TO_DATE);
-              git('checkout', 'main');
-            }
-            await deploy(4);
-          },
-        );
+      long.it('stops the delayed job of a commit whose revert has run first', async () => {
+        for (const size of [2, 3]) {
+          commit(size);
+          commit(1);
+          expect(await repo.apply()).to.include('which is recorded');
+          expect(await repo.apply()).to.equal(UP_TO_DATE);
+          git('checkout', 'HEAD~');
+          await repo.expectNoWrite(1, MISSING);
+          git('checkout', 'old');
+          expect(await repo.apply()).to.equal(UP_TO_DATE);
+          git('checkout', 'main');
+        }
+        await deploy(4);
+      });
 
       long.it('records a revert after a run that lacked its history', async () => {
         commit(2);
         cloneShallow('main');
-        await repo.apply();
+        await repo.overwrite();
         returnToFullClone();
         for (const size of [3, 2]) commit(size);
         await repo.apply();
@@ -406,20 +455,34 @@ describe(
         await repo.expectNoWrite(1, MISSING);
       });
 
-      long.it('records a revert only if the user may write the record', async () => {
-        for (const size of [2, 1]) commit(size);
-        await cluster.run('role', 'set', 'reader', '--read=/');
-        await cluster.run('role', 'set', 'writer', '--write=/app/,/.raftline-apply/app/');
-        await cluster.launch('user', 'set', 'me', '--all').finish('password');
-        for (const name of ['reader', 'writer'])
-          await cluster.launch('user', 'set', name, `--roles=${name}`).finish('password');
-        await cluster.run('access', 'on');
-        const applyAs = (user: string) => {
-          cluster.env = { RAFTLINE_USER: user, RAFTLINE_PASSWORD: 'password' };
-          return repo.apply();
-        };
-        expect(await applyAs('reader')).to.equal(UP_TO_DATE);
-        expect(await applyAs('writer')).to.include('which is recorded');
+      for (const [subject, prepare] of Object.entries({
+        'a revert': async () => [2, 1].map(commit),
+        'a rewritten commit': async () => git('commit', '--amend', '-m', 'reworded'),
+        async 'a change in the store that the file has too'() {
+          await cluster.run('set', '/app/size', '2');
+          commit(2);
+        },
+      }))
+        long.it(`records ${subject} only if the user may write the record`, async () => {
+          await prepare();
+          await cluster.run('role', 'set', 'reader', '--read=/');
+          await cluster.run('role', 'set', 'writer', '--write=/app/,/.raftline-apply/app/');
+          await cluster.launch('user', 'set', 'me', '--all').finish('password');
+          for (const name of ['reader', 'writer'])
+            await cluster.launch('user', 'set', name, `--roles=${name}`).finish('password');
+          await cluster.run('access', 'on');
+          const applyAs = (user: string) => {
+            cluster.env = { RAFTLINE_USER: user, RAFTLINE_PASSWORD: 'password' };
+            return repo.apply();
+          };
+          expect(await applyAs('reader')).to.equal(UP_TO_DATE);
+          expect(await applyAs('writer')).to.include('which is recorded');
+        });
+
+      long.it('lets two runs that change nothing race to record their commit', async () => {
+        git('commit', '--amend', '-m', 'reworded');
+        const [one, other] = await Promise.all([repo.run(['apply']), repo.run(['apply'])]);
+        expect([one.status, other.status], one.err + other.err).to.deep.equal([0, 0]);
       });
 
       async function deployFromSubmodule(): Promise<void> {
@@ -439,20 +502,20 @@ describe(
       long.it('does not hide an old submodule that git refuses to read', async () => {
         await deployFromSubmodule();
         await withFailingGit(realpathSync(repo.path('module')), async () => {
-          expect(await repo.apply('--strict')).to.equal(UP_TO_DATE);
+          expect(await repo.apply()).to.equal(UP_TO_DATE);
           repo.write({ 'module/base.yaml': 'size: 2\n' });
-          await repo.expectNoWrite(1, 'module (fatal: injected failure)', '--strict');
-          await expectWarning(UNSEEN);
+          await repo.expectNoWrite(1, 'module (fatal: injected failure)');
         });
       });
 
       long.it('does not hide an old submodule, and does not stop the current one', async () => {
         await deployFromSubmodule();
         git('-C', 'module', 'checkout', 'HEAD~');
-        await repo.expectNoWrite(1, UNSEEN, '--strict');
-        await expectWarning(UNSEEN);
+        await repo.expectNoWrite(1, UNSEEN);
         git('submodule', 'update');
-        expect(await repo.apply('--strict')).to.include('size: 2 -> 3');
+        repo.write({ 'module/base.yaml': 'size: 4\n' });
+        git('-C', 'module', 'commit', '--all', '-m', 'change');
+        expect(await repo.apply()).to.include('size: 3 -> 4');
       });
 
       for (const [subject, change] of Object.entries({
@@ -466,10 +529,10 @@ describe(
           git('add', '.');
           await deploy(1);
           change();
-          await repo.apply('--strict');
+          await repo.apply();
           git('checkout', '.');
           commit(1);
-          await repo.expectNoWrite(1, UNSEEN, '--strict');
+          await repo.expectNoWrite(1, UNSEEN);
         });
 
       long.it('keeps a rollback from being recorded by the rerun of an old job', async () => {
@@ -510,6 +573,32 @@ describe(
         git('checkout', 'HEAD~');
         writeSize(2);
         await repo.expectNoWrite(1, MISSING);
+      });
+
+      long.it('outlasts the squash merge of a generated file, also without a name', async () => {
+        repo.setName(undefined);
+        git('rm', '--cached', 'app.yaml');
+        commit(2);
+        await repo.overwrite();
+        git('checkout', '-b', 'feature');
+        await deploy(3);
+        git('checkout', 'main');
+        expect(await deploy(3)).to.include('which is recorded');
+        await deploy(4);
+      });
+
+      long.it('lets a renamed file pass only in a checkout that has the applied commit', async () => {
+        await deploy(2);
+        const applyRenamed = (branch: string) => {
+          git('checkout', branch);
+          git('mv', 'app.yaml', 'new.yaml');
+          repo.replace('raftline.yaml', 'app.yaml', 'new.yaml');
+          repo.write({ 'new.yaml': 'size: 3\n' });
+          git('commit', '--all', '-m', 'rename');
+          return repo.run(['apply']);
+        };
+        expect(await applyRenamed('old')).to.include({ status: 1 });
+        expect(await applyRenamed('main')).to.include({ status: 0, err: '' });
       });
 
       long.it('is recorded without the files if the data needs their room', async () => {

@@ -59,8 +59,7 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
   async function apply({ directory, knowledge }: Clone, isTreeless = false): Promise<void> {
     const failing = rng.chance(0.15) ? rng.pick(FAILING_COMMANDS) : undefined;
     const run = (...flags: string[]) => {
-      const start = () =>
-        cluster.run('apply', '--strict', '--file', join(directory, 'raftline.yaml'), ...flags);
+      const start = () => cluster.run('apply', '--file', join(directory, 'raftline.yaml'), ...flags);
       return failing === undefined ? start() : withFailingGit(failing, start);
     };
     if (failing !== undefined) story.push(`  git ${failing} fails`);
@@ -72,7 +71,7 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
     );
     const context = `${story.join('\n')}\n${result.err}`;
     // Without its history, a run may be stopped for that reason, but not be told to pull what it has.
-    if (verdict === 'passes' && result.status !== 0 && (isTreeless || failing !== undefined))
+    if (verdict === 'passes' && result.err !== '' && (isTreeless || failing !== undefined))
       expect(result.err, context)
         .to.match(/is a partial clone|injected failure/)
         .and.not.include('pull');
@@ -82,7 +81,9 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
       story.push('  and overwrites');
       result = await run('--overwrite');
     }
-    if (result.status === 0) expected.onSuccess(knowledge);
+    // Without git, a run that changes nothing cannot show that it is newer than a rollback.
+    const isUnrecorded = result.err.includes('cannot record') && result.out.includes('nothing was written');
+    if (result.status === 0 && !isUnrecorded) expected.onSuccess(knowledge);
     if (expected.size !== before.size) beforeLastChange = before;
     expect(await client.get('/app/size'), context).to.include({ value: String(expected.size) });
   }
@@ -138,7 +139,7 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
       main.commit();
       queueJob();
       if (expected.size !== good || expected.verdictOn(delayed[1]) !== 'passes') return;
-      const args = ['apply', '--strict', '--file', join(main.directory, 'raftline.yaml')];
+      const args = ['apply', '--file', join(main.directory, 'raftline.yaml')];
       expect(await cluster.run(...args), story.join('\n')).to.include({ status: 0, err: '' });
       expected.onRevertRecorded(main.head);
       await runJob(delayed);
@@ -166,7 +167,7 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
 }
 
 long.describe(
-  'a team that uses apply --strict',
+  'a team that uses apply',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     before(skipWithoutGit);

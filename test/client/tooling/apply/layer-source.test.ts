@@ -11,9 +11,9 @@ import type {
 
 const HEAD = { id: 'head', time: '1970-01-01T00:00:20.000Z' };
 const RECORDED = { id: 'recorded', time: '1970-01-01T00:00:10.000Z' };
-const CONTAINS: CommitRelation = { is: 'contains', lacksCommit: false, failure: undefined };
-const OLDER: CommitRelation = { is: 'older', lacksCommit: true, failure: undefined };
-const NEWER: CommitRelation = { is: 'newer', lacksCommit: true, failure: undefined };
+const CONTAINS: CommitRelation = { is: 'contains', knowledge: { is: 'seen' } };
+const OLDER: CommitRelation = { is: 'older', knowledge: { is: 'unseen' } };
+const NEWER: CommitRelation = { is: 'newer', knowledge: { is: 'unseen' } };
 const gapOf = (cause: HistoryGap['cause']): HistoryGap => ({ is: 'unknown', cause, root: '/repository' });
 
 /** A committed file that has had these blobs. All of its changes have the same `date`. */
@@ -52,11 +52,12 @@ function sourceOf(
   );
 }
 
-/** Why the run may not change the layer: "unseen", or the cause of "unknown". */
+/** Why the run may not change the layer: "unseen", "unseen commit", or the cause of "unknown". */
 function findingOf(...args: Parameters<typeof sourceOf>): string | undefined {
   const conflict = sourceOf(...args).conflictOf(['layer']);
   if (conflict?.code !== 'not-seen') return conflict?.code;
-  return conflict.knowledge.is === 'unknown' ? conflict.knowledge.cause : conflict.knowledge.is;
+  if (conflict.knowledge.is === 'unknown') return conflict.knowledge.cause;
+  return conflict.isJudgedByCommit ? 'unseen commit' : 'unseen';
 }
 
 describe('a run that changes a layer', () => {
@@ -118,13 +119,7 @@ describe('a run that changes a layer', () => {
       version('b', { path: 'old.yaml' }),
       OLDER,
     ],
-    'passes in a newer shallow clone': [undefined, tracked('c', shallow), version('b', { before: 'a' })],
-    'names a shallow clone that is older': ['shallow', tracked('c', shallow), version('b'), OLDER],
-    'names a shallow clone that returns to the previous blob': [
-      'shallow',
-      tracked('a', shallow),
-      version('b', { before: 'a' }),
-    ],
+    'names a shallow clone without the applied blob': ['shallow', tracked('c', shallow), version('b'), NEWER],
     'names a partial clone': ['partial', tracked('c', { gap: gapOf('partial') }), uncommitted('theirs')],
     'names a file that git cannot read': ['unreadable', unreadable, version('b')],
     'passes if a file that git cannot read is the applied one': [undefined, unreadable, version('a')],
@@ -132,10 +127,10 @@ describe('a run that changes a layer', () => {
       'unreadable',
       tracked('c'),
       undefined,
-      { ...CONTAINS, failure: gapOf('unreadable') },
+      { ...NEWER, knowledge: gapOf('unreadable') },
     ],
     'passes without a recorded blob if it has the commit': [undefined, tracked('c'), undefined],
-    'is judged by the commit without a recorded blob': ['no-version', tracked('c'), undefined, NEWER],
+    'is judged by the commit without a recorded blob': ['unseen commit', tracked('c'), undefined, NEWER],
     'passes with a renamed file if it has the commit': [
       undefined,
       tracked('c'),
@@ -216,10 +211,12 @@ describe('a run that changes nothing', () => {
   };
   for (const [rule, [hasNewRevert, ...args]] of Object.entries(cases))
     it(rule, () => {
-      const source = sourceOf(...args);
-      expect(source.hasNewRevert()).to.equal(hasNewRevert);
-      const commit = source.provenanceAfterMatch([], false).files?.layer?.commit;
-      expect(commit).to.equal(hasNewRevert ? 'head' : 'recorded');
+      const { commit, files } = sourceOf(...args).provenanceAfterMatch([], false);
+      const expected = hasNewRevert ? 'head' : 'recorded';
+      expect({ run: commit?.id, file: files?.layer?.commit }).to.deep.equal({
+        run: expected,
+        file: expected,
+      });
     });
 
   it('records an edit that was committed with other comments, but not an older file', () => {
