@@ -231,7 +231,7 @@ func (c *Client) Txn(txn Fields) (succeeded bool, results []json.RawMessage, err
 	return reply.Succeeded, reply.Results, err
 }
 
-// List returns the entries whose keys begin with a prefix, in order.
+// List returns the entries whose keys begin with a prefix, in order. Only the whole store is listed with its outlines.
 func (c *Client) List(prefix string) ([]Entry, error) {
 	entries, _, _, err := c.list(context.Background(), prefix)
 	return entries, err
@@ -248,7 +248,12 @@ func (c *Client) list(ctx context.Context, prefix string) (entries []Entry, firs
 		if err := c.request(ctx, "list", fields, &page); err != nil {
 			return nil, 0, 0, err
 		}
-		entries, last = append(entries, page.Entries...), page.Rev
+		for _, entry := range page.Entries {
+			if isListed(prefix, entry.Key) {
+				entries = append(entries, entry)
+			}
+		}
+		last = page.Rev
 		if first == 0 {
 			first = page.Rev
 		}
@@ -727,13 +732,19 @@ func (c *Client) watch(ctx context.Context, prefix string, next *int64, tell fun
 			isBehind = push.Behind
 		}
 		*next = push.Rev + 1
+		var events []Event
+		for _, event := range push.Events {
+			if isListed(prefix, event.Key) {
+				events = append(events, event)
+			}
+		}
 		if entries == nil {
-			if len(push.Events) > 0 {
-				tell(Update{Rev: push.Rev, Events: push.Events})
+			if len(events) > 0 {
+				tell(Update{Rev: push.Rev, Events: events})
 			}
 			continue
 		}
-		for _, event := range push.Events { // made while the pages were read
+		for _, event := range events { // made while the pages were read
 			if event.Type == "set" {
 				entries[event.Key] = event.Entry
 			} else {
@@ -793,6 +804,13 @@ func (c *Client) moveToBetterNode(ctx context.Context) (bool, error) {
 		other.hangUp()
 	}
 	return false, nil
+}
+
+// isListed is false for an outline, a key that records the types of a document, unless the whole store or an outline was
+// asked for.
+func isListed(prefix, key string) bool {
+	const outlineName = ".raftline-outline"
+	return prefix == "" || strings.HasSuffix(prefix, outlineName) || !strings.HasSuffix(key, outlineName)
 }
 
 // sleep returns early if the context ends.

@@ -30,6 +30,7 @@ BALANCED = 3  # connections that it takes to judge a single address, which may b
 RELOGINS = 2  # for one request: at the same node, and then at the next, since a node that is behind renews an ended login
 PASSWORD_GRACE = 60.0  # seconds for which a watch outlasts a rejected password. After that, only a restart will help
 
+_OUTLINE_NAME = ".raftline-outline"
 _log = logging.getLogger("raftline")
 _forks = 0  # tells this process from an ancestor that had the same process id
 
@@ -147,11 +148,11 @@ class Raftline:
         return self.change("txn", then=then, **{"if": only_if, "else": otherwise})
 
     def list(self, prefix=""):
-        """The entries whose keys begin with a prefix, in order."""
+        """The entries whose keys begin with a prefix, in order. Only the whole store is listed with its outlines."""
         after = None
         while True:
             page = self.request("list", prefix=prefix, values=True, after=after)
-            yield from page["entries"]
+            yield from _listed(prefix, page["entries"])
             after = page["next"]
             if after is None:
                 return
@@ -371,18 +372,18 @@ class _Watcher(Raftline):
                     if following is None:
                         page = self.request("list", prefix=prefix, values=True)
                         first = complete = page["rev"]
-                        entries = {entry["key"]: entry for entry in page["entries"]}
+                        entries = {entry["key"]: entry for entry in _listed(prefix, page["entries"])}
                         while page["next"] is not None:
                             page = self.request("list", prefix=prefix, values=True, after=page["next"])
                             complete = page["rev"]
-                            entries.update((entry["key"], entry) for entry in page["entries"])
+                            entries.update((entry["key"], entry) for entry in _listed(prefix, page["entries"]))
                         following = first + 1
                         denials.note_success()
                         if complete < following:
                             yield {"rev": complete, "entries": entries}
                             entries = None
                     for push in self._follow(prefix, following, report, denials):
-                        events = push.get("events", [])
+                        events = _listed(prefix, push.get("events", []))
                         if entries is None:
                             if events:
                                 yield {"rev": push["rev"], "events": events}
@@ -488,6 +489,13 @@ class _Denials:
             _log.warning("raftline: a watch is denied, and keeps trying: %s", error)
         self._is_denied = True
         return True
+
+
+def _listed(prefix, items):
+    """Drops outlines, the keys that record the types of a document, unless the whole store or an outline was asked for."""
+    if prefix == "" or prefix.endswith(_OUTLINE_NAME):
+        return items
+    return [item for item in items if not item["key"].endswith(_OUTLINE_NAME)]
 
 
 def _start_tls(context, stream):

@@ -24,8 +24,9 @@ const EXPECTED_BASIC_OUTPUT = [
   ['set', true, 'pg', null],
   ['refused', 'CONFLICT', true],
   ['txn', true, 2],
+  ['outlines', ['/p/.raftline-outline']],
   ['list', ['/p/a=pg', '/p/b=ü']],
-  ['removed', 2],
+  ['removed', 3],
 ];
 const INCREMENT_COUNT = 200;
 
@@ -81,6 +82,7 @@ for (const language of LANGUAGES) {
         });
         expect(said, errors).to.deep.equal([
           ...EXPECTED_BASIC_OUTPUT,
+          ['watching', 0],
           ['counting'],
           ['counted', String(INCREMENT_COUNT), true],
         ]);

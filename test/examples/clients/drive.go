@@ -69,6 +69,14 @@ func main() {
 	})
 	must(0, err)
 	say("txn", succeeded, len(results))
+	must(db.Set("/p/.raftline-outline", "{}", nil))
+	outlines := []string{}
+	for _, entry := range must(db.List("")) {
+		if *entry.Value == "{}" {
+			outlines = append(outlines, entry.Key)
+		}
+	}
+	say("outlines", outlines)
 	list := []string{}
 	for _, entry := range must(db.List("/p/")) {
 		list = append(list, entry.Key+"="+*entry.Value)
@@ -81,12 +89,14 @@ func main() {
 		return
 	}
 	must(db.Remove(fields{"prefix": "/count/"}))
+	must(db.Set("/count/.raftline-outline", "{}", nil))
 	seen := []string{}
 	ready, complete := make(chan bool), make(chan bool)
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		db.Watch(ctx, "/count/", func(update raftline.Update) {
 			if update.Entries != nil && len(seen) == 0 {
+				say("watching", len(update.Entries))
 				close(ready)
 			}
 			for _, event := range update.Events {
@@ -99,6 +109,7 @@ func main() {
 		close(complete)
 	}()
 	<-ready
+	must(db.Set("/count/.raftline-outline", "{}", nil))
 	expected := []string{}
 	for n := int64(1); n <= total; n++ {
 		if must(db.Add("/count/a", 1, nil)) != n {

@@ -31,6 +31,8 @@ def main():
         say("refused", error.code, error.definite)
     done = db.txn([{"op": "set", "key": "/p/b", "value": "ü"}, {"op": "get", "key": "/p/a"}], only_if={"key": "/p/a", "value": "pg"})
     say("txn", done["succeeded"], len(done["results"]))
+    db.set("/p/.raftline-outline", "{}")
+    say("outlines", [entry["key"] for entry in db.list() if entry["value"] == "{}"])
     say("list", [entry["key"] + "=" + entry["value"] for entry in db.list("/p/")])
     say("removed", db.remove(prefix="/p/"))
 
@@ -38,11 +40,14 @@ def main():
     if total == 0:
         return
     db.remove(prefix="/count/")
+    db.set("/count/.raftline-outline", "{}")
     seen = []
     ready, complete = threading.Event(), threading.Event()
 
     def watch():
         for update in db.watch("/count/"):
+            if not ready.is_set():
+                say("watching", len(update["entries"]))
             ready.set()
             seen.extend(int(event["value"]) for event in update.get("events", []))
             if seen and seen[-1] == total:
@@ -51,6 +56,7 @@ def main():
 
     threading.Thread(target=watch, daemon=True).start()
     ready.wait()
+    db.set("/count/.raftline-outline", "{}")
     for n in range(1, total + 1):
         if db.add("/count/a") != n:
             say("wrong", n)
