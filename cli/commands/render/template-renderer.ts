@@ -1,7 +1,5 @@
 import { dirname } from 'node:path';
-// LiquidJS interprets templates. Most other libraries compile them to JavaScript, which would let a template's author
-// run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
-import { defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
+import type { Liquid, Template } from 'liquidjs';
 import type { Entry } from '../../../client/client.ts';
 import { type Instance, instanceOf, servicePrefix } from '../../../client/coordination/instance.ts';
 import { sortByKey } from '../../../client/views/cached.ts';
@@ -13,10 +11,10 @@ import { findingsOfKey, layerOf, READERS, read } from '../../../src/config/read.
 import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
-import { describeJsonFault } from '../../../src/text/json-fault.ts';
 import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
+import { createLiquid, renderLiquid } from './liquid.ts';
 import type { Renderer, RendererOptions, Rendering } from './renderer.ts';
 import type { ServiceLists } from './service-lists.ts';
 
@@ -35,27 +33,23 @@ function reportTemplateError(error: unknown, path: string): number {
     /^(.*?)(?:, file:(.*))?, line:(\d+), col:(\d+)$/s.exec(message) ?? [];
   const location =
     line === undefined ? quoteIfNeeded(path) : `${quoteIfNeeded(file)}, line ${line}, column ${column}`;
-  const hint = CONSUL_TEMPLATE_ERROR.test(text)
-    ? '; this is consul-template syntax: use {{ "/app/db" | key }} (raftline render --help)'
-    : text.startsWith('invalid value expression')
-      ? '; write a key in plain quotes: {{ "/app/db" | key }}'
-      : '';
+  const [, hint = ''] = HINTS.find(([pattern]) => pattern.test(text)) ?? [];
   printError(`render ${location}: ${text}${hint}`);
   return originalError instanceof MissingKeyError ? 1 : 2;
 }
 
-/** Matches the LiquidJS error caused by consul-template syntax, such as `{{ key "/a" }}`. */
-const CONSUL_TEMPLATE_ERROR =
-  /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/;
-
-/** Rejects a value that LiquidJS would write as `[object Object]`. */
-function assertRenderable(value: unknown): string {
-  const parts: unknown[] = Array.isArray(value) ? value.flat(Number.POSITIVE_INFINITY) : [value];
-  // Liquid literals such as `nil` are objects that wrap a value.
-  if (!parts.map(toValue).some(part => typeof part === 'object' && String(part) === '[object Object]'))
-    return value as string; // LiquidJS stringifies numbers and lists
-  throw new Error('cannot render an object: select a property, as in env.HOME or host.value, or add | json');
-}
+/** What to add to the messages of LiquidJS that do not name their cause. */
+const HINTS: readonly (readonly [message: RegExp, hint: string])[] = [
+  [
+    /^undefined variable: (?:key|keyOrDefault|keyExists|ls|tree|services?|range|with|end)$/,
+    '; this is consul-template syntax: use {{ "/app/db" | key }} (raftline render --help)',
+  ],
+  [/^invalid value expression/, '; write a key in plain quotes: {{ "/app/db" | key }}'],
+  [
+    /^Cannot convert a BigInt/,
+    '; a calculation would round an integer above 2^53: to allow that, add | to_integer first',
+  ],
+];
 
 /** A template uses a key that does not exist, and has no default for it. */
 class MissingKeyError extends Error {}
@@ -87,25 +81,12 @@ export class TemplateRenderer implements Renderer {
     this.#options = options;
     this.#path = path;
     this.#view = view;
-    this.#engine = new Liquid({
-      root: dirname(path),
-      strictFilters: true,
-      strictVariables: true,
-      // `default` and `if` may ask for a variable that does not exist.
-      lenientIf: true,
-      ownPropertyOnly: true,
-      globals: { env: process.env },
-      outputEscape: assertRenderable,
-      fs: { ...defaultOptions.fs, readFileSync: readTemplate },
-    });
-    for (const name of ['for', 'tablerow', 'render', 'include'])
-      this.#engine.registerTag(name, withFilterRejection(tags[name] as TagClass));
+    this.#engine = createLiquid(dirname(path), readTemplate);
     this.#engine.registerFilter('key', (key: unknown, ...fallback: unknown[]) =>
       this.#keyFilter(String(key), fallback),
     );
     this.#engine.registerFilter('keys', (prefix: unknown) => this.#keysFilter(String(prefix)));
     this.#engine.registerFilter('service', (name: unknown) => this.#serviceFilter(String(name)));
-    this.#engine.registerFilter('parse_json', (render: unknown) => parseJson(String(render)));
   }
 
   get hasTargets(): boolean {
@@ -151,7 +132,7 @@ export class TemplateRenderer implements Renderer {
     this.#findings = [];
     this.#instances = new Map();
     try {
-      return { text: this.#engine.renderSync(template) };
+      return { text: renderLiquid(this.#engine, template) };
     } catch (error) {
       return { error };
     }
@@ -227,30 +208,4 @@ function replaceWithBytes(text: string, dataUrls: ReadonlySet<string>): Buffer {
 
 function readTemplate(path: string): string {
   return decodeTextFile(readSmallFile(path), quoteIfNeeded(path));
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    throw new Error(`the value is not JSON${describeJsonFault(text)}`);
-  }
-}
-
-/** The built-in tags share this constructor signature. */
-type TagClass = typeof ForTag;
-
-/** Makes a tag reject filters, which LiquidJS would silently ignore. */
-function withFilterRejection(BaseTag: TagClass): TagClass {
-  return class extends BaseTag {
-    constructor(...parts: ConstructorParameters<TagClass>) {
-      const [{ name, args }] = parts;
-      if (args.replace(/"[^"]*"|'[^']*'/g, '').includes('|')) {
-        const [filtered] = /(?:"[^"]*"|'[^']*'|[\w.-]+)\s*\|.*$/s.exec(args) ?? [];
-        const assign = `{% assign found = ${filtered?.trim()} %}`;
-        throw new Error(`${name} takes no filter: write ${assign} before it, and use found here`);
-      }
-      super(...parts);
-    }
-  };
 }

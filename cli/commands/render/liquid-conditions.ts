@@ -1,0 +1,134 @@
+/*
+ * Every value in the store is a text, but Liquid takes any text for true, and never finds one equal to a number. Here a
+ * text counts by its value wherever a template tests it. Everywhere else it stays a text.
+ */
+import {
+  CaseTag,
+  type Context,
+  defaultOperators,
+  type FilterImplOptions,
+  IfTag,
+  type Liquid,
+  type Operators,
+  toValueSync,
+  UnlessTag,
+  type Value,
+} from 'liquidjs';
+
+const DECIMAL = /^[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?$/i;
+const INTEGER = /^-?\d+$/;
+const BOOLEAN = /^(?:true|false)$/i;
+
+/** The filters that select items whose property equals an argument. */
+const MATCHING_FILTERS = ['where', 'reject', 'has', 'find', 'find_index'];
+
+type Operands = readonly [left: unknown, right: unknown];
+
+/** The boolean that a text spells. Any other value is unchanged. */
+function asBoolean(value: unknown): unknown {
+  return typeof value === 'string' && BOOLEAN.test(value) ? value.toLowerCase() === 'true' : value;
+}
+
+function isNumeric(value: unknown): boolean {
+  return typeof value === 'string'
+    ? DECIMAL.test(value)
+    : typeof value === 'number' || typeof value === 'bigint';
+}
+
+/** Two numeric operands as numbers. Integers keep all their digits, unless the other has been rounded already. */
+function asNumbers(operands: Operands): Operands {
+  if (!operands.every(isNumeric)) return operands;
+  const areExact = operands.every(operand => typeof operand !== 'number' && INTEGER.test(String(operand)));
+  const convert = areExact ? BigInt : Number;
+  return [convert(operands[0] as string), convert(operands[1] as string)];
+}
+
+/** Two texts are equal only if they have the same spelling, since `1.10` and `1.1` may be versions. */
+function forEquality([left, right]: Operands): Operands {
+  if (typeof left === typeof right) return [left, right];
+  if (typeof left === 'boolean' || typeof right === 'boolean') return [asBoolean(left), asBoolean(right)];
+  return asNumbers([left, right]);
+}
+
+function asConditions([left, right]: Operands): Operands {
+  return [asBoolean(left), asBoolean(right)];
+}
+
+function evaluate(operator: string, ...operands: readonly unknown[]): boolean {
+  return toValueSync(
+    (defaultOperators[operator] as (...operands: readonly unknown[]) => boolean)(...operands),
+  );
+}
+
+function areEqual(left: unknown, right: unknown): boolean {
+  return evaluate('==', ...forEquality([left, right]));
+}
+
+/** Liquid's own operator, on converted operands. */
+function binary(operator: string, convert: (operands: Operands) => Operands) {
+  return (left: unknown, right: unknown, context: Context) =>
+    evaluate(operator, ...convert([left, right]), context);
+}
+
+export const OPERATORS: Operators = {
+  '==': binary('==', forEquality),
+  '!=': binary('!=', forEquality),
+  '<': binary('<', asNumbers),
+  '<=': binary('<=', asNumbers),
+  '>': binary('>', asNumbers),
+  '>=': binary('>=', asNumbers),
+  and: binary('and', asConditions),
+  or: binary('or', asConditions),
+  not: (operand: unknown, context: Context) => evaluate('not', asBoolean(operand), context),
+  contains: (whole: unknown, part: unknown) =>
+    Array.isArray(whole) ? whole.some(item => areEqual(item, part)) : evaluate('contains', whole, part),
+};
+
+/** Liquid lets an object with these five methods decide what it equals. */
+function comparable(value: unknown): object {
+  const isOrdered = () => false;
+  return {
+    equals: (other: unknown) => areEqual(value, other),
+    gt: isOrdered,
+    geq: isOrdered,
+    lt: isOrdered,
+    leq: isOrdered,
+  };
+}
+
+function convertResult(expression: Value, convert: (result: unknown) => unknown): void {
+  const resultOf = expression.value.bind(expression);
+  expression.value = (...args) => convert(toValueSync(resultOf(...args)));
+}
+
+/** These tags and filters test values without the operators. */
+export function registerConditions(engine: Liquid): void {
+  for (const [name, BranchingTag] of [
+    ['if', IfTag],
+    ['unless', UnlessTag],
+  ] as [string, typeof IfTag][])
+    engine.registerTag(
+      name,
+      class extends BranchingTag {
+        constructor(...parts: ConstructorParameters<typeof IfTag>) {
+          super(...parts);
+          for (const { value } of this.branches) convertResult(value, asBoolean);
+        }
+      },
+    );
+  engine.registerTag(
+    'case',
+    class extends CaseTag {
+      constructor(...parts: ConstructorParameters<typeof CaseTag>) {
+        super(...parts);
+        convertResult(this.value, comparable);
+      }
+    },
+  );
+  for (const name of MATCHING_FILTERS) {
+    const filter = engine.filters[name] as Extract<FilterImplOptions, CallableFunction>;
+    engine.registerFilter(name, function (items: unknown, property: unknown, expected: unknown) {
+      return filter.call(this, items, property, expected === undefined ? undefined : comparable(expected));
+    });
+  }
+}
