@@ -10,9 +10,10 @@ import {
 } from './program/command-spec.ts';
 import { recordInheritedDescriptors } from './program/descriptors.ts';
 import { commandHelp, programHelp } from './program/help.ts';
-import { printError } from './program/output.ts';
+import { printError, warnOfDroppedLines } from './program/output.ts';
 import { checkArguments, printAndSucceed, runCommand } from './program/run-command.ts';
 import { dieIfInterrupted } from './program/signals.ts';
+import { limitWaitForReader, replaceStandardStreams } from './program/standard-streams.ts';
 import { printLibraryWarnings } from './program/warnings.ts';
 
 export type CommandLoaders = Readonly<Record<string, () => Promise<Command>>>;
@@ -41,13 +42,20 @@ export function isClientCommand(args: readonly string[]): boolean {
 export async function runAsProcess(args: readonly string[], loaders: CommandLoaders): Promise<number> {
   recordInheritedDescriptors();
   printLibraryWarnings();
-  const status = await runProgram(args, loaders);
+  const status = await runProgram(args, loaders, command => {
+    if ('staysConnected' in command) replaceStandardStreams(warnOfDroppedLines);
+  });
+  limitWaitForReader();
   dieIfInterrupted(status);
   return status;
 }
 
-/** Runs the program with its arguments, and resolves with its exit status. */
-export async function runProgram(args: readonly string[], loaders: CommandLoaders): Promise<number> {
+/** Runs the program with its arguments, and resolves with its exit status. `prepare` precedes the command. */
+export async function runProgram(
+  args: readonly string[],
+  loaders: CommandLoaders,
+  prepare?: (command: Command) => void,
+): Promise<number> {
   if (!checkArguments(args)) return 2;
   const { name, rest } = splitCommandName(args);
   if (name === undefined) {
@@ -70,7 +78,10 @@ export async function runProgram(args: readonly string[], loaders: CommandLoader
   if (name === 'help') return printHelp(rest, loaders);
   if (name === 'version') return printAndSucceed(VERSION);
   const command = await loadCommand(name, loaders);
-  if (command !== undefined) return runCommand(command, rest);
+  if (command !== undefined) {
+    prepare?.(command);
+    return runCommand(command, rest);
+  }
   // In `--endpoints ADDRESS get /a`, the value of an unknown option stands where the command should be.
   const previous = args[args.indexOf(name) - 1] ?? '';
   const mayBeValue = /^--?[^=]+$/.test(previous) && !Object.hasOwn(CLIENT_FLAGS, previous.slice(2));

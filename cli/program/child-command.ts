@@ -10,7 +10,15 @@ import { monotonicNow, sleep as sleepOnPlatform } from './clock.ts';
 import { hookStdio, inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
 import { formatCount, printError, quoteIfNeeded } from './output.ts';
-import { isAtTerminal, SIGNAL_RULES, signalsWhere, stopBySignal } from './signals.ts';
+import {
+  handleSignals,
+  isAtTerminal,
+  SIGNAL_RULES,
+  STOP_SIGNALS,
+  signalsWhere,
+  stopBySignal,
+} from './signals.ts';
+import { flushOutput } from './standard-streams.ts';
 import { killProcessTree, type SpawnSpec, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
@@ -86,7 +94,7 @@ export class ChildCommand {
   readonly #marker = randomUUID();
   readonly #child: ChildProcess | undefined;
   readonly #watchdog: ChildProcess | undefined;
-  readonly #onSignal = (signal: NodeJS.Signals) => void this.#forwardSignal(signal);
+  readonly #stopForwarding: () => void;
   #beforeStop: ChildCommandOptions['beforeStop'];
   /** Set once `beforeStop` has been called. */
   #stopInterruption: AbortController | undefined;
@@ -120,9 +128,8 @@ export class ChildCommand {
     this.#watchdog = IS_WINDOWS ? undefined : spawnWatchdog(stopTimeout);
     this.#beforeStop = options.beforeStop;
     this.#stopsChildFirst = options.stopsChildFirst === true;
-    if (forwardsSignals)
-      for (const signal of signalsWhere(({ target }) => isWrapped || target === 'tree'))
-        process.on(signal, this.#onSignal);
+    const forwarded = signalsWhere(({ target }) => forwardsSignals && (isWrapped || target === 'tree'));
+    this.#stopForwarding = handleSignals(forwarded, signal => void this.#forwardSignal(signal));
     try {
       const { file, args, ...spawnOptions } = spawnSpecOf(argv, options);
       this.#child = spawn(file, args, {
@@ -247,7 +254,7 @@ export class ChildCommand {
   }
 
   #cleanUp(): void {
-    for (const signal of SIGNAL_RULES.keys()) process.off(signal, this.#onSignal);
+    this.#stopForwarding();
     this.#watchdog?.kill('SIGKILL');
   }
 
@@ -275,6 +282,8 @@ export class ChildCommand {
 
 /** Runs a command that later changes must wait for, and resolves with its exit status. It warns if that takes long. */
 export async function runHook(argv: readonly string[], options: ChildCommandOptions): Promise<number> {
+  const stopSignal = await flushOutputUnlessStopped();
+  if (stopSignal !== undefined) return stopBySignal(stopSignal);
   const subject = `${options.commandName}: warning: ${quoteIfNeeded(argv[0] ?? '')}`;
   const timer = currentPlatform().clock.after(SLOW_HOOK_WARNING_MS, () =>
     printError(
@@ -286,6 +295,17 @@ export async function runHook(argv: readonly string[], options: ChildCommandOpti
   } finally {
     timer.stop();
   }
+}
+
+/** Resolves with the signal that has ended the wait, if any. A hook that starts after it would never get it. */
+async function flushOutputUnlessStopped(): Promise<NodeJS.Signals | undefined> {
+  let stopHandling = (): void => {};
+  const stopped = new Promise<NodeJS.Signals>(resolve => {
+    stopHandling = handleSignals([...STOP_SIGNALS, 'SIGHUP'], resolve);
+  });
+  const signal = await Promise.race([stopped, flushOutput().then(() => undefined)]);
+  stopHandling();
+  return signal;
 }
 
 function spawnSpecOf(

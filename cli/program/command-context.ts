@@ -18,6 +18,7 @@ import {
 import { defaultAddresses } from './lab-addresses.ts';
 import { endWithNpm } from './npm.ts';
 import { exitOnOutputError, print, printError } from './output.ts';
+import { handleSignals, STOP_SIGNALS } from './signals.ts';
 
 const SESSION_TTL_SECONDS = 60;
 
@@ -42,7 +43,7 @@ export interface ClientCommand<Declared extends Flags = Flags> extends Command<D
   readonly hasSession?: true;
   /**
    * Set for long-running commands. They connect to a random address, to spread over the nodes. Other commands try the
-   * addresses in order.
+   * addresses in order. They also replace Node's standard streams (see standard-streams.ts).
    */
   readonly staysConnected?: true;
   perform(invocation: Invocation<Declared>, context: CommandContext): Promise<number>;
@@ -176,23 +177,22 @@ export function reportNoResult(invocation: Invocation, message: string): number 
   return 1;
 }
 
-const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-
 /** Runs `work` until Ctrl-C, SIGTERM or SIGHUP. `stopSignal` is then aborted, with the signal's name as its reason. */
 export async function runUntilStopped<T>(
   { signal, isPrompt }: CommandContext,
   work: (stopSignal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const stopController = new AbortController();
-  const stopNow = (name: NodeJS.Signals) => stopController.abort(name);
   // The prompt handles Ctrl-C itself, and aborts the context's `signal`.
-  if (!isPrompt) for (const name of STOP_SIGNALS) process.on(name, stopNow);
+  const stopHandling = handleSignals(isPrompt ? [] : [...STOP_SIGNALS, 'SIGHUP'], name =>
+    stopController.abort(name),
+  );
   try {
     return await work(
       signal === undefined ? stopController.signal : AbortSignal.any([signal, stopController.signal]),
     );
   } finally {
-    for (const name of STOP_SIGNALS) process.off(name, stopNow);
+    stopHandling();
   }
 }
 

@@ -1,7 +1,7 @@
-import { once } from 'node:events';
 import { describeSystemError } from '../../src/files/system-errors.ts';
 import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { alignColumns } from './layout.ts';
+import { exitAfterOutput, QueuedStream } from './standard-streams.ts';
 
 /* Writes to standard output and standard error, with quoting and colours. */
 
@@ -21,26 +21,26 @@ export function print(line: string): Promise<void> {
   return write(`${line}\n`);
 }
 
-/** Prints text or bytes unchanged. */
+/** Prints text or bytes unchanged. A failure is left to `exitOnOutputError`. */
 export async function write(text: string | Uint8Array): Promise<void> {
-  if (!process.stdout.write(text)) await once(process.stdout, 'drain');
+  const stdout: NodeJS.WritableStream = process.stdout;
+  const hasRoom = stdout.write(text);
+  if (stdout instanceof QueuedStream) await stdout.waitForRoom();
+  else if (!hasRoom) await new Promise(resolve => stdout.once('drain', resolve));
 }
 
 /** The errors of `printLogLine`. A stream passes an error to the callback of the write before it emits it. */
 const logLineErrors = new WeakSet<Error>();
 
-/**
- * Prints a line that is not data, but tells a log what a command has done. If it cannot be written, as on a full disk,
- * the command goes on. A closed pipe still ends it.
- */
-export function printLogLine(line: string): Promise<void> {
-  return new Promise(resolve => {
-    const hasRoom = process.stdout.write(`${line}\n`, error => {
-      if (error) logLineErrors.add(error);
-      resolve();
-    });
-    if (hasRoom) resolve();
-  });
+/** Prints a line that is not data, but tells a log what a command has done. The command goes on if it is lost. */
+export function printLogLine(line: string): void {
+  const stdout: NodeJS.WritableStream = process.stdout;
+  if (stdout instanceof QueuedStream) stdout.writeLogLine(`${line}\n`);
+  else stdout.write(`${line}\n`, error => error && logLineErrors.add(error));
+}
+
+export function warnOfDroppedLines(count: number): void {
+  printError(`warning: dropped ${formatCount(count, 'message')}, because the log was not read`);
 }
 
 export function printError(line: string): void {
@@ -88,22 +88,27 @@ export function ignoreWriteErrors(...streams: readonly NodeJS.WritableStream[]):
 const EXIT_OUTPUT_FAILED = 3;
 
 /**
- * Exits when stdout cannot be written. A closed pipe (`| head -1`) is not an error; any other cause is printed. The
+ * Exits when data cannot be written. A closed pipe (`| head -1`) is not an error; any other cause is printed. The
  * request itself may have succeeded. The loss of a log line only gets a warning, once.
  */
 export function exitOnOutputError(): void {
   if (process.stdout.listenerCount('error') > 0) return;
   let hasWarned = false;
-  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code === 'EPIPE' || error.code === 'EOF') process.exit(0); // EOF: Windows, before Node 22
-    if (!logLineErrors.has(error)) {
-      printError(describeSystemError(error, 'standard output'));
-      process.exit(EXIT_OUTPUT_FAILED);
-    }
+  let isExiting = false;
+  const onLogError = ({ code }: NodeJS.ErrnoException) => {
     if (!hasWarned)
-      printError(`warning: messages are lost while standard output cannot be written (${error.code})`);
+      printError(`warning: messages are lost while standard output cannot be written (${code})`);
     hasWarned = true;
-  });
+  };
+  const onDataError = (error: NodeJS.ErrnoException) => {
+    if (isExiting) return;
+    isExiting = true;
+    const isClosed = error.code === 'EPIPE' || error.code === 'EOF'; // EOF: Windows, before Node 22
+    if (!isClosed) printError(describeSystemError(error, 'standard output'));
+    void exitAfterOutput(isClosed ? 0 : EXIT_OUTPUT_FAILED);
+  };
+  process.stdout.on('logError', onLogError);
+  process.stdout.on('error', error => (logLineErrors.has(error) ? onLogError(error) : onDataError(error)));
 }
 
 /**

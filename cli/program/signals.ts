@@ -29,6 +29,37 @@ export function signalsWhere(matches: (rule: SignalRule) => boolean | undefined)
   return [...SIGNAL_RULES].filter(([, rule]) => matches(rule)).map(([signal]) => signal);
 }
 
+/** SIGINT and SIGTERM. */
+export const STOP_SIGNALS: readonly NodeJS.Signals[] = signalsWhere(({ isStop }) => isStop);
+
+/** Handles signals until the returned function is called. */
+export function handleSignals(
+  names: readonly NodeJS.Signals[],
+  listener: (name: NodeJS.Signals) => void,
+): () => void {
+  for (const name of names) process.on(name, listener);
+  return () => {
+    for (const name of names) process.off(name, listener);
+  };
+}
+
+/**
+ * Calls the listener at the first SIGINT and the first SIGTERM, without changing their effect. It also keeps a signal
+ * from getting lost, as happens if the last listener is removed between its arrival and its event.
+ */
+export function observeStopSignals(listener: (name: NodeJS.Signals) => void): void {
+  for (const name of STOP_SIGNALS)
+    process.prependOnceListener(name, () => {
+      listener(name);
+      if (process.listenerCount(name) === 0) dieOfSignal(name);
+    });
+}
+
+/** Takes the default action of a signal. PID 1 has none, and runs on. */
+export function dieOfSignal(name: NodeJS.Signals): void {
+  process.removeAllListeners(name).kill(process.pid, name);
+}
+
 /**
  * Keeps the signals for the child from acting on this process while it has no child, as when it waits for a lock.
  * Without a listener, SIGUSR1 opens Node's debugger, and SIGUSR2 ends the process.
@@ -61,5 +92,5 @@ export function stopBySignal(name: NodeJS.Signals): number {
 export function dieIfInterrupted(status: number): void {
   if (!isInterrupted || status !== exitCodeForSignal('SIGINT') || process.platform === 'win32') return;
   // Wait for the exit, so that all output is written first.
-  process.once('exit', () => process.removeAllListeners('SIGINT').kill(process.pid, 'SIGINT'));
+  process.once('exit', () => dieOfSignal('SIGINT'));
 }

@@ -133,8 +133,8 @@ async function runMirror(
     message: string,
   ) => {
     if (invocation.flags.json)
-      await printLogLine(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
-    else if (!invocation.flags.quiet) await printLogLine(`${currentDate().toISOString()} ${message}`);
+      printLogLine(JSON.stringify({ time: currentDate().toISOString(), event, ...report }));
+    else if (!invocation.flags.quiet) printLogLine(`${currentDate().toISOString()} ${message}`);
     // Compare the policies only after a report, since a cluster may be down when the mirror starts.
     if (!hasComparedPolicies)
       hasComparedPolicies = await comparePolicies(invocation, source, target, mapping);

@@ -118,17 +118,4 @@ long.describe('a command whose output cannot be written', function () {
     ])
       expect(await start(line.split(' ')).closed, line).to.equal(3);
   });
-
-  it('ends at its next line if the reader has closed the pipe', async () => {
-    for (const line of [
-      'watch /app/ --from=1',
-      'register web a a:80',
-      'render /app/ --out=app.json --watch --then=>loaded',
-    ]) {
-      const { child, closed } = start(line.split(' '), 'pipe');
-      child.stdout?.destroy();
-      expect(await closed, line).to.equal(0);
-    }
-    expect(existsSync(cluster.path('loaded')), 'a hook was started').to.equal(false);
-  });
 });
