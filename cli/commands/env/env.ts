@@ -24,7 +24,7 @@ import {
 } from '../../watching/change-tracker.ts';
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
-import { hasInterpolation, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
+import { hasInterpolation, isMisreadByDotenv, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
 import { waitOutShortage } from './shortage.ts';
 import { Environment, type Variables } from './variables.ts';
 
@@ -68,6 +68,7 @@ A binary value is passed as its data URL. With --keep-case, /app/db/host becomes
 
 Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. Write
 optional:PREFIX for a layer that may be empty. An imported null removes the variables of earlier layers at and below its path.
+A later pool-name overrides an earlier poolName too, and a later hosts[0] the whole list, as in Spring.
 --sources prints the name, the layer and the key of each variable instead of its value.
 
 With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
@@ -75,7 +76,7 @@ start, they are used instead, and a warning gives their revision and age. A deni
 
 Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning names
 the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
-spelling of a value. Never pass that output to a shell.
+spelling of a value. Never pass that output to a shell, nor to docker run --env-file, which keeps the quotes.
 
 If no key matches or a layer is missing, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
@@ -302,8 +303,8 @@ async function printVariables(variables: Variables, { flags }: EnvInvocation): P
   const quote = flags.format === 'dotenv' ? quoteForDotenv : quoteShellVariable;
   for (const name of Object.keys(variables)) await print(`${name}=${quote(variables[name] as string)}`);
   if (flags.quiet || flags.format === 'shell') return 0;
-  const misreadNames = namesWhere(variables, value => quote(value) !== quoteForDotenv(value));
-  if (misreadNames !== '')
+  const misreadNames = namesWhere(variables, isMisreadByDotenv);
+  if (flags.format === undefined && misreadNames !== '')
     printError(
       `env: dotenv parsers may misread ${misreadNames}, because the output is quoted for a shell; choose --format dotenv or --format shell`,
     );

@@ -2,7 +2,11 @@ import { spawnSync } from 'node:child_process';
 import { parseEnv } from 'node:util';
 import { expect } from 'chai';
 import { parse } from 'dotenv';
-import { quoteForDotenv, quoteShellVariable } from '../../../../cli/commands/env/env-quoting.ts';
+import {
+  isMisreadByDotenv,
+  quoteForDotenv,
+  quoteShellVariable,
+} from '../../../../cli/commands/env/env-quoting.ts';
 import { parseSettings } from '../../../../cli/formats/settings.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { skip } from '../../../shared/skip.ts';
@@ -16,6 +20,10 @@ const EXAMPLES = [
   'C:\\new',
   'C:\\data\\',
   'a\nb # c',
+  'pg://db/shop?ssl=true',
+  '[a]{b}*^!',
+  '=ls',
+  'a:=ls',
   '',
 ];
 /** Every string of up to three special characters, and some realistic values. */
@@ -36,14 +44,30 @@ function fileOf(quote: (value: string) => string | undefined) {
 describe('the quoting of variables', function () {
   this.timeout(60_000);
 
-  it('a shell reads every value unchanged', () => {
-    const { text, variables } = fileOf(quoteShellVariable);
-    const references = Object.keys(variables).map(name => `"$${name}"`);
-    const { stdout } = spawnSync('sh', {
-      input: `${text}printf '%s\\0' ${references.join(' ')}`,
-      encoding: 'utf8',
+  for (const shell of ['sh', 'zsh'])
+    it(`${shell} reads every value unchanged`, function () {
+      const { text, variables } = fileOf(quoteShellVariable);
+      const references = Object.keys(variables).map(name => `"$${name}"`);
+      const { stdout, error } = spawnSync(shell, {
+        input: `${text}printf '%s\\0' ${references.join(' ')}`,
+        encoding: 'utf8',
+      });
+      if (error !== undefined) skip(this, `${shell} is not installed`);
+      expect(stdout.split('\0').slice(0, -1)).to.deep.equal(VALUES);
     });
-    expect(stdout.split('\0').slice(0, -1)).to.deep.equal(VALUES);
+
+  it('dotenv has no quotes around letters and the characters of a URL, which docker run would keep', () => {
+    for (const value of ['pg://db/shop?ssl=true', 'Zürich', '[a]{b}*^!', '=a']) {
+      expect(quoteForDotenv(value)).to.equal(value);
+      expect(isMisreadByDotenv(value), `${value} in the quotes of a shell is misread`).to.equal(false);
+    }
+    expect(['a b', 'a&b', 'a;b'].map(quoteForDotenv)).to.deep.equal(["'a b'", "'a&b'", "'a;b'"]);
+  });
+
+  it('dotenv has no spelling for a reference that Compose expands, unless single quotes can hold it', () => {
+    for (const value of ["o'clock$Tea5", "o'$\u007bA}", "o'$$", 'C:\\$A\\'])
+      expect(quoteForDotenv(value), value).to.equal(undefined);
+    expect(['$Tea5', "it's $5"].map(quoteForDotenv)).to.deep.equal(["'$Tea5'", `"it's $5"`]);
   });
 
   slow.it('Node.js, dotenv and import parse every dotenv-quoted value back to the original', async () => {
