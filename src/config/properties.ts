@@ -12,11 +12,11 @@ import {
   type Property,
   SPRING_IDS,
 } from './reading/property-names.ts';
+import { findReplacedItems, withoutReplacedItems } from './reading/replaced-lists.ts';
 import type { ReadFinding } from './reading/warnings.ts';
 import type { Secret } from './secrets.ts';
 
-/** The outermost list item in a name, and its member: `users[0]` and `.roles` in `users[0].roles[1]`. */
-const ITEM_MEMBER = /^(.*?\[\d+\])(\.[^[]+)/;
+export { withoutReplacedItems };
 
 export interface PropertiesFile {
   /** Spring applies each document over the previous one. */
@@ -26,7 +26,7 @@ export interface PropertiesFile {
   readonly findings: readonly ReadFinding[];
 }
 
-/** Throws a `DocumentError` if one revision gave a layer two members with one name, such as `a.b` and `a: {b: …}`. */
+/** Throws a `DocumentError` if one revision gave a layer two values with one name, such as `a.b` and `a: {b: …}`. */
 export function readProperties(reading: Reading): PropertiesFile {
   const { properties: all, findings: spellings } = listProperties(reading.document());
   const overridden = findOverridden(all, name => name);
@@ -60,23 +60,6 @@ export function pathOfProperty(name: string): string {
 /** The name under which an imported property is rendered. A path does not tell `a.[b]` from `a/[b]`, for example. */
 export function renderedNameOf(name: string): string {
   return nameOf(trimName(pathOfProperty(name)).split('/'));
-}
-
-/** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */
-function findReplacedItems(overridden: Iterable<Property>, properties: readonly Property[]): ReadFinding[] {
-  const [items, members] = [new Set<string>(), new Set<string>()];
-  for (const { name, source } of properties) {
-    const [member, item] = ITEM_MEMBER.exec(name) ?? [];
-    // A list that is stored as one value is plainly meant as a whole.
-    if (member === undefined || source.layer.index === 0 || !source.key.includes(']')) continue;
-    items.add(item as string);
-    members.add(member);
-  }
-  const keys = [...overridden].flatMap(({ name }) => {
-    const [member = '', item = ''] = ITEM_MEMBER.exec(name) ?? [];
-    return items.has(item) && !members.has(member) ? member : [];
-  });
-  return keys.length === 0 ? [] : [{ code: 'replaced-item', keys: [...new Set(keys)] }];
 }
 
 /**

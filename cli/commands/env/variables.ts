@@ -1,10 +1,12 @@
 /* The environment variables of some layers. */
 
 import type { Finding } from '../../../src/config/findings.ts';
+import { withoutReplacedItems } from '../../../src/config/properties.ts';
 import { type Layer, type LayerValue, READERS, type Reading, read } from '../../../src/config/read.ts';
 import type { Secret } from '../../../src/config/secrets.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
+import { findRespelled, wordsOf } from './alike-names.ts';
 
 /** Variables that a key must not override by accident, because most programs depend on them. */
 const RESERVED_VARIABLES: ReadonlySet<string> = new Set([
@@ -20,10 +22,13 @@ export class Environment {
   readonly #reading: Reading;
   readonly #keepsCase: boolean;
   readonly #superseded: ReadonlyMap<string, Finding>;
+  readonly #listFindings: readonly Finding[];
 
   constructor(layers: readonly Layer[], keepsCase = false) {
     this.#keepsCase = keepsCase;
-    this.#reading = read(layers, READERS.env);
+    const current = withoutReplacedItems(layers, keepsCase ? undefined : wordsOf);
+    this.#listFindings = current.findings;
+    this.#reading = read(current.layers, READERS.env);
     // The findings need this search. It comes first, so that its document and the variables are not in memory together.
     this.#reading.hiddenKeys();
     const rivals: LayerValue[] = [];
@@ -36,6 +41,15 @@ export class Environment {
     this.#superseded = this.#reading.supersededKeys(rivals);
     if (this.#superseded.size > 0)
       for (const value of this.#currentValues()) this.sources.set(nameOf(value, keepsCase), value);
+    if (layers.length > 1 && !keepsCase) this.#overrideOtherSpellings();
+  }
+
+  #overrideOtherSpellings(): void {
+    const variableOf = (value: LayerValue): string => nameOf(value, false);
+    for (const [earlier, last] of findRespelled(this.#currentValues(), pathOf, variableOf)) {
+      const source = this.sources.get(variableOf(earlier));
+      if (source?.key === earlier.key) this.sources.set(variableOf(earlier), last);
+    }
   }
 
   *#currentValues(): Generator<LayerValue, void> {
@@ -52,10 +66,14 @@ export class Environment {
   }
 
   get findings(): Finding[] {
-    return [...this.#superseded.values(), ...this.#reading.findings([...this.sources.values()])];
+    return [
+      ...this.#superseded.values(),
+      ...this.#listFindings,
+      ...this.#reading.findings([...this.sources.values()]),
+    ];
   }
 
-  /** Throws if a key cannot become a variable, or two of one layer have one name. */
+  /** Throws if a key cannot become a variable, or two of one layer have one name and different values. */
   check({ allowsReserved = false } = {}): void {
     const named = new Map<string, LayerValue>();
     for (const value of this.#currentValues()) {
@@ -63,7 +81,7 @@ export class Environment {
       checkVariable(name, value, allowsReserved);
       const first = named.get(name);
       named.set(name, value);
-      if (first?.layerIndex === value.layerIndex)
+      if (first?.layerIndex === value.layerIndex && first.text !== value.text)
         throw new UsageError(
           `env: ${quoteIfNeeded(first.key)} and ${quoteIfNeeded(value.key)} would both be ${name}: rename one`,
         );

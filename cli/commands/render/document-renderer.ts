@@ -5,7 +5,7 @@ import type { ReaderNotes } from '../../../client/views/cache-file.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
 import type { Finding } from '../../../src/config/findings.ts';
-import { readProperties } from '../../../src/config/properties.ts';
+import { readProperties, withoutReplacedItems } from '../../../src/config/properties.ts';
 import {
   allMembers,
   isOutline,
@@ -123,27 +123,30 @@ function isEmpty({ entries }: Layer): boolean {
 export function secretFinderOf(prefixes: readonly string[], format: Format): SecretFinder {
   return entriesOf => {
     const layers = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
-    const reading = readAs(format, layers);
+    const { reading } = readAs(format, layers);
     const secretsOfFile = () =>
       format === 'properties' ? readProperties(reading).secrets : reading.secrets();
     return unlessTooComplex(secretsOfFile) ?? reading.secrets([...reading.values()]);
   };
 }
 
-function readAs(format: Format, layers: readonly Layer[]): Reading {
-  return read(layers, format === 'properties' ? READERS.properties : READERS.render, parseStoredJson);
+function readAs(format: Format, layers: readonly Layer[]): { reading: Reading; findings: Finding[] } {
+  if (format === 'properties')
+    return { reading: read(layers, READERS.properties, parseStoredJson), findings: [] };
+  const current = withoutReplacedItems(layers);
+  return { reading: read(current.layers, READERS.render, parseStoredJson), findings: current.findings };
 }
 
 /** Throws a `DocumentError` if the format cannot represent the document. */
 function prepareFile(layers: readonly Layer[], { format, isQuiet }: DocumentOptions): PreparedFile {
-  const reading = readAs(format, layers);
+  const { reading, findings: listFindings } = readAs(format, layers);
   const binaryValues = isQuiet ? [] : findBinaryValues(reading);
   if (format === 'properties') {
     const { documents, secrets, findings } = readProperties(reading);
     return { secrets, findings: [...findings, ...binaryValues], print: () => printProperties(documents) };
   }
   const tree = fileTreeOf(reading.document(), format);
-  const findings = [...reading.findings(), ...binaryValues];
+  const findings = [...listFindings, ...reading.findings(), ...binaryValues];
   const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
   if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
   return { secrets: reading.secrets(), findings, print: () => printTree(tree, format, escapeControls) };

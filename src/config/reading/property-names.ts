@@ -8,12 +8,17 @@ import type { StoredValue } from './precedence.ts';
 import { findSuperseded } from './spellings.ts';
 import type { ReadFinding } from './warnings.ts';
 
-export interface Property {
+/** What decides whether one property overrides another. */
+export interface NamedKey {
   readonly name: string;
-  readonly value: string;
-  readonly source: StoredValue;
+  readonly source: { readonly key: string; readonly layer: { readonly index: number } };
   /** The enclosing objects whose keys look like indexes: `errors` for `errors: {"[0]": ok}`. */
   readonly mapNames?: readonly string[];
+}
+
+export interface Property extends NamedKey {
+  readonly value: string;
+  readonly source: StoredValue;
 }
 
 interface ListedProperty extends Property {
@@ -50,7 +55,11 @@ export function listProperties(document: Member): { properties: Property[]; find
   const hasDots = ({ source: { key, layer } }: Property): boolean => key.includes('.', layer.prefix.length);
   const dotted = new Set(all.filter(hasDots).map(({ name }) => name));
   const rivals = all.filter(({ name, literalName }) => literalName === undefined || dotted.has(name));
-  const superseded = findSuperseded(rivals, ({ name }) => name);
+  const superseded = findSuperseded(
+    rivals,
+    ({ name }) => name,
+    ({ value }) => value,
+  );
   return {
     properties: withUniqueNames(all.filter(property => !superseded.has(property))),
     findings: [...superseded.values()],
@@ -58,18 +67,22 @@ export function listProperties(document: Member): { properties: Property[]; find
 }
 
 function withUniqueNames(all: readonly ListedProperty[]): Property[] {
-  const namesByLayer: Set<string>[] = [];
-  const takeName = ({ name, source: { layer } }: Property): boolean => {
-    const names = namesByLayer[layer.index] ?? new Set();
-    namesByLayer[layer.index] = names;
-    if (names.has(name)) return false;
-    names.add(name);
-    return true;
+  const namesByLayer: Map<string, Property>[] = [];
+  /** Returns the property of the same layer that has the name already. */
+  const takeName = (property: Property): Property | undefined => {
+    const names = namesByLayer[property.source.layer.index] ?? new Map();
+    namesByLayer[property.source.layer.index] = names;
+    const owner = names.get(property.name);
+    if (owner === undefined) names.set(property.name, property);
+    return owner;
   };
+  const duplicates = new Set<Property>();
   const takeNameOrThrow = (property: ListedProperty): void => {
-    if (takeName(property)) return;
+    if (takeName(property) === undefined) return;
     property.name = property.literalName ?? property.name;
-    if (!takeName(property))
+    const owner = takeName(property);
+    if (owner?.value === property.value) duplicates.add(property);
+    else if (owner !== undefined)
       throw new DocumentError('is the property name of two values; remove or rename one', property.name);
   };
   // The properties with a literal name come last, since they can fall back to it.
@@ -78,17 +91,22 @@ function withUniqueNames(all: readonly ListedProperty[]): Property[] {
   for (const property of all)
     if (!property.isBelowValue && property.literalName !== undefined) takeNameOrThrow(property);
   // The other formats hide a key below a value, so it gives way to any other that has its name.
-  return all.filter(property => !property.isBelowValue || takeName(property));
+  return all.filter(property =>
+    property.isBelowValue ? takeName(property) === undefined : !duplicates.has(property),
+  );
 }
 
 /** `idOf` gives the same text for all names that stand for the same property. */
-export function findOverridden(all: readonly Property[], idOf: (name: string) => string): Set<Property> {
-  const layerOf = ({ source }: Property) => source.layer.index;
+export function findOverridden<Key extends NamedKey>(
+  all: readonly Key[],
+  idOf: (name: string) => string,
+): Set<Key> {
+  const layerOf = ({ source }: Key) => source.layer.index;
   const firstLayer = all.reduce((first, each) => Math.min(first, layerOf(each)), Number.POSITIVE_INFINITY);
   /** For each name, the last layer that has it as a value, or has its item 0. The first layer overrides nothing. */
   const lastLayers = new Map<string, number>();
   const laterProperties = all.filter(property => layerOf(property) > firstLayer);
-  const startedListsOf = ({ name }: Property) =>
+  const startedListsOf = ({ name }: Key) =>
     listsOf(name).flatMap(list => (list.index === 0 ? idOf(list.name) : []));
   const maps = findMaps(all, laterProperties.flatMap(startedListsOf), idOf);
   for (const name of all.flatMap(({ mapNames = [] }) => mapNames)) maps.add(idOf(name));
@@ -96,7 +114,7 @@ export function findOverridden(all: readonly Property[], idOf: (name: string) =>
     for (const id of [idOf(property.name), ...startedListsOf(property).filter(list => !maps.has(list))])
       lastLayers.set(id, Math.max(layerOf(property), lastLayers.get(id) ?? 0));
   // Spring takes a whole list from one source, where it is either items or one text with commas.
-  const isOverridden = (property: Property) =>
+  const isOverridden = (property: Key) =>
     [property, ...listsOf(property.name)].some(
       ({ name }) => (lastLayers.get(idOf(name)) ?? 0) > layerOf(property),
     );
@@ -105,7 +123,7 @@ export function findOverridden(all: readonly Property[], idOf: (name: string) =>
 
 /** The `lists` that Spring can bind only as maps, since their indexes have a gap or they have other members too. */
 function findMaps(
-  all: readonly Property[],
+  all: readonly NamedKey[],
   lists: readonly string[],
   idOf: (name: string) => string,
 ): Set<string> {
@@ -142,6 +160,11 @@ function addProperties(
   }
   for (const [name, child] of membersOf(member))
     addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
+}
+
+/** The names of a key that has no outline. */
+export function namesOfPath(path: readonly string[]): Omit<NamedKey, 'source'> {
+  return { name: nameOf(path), mapNames: mapNamesOf(path, () => true) };
 }
 
 function isIndexName(step: string | number): boolean {

@@ -9,26 +9,30 @@ export function withSlashes(key: string): string {
   return key.replaceAll('.', '/');
 }
 
-/** The items for which their layer has a later write with the same id. Writes of one revision have no order. */
+/**
+ * The items for which their layer has a later write with the same id and another text. Writes of one revision have no
+ * order.
+ */
 export function findSuperseded<Item extends { readonly source: LayerKey }>(
   items: readonly Item[],
   idOf: (item: Item) => string,
+  textOf = ({ source: { layer, key } }: Item): string | undefined => layer.nodeAt(key).text,
 ): Map<Item, ReadFinding> {
   const modOf = ({ layer, key }: LayerKey): number => layer.modOf(key);
-  const latestByLayer: Map<string, LayerKey>[] = [];
+  const latestByLayer: Map<string, Item>[] = [];
   for (const item of items) {
     const { source } = item;
     const latest = latestByLayer[source.layer.index] ?? new Map();
     latestByLayer[source.layer.index] = latest;
     const other = latest.get(idOf(item));
-    if (other === undefined || modOf(source) > modOf(other)) latest.set(idOf(item), source);
+    if (other === undefined || modOf(source) > modOf(other.source)) latest.set(idOf(item), item);
   }
   const superseded = new Map<Item, ReadFinding>();
   for (const item of items) {
     const { source } = item;
-    const latest = latestByLayer[source.layer.index]?.get(idOf(item)) ?? source;
-    if (modOf(latest) > modOf(source))
-      superseded.set(item, { code: 'second-spelling', keys: [source.key], later: latest.key });
+    const latest = latestByLayer[source.layer.index]?.get(idOf(item)) ?? item;
+    if (modOf(latest.source) > modOf(source) && textOf(latest) !== textOf(item))
+      superseded.set(item, { code: 'second-spelling', keys: [source.key], later: latest.source.key });
   }
   return superseded;
 }

@@ -84,6 +84,23 @@ describe(
       expect(await render()).to.deep.equal({ status: 0, out: 'db[0].host=c\ndb[0].port=2\n', err: '' });
     });
 
+    it('JSON lacks the tail of a list of properties that a later layer replaces', async () => {
+      const render = async () => JSON.parse((await cluster.run(...RENDER, '--format', 'json')).out);
+      await write({ '/common/app/hosts[0]': 'a', '/common/app/hosts[1]': 'b', '/prod/app/hosts[1]': 'y' });
+      expect(await render()).to.deep.equal({ app: { 'hosts[0]': 'a', 'hosts[1]': 'y' } });
+      await write({ '/canary/app/hosts[0]': 'x' });
+      expect(await render()).to.deep.equal({ app: { 'hosts[0]': 'x' } });
+    });
+
+    it('two spellings of a property with equal values are one', async () => {
+      await write({ '/prod/server.timeout': '5', '/prod/server/timeout': '5' });
+      const render = () => cluster.run(...RENDER, '--format', 'properties');
+      const expected = { status: 0, out: 'server.timeout=5\n', err: '' };
+      expect(await render(), 'from one revision').to.deep.equal(expected);
+      await write({ '/prod/server/timeout': '5' });
+      expect(await render(), 'from two revisions').to.deep.equal(expected);
+    });
+
     it('YAML quotes the texts for which PyYAML or SnakeYAML would refuse the file', async () => {
       await write({ '/prod/<<': '<<', '/prod/a': '=', '/prod/b': '\uffff' });
       expect((await cluster.run(...RENDER, '--format', 'yaml')).out).to.equal(

@@ -1,0 +1,36 @@
+/*
+ * `poolName` and `pool-name` are one setting for Spring, but two variables, of which it prefers POOLNAME. So a later
+ * layer overrides the variables of all spellings.
+ */
+import type { LayerValue } from '../../../src/config/read.ts';
+
+/** Where a word starts without a separator, as in `poolName` and `URLPath`. */
+const CAMEL_CASE_WORD = /(?<=[a-z])(?=[A-Z])|(?<=[A-Z\d])(?=[A-Z][a-z])/g;
+
+/** The same for `poolName`, `pool-name` and `POOL_NAME`, but not for `poolname` or `pool/name`. */
+export function wordsOf(path: string): string {
+  return path.replace(CAMEL_CASE_WORD, '_').replaceAll('-', '_').replaceAll('.', '/').toLowerCase();
+}
+
+/** Each value that a later layer spells differently, with the last such value. `values` are lowest layer first. */
+export function findRespelled(
+  values: Iterable<LayerValue>,
+  pathOf: (value: LayerValue) => string,
+  nameOf: (value: LayerValue) => string,
+): [earlier: LayerValue, last: LayerValue][] {
+  const groups = new Map<string, LayerValue[]>();
+  for (const value of values) {
+    const words = wordsOf(pathOf(value));
+    // A name of single words has one variable in any spelling.
+    if (!words.includes('_')) continue;
+    const group = groups.get(words) ?? [];
+    groups.set(words, group);
+    group.push(value);
+  }
+  // A layer that has two spellings means two settings.
+  const isSecondSetting = (value: LayerValue, previous: LayerValue | undefined): boolean =>
+    previous?.layerIndex === value.layerIndex && nameOf(previous) !== nameOf(value);
+  return [...groups.values()]
+    .filter(group => !group.some((value, index) => isSecondSetting(value, group[index - 1])))
+    .flatMap(group => group.slice(0, -1).map(value => [value, group.at(-1)] as [LayerValue, LayerValue]));
+}
