@@ -258,12 +258,13 @@ describe(
           },
         };
         for (const [path, value] of Object.entries(values)) await client.set(`/p/${path}`, value);
-        const file = `db: '{"password":"new"}'`;
-        const id = await idOf(file);
+        const id = await idOf('size: 1');
         client = await backUpAndRestore(cluster);
-        expect(await idOf(file)).to.equal(id);
+        expect(await idOf('size: 1')).to.equal(id);
+        const newSecret = `db: '{"password":"new"}'`;
+        const secretId = await idOf(newSecret);
         await client.set('/p/db', values.db);
-        expect(await idOf(file), 'the id covers the revision of a secret').not.to.equal(id);
+        expect(await idOf(newSecret), 'the id covers the revision of a secret').not.to.equal(secretId);
         await client.set('/p/lock', 'me', { ttl: 600 });
         client = await logIn(cluster, { write: ['/p/'], limits: { keys: 1 } });
         for (const format of ['yaml', 'json']) {
