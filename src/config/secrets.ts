@@ -11,7 +11,7 @@ import {
   recipientsOf,
   type ValuePart,
 } from '../document/encrypted.ts';
-import { isJsonList, isJsonObject, jsonMembersOf } from '../document/json-members.ts';
+import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from '../document/json-members.ts';
 import { isOutline } from '../document/outline.ts';
 import { parentsOf } from '../document/paths.ts';
 import { isSensitive } from '../document/sensitive.ts';
@@ -25,8 +25,6 @@ const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
 const POST_QUANTUM_START = 'age1pq1';
 /** After its header, an age file has a nonce of 16 bytes, the encrypted text, and a tag of 16 bytes. */
 const EMPTY_PAYLOAD_BYTES = 32;
-/** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value is one member. */
-const MAX_MEMBER_KEY_CHARS = 16 * 1_048_576;
 
 /** The last words of a name, in lower case and without separators: `DB_PASSWORD` and `dbPassword` end alike. */
 const PASSWORD_NAME =

@@ -2,7 +2,7 @@
  * What a policy encrypts. Clients encrypt exactly these parts of a value, and nodes reject a value in which one of them
  * is plain text. Nothing here is cryptography: a node has no key, and sees only that a text has the form of an age file.
  */
-import { isJsonList, isJsonObject, jsonMembersOf } from './json-members.ts';
+import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from './json-members.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
 
@@ -28,9 +28,6 @@ export interface ValuePart {
 /** The base64 starts with `age-encryption.org/v1`. Like `age`, this allows CRLF, and white space around the file. */
 const AGE_FILE =
   /^\s*-----BEGIN AGE ENCRYPTED FILE-----\r?\nYWdlLWVuY3J5cHRpb24ub3JnL3Yx[A-Za-z0-9+/]{36}\r?\n[A-Za-z0-9+/=\r\n]+\n-----END AGE ENCRYPTED FILE-----\s*$/;
-
-/** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value is one part. */
-const MAX_MEMBER_KEY_CHARS = 16 * 1_048_576;
 
 /** Whether a text has the form of an ASCII-armoured age file. It may still be damaged. */
 export function isCiphertext(text: string): boolean {

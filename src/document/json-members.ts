@@ -1,6 +1,9 @@
 import { isObject, parseJson } from '../wire/json.ts';
 import { trimName } from './shape.ts';
 
+/** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value counts as a whole. */
+export const MAX_MEMBER_KEY_CHARS = 16 * 1_048_576;
+
 /** A value inside a JSON object or list that is not searched further. */
 export interface JsonMember {
   /** The key that the member would have if everything were stored as keys. An item of a list is named by its index. */

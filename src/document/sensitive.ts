@@ -1,5 +1,6 @@
 import { expandValue } from './document.ts';
 import { encryptedParts } from './encrypted.ts';
+import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from './json-members.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
 
@@ -13,7 +14,7 @@ interface SensitivePatterns {
 
 /**
  * Whether a policy marks a key as sensitive or encrypted, or a member of one of these values of the key. Pass all values that are
- * shown together, since a JSON object is masked as a whole.
+ * shown together, since a JSON object or list is masked as a whole.
  */
 export function isSensitive(
   policies: readonly SensitivePatterns[],
@@ -25,12 +26,28 @@ export function isSensitive(
       (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
   );
   if (relevant.length === 0) return false;
-  // Unlike `sensitive`, `encrypt` also applies inside lists.
   if (values.some(value => value && encryptedParts(relevant, key, value).length > 0)) return true;
-  const members = values.flatMap(value =>
-    value && !isOutline(key, value) ? [...expandValue(key, value).keys()] : [],
+  const isMarked = (name: string) => relevant.some(policy => marksAsSensitive(policy, name));
+  return (
+    isMarked(key) ||
+    values.some(
+      value =>
+        value &&
+        !isOutline(key, value) &&
+        ([...expandValue(key, value).keys()].some(isMarked) || hasMarkedItem(key, value, isMarked)),
+    )
   );
-  return [key, ...members].some(name => relevant.some(policy => marksAsSensitive(policy, name)));
+}
+
+/** Searches the lists of a value, which `expandValue` leaves whole. What is too deeply nested to search is masked. */
+function hasMarkedItem(key: string, value: string, isMarked: (name: string) => boolean): boolean {
+  if (!value.includes('[') || !(isJsonList(value) || isJsonObject(value))) return false;
+  let keyChars = 0;
+  for (const member of jsonMembersOf(key, value)) {
+    keyChars += member.key.length;
+    if (keyChars > MAX_MEMBER_KEY_CHARS || isMarked(member.key)) return true;
+  }
+  return false;
 }
 
 function marksAsSensitive(

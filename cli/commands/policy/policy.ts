@@ -106,7 +106,7 @@ A layer that holds only a few overrides needs --partial. The schema of its polic
 ask for others. A JSON object in one key must still be complete, because it replaces that of earlier layers.
 
 --sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs also match the members
-of a JSON object, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
+of a JSON object or list, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
 
 --encrypt takes the same globs, and needs a --recipient. Clients then encrypt these keys and members before they send them, and nodes
 reject plain text. Keys that are still plain are reported and left unchanged. --encrypt, --recipient and --pinned each replace their list.
