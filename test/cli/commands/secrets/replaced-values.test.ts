@@ -4,7 +4,7 @@ import { raftline } from '../../../shared/program.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 // On real time, since the command runs in a process with its own heap limit.
-describe('a command that drops more secrets than fit in its heap', function () {
+describe('a command that meets more secrets than fit in its heap', function () {
   this.timeout(120_000);
   const cluster = TestCluster.forEachTest({ nodes: 1 });
   const KEYS = Array.from({ length: 150 }, (_, index) => `key${index}`);
@@ -30,11 +30,11 @@ describe('a command that drops more secrets than fit in its heap', function () {
     expect(err).to.match(/empties or removes the secrets "\/certs\/key109", .* and 10 more/);
   });
 
-  long.it('import --prune removes them, and warns of each', async () => {
+  long.it('import --prune keeps them, and names each', async () => {
     await storeSecrets();
     const file = cluster.write('app.json', '{"size":1}');
     const { status, out, err } = await runWithSmallHeap('import', file, '--prefix', '/certs/', '--prune');
-    expect({ status, out }, err).to.deep.equal({ status: 0, out: '1 key imported, 150 keys removed\n' });
-    expect(err).to.match(/empties or removes the secrets "\/certs\/key0", .* and 145 more/);
+    expect({ status, out }, err).to.deep.equal({ status: 0, out: '1 key imported\n' });
+    expect(err.match(/(?<="\/certs\/)key\d+/g)).to.have.members(KEYS);
   });
 });
