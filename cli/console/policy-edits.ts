@@ -1,6 +1,8 @@
 import { createHash } from 'node:crypto';
 import type { Client, Policy } from '../../client/client.ts';
 import type { PolicyChange } from '../../client/config/policies.ts';
+import { reviewPatterns } from '../../client/tooling/policy-change.ts';
+import { describeFindings } from '../../src/config/findings.ts';
 import { checkSchemaText } from '../../src/schema/schema-text.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -104,6 +106,10 @@ async function readEdit(client: Client, edit: PolicyEdit) {
         ? line
         : parsePatternField('the list of sensitive keys', line, [prefix]),
     );
+  const unprotected = await reviewPatterns(client, prefix, {
+    sensitive: sensitive.length > 0 ? sensitive : null,
+  });
+  problems.push(...describeFindings(unprotected, 'console'));
 
   const hasSchema = edit.schema.trim() !== '';
   const isChecked = hasSchema && edit.schema !== before.schema;

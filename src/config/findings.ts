@@ -13,6 +13,7 @@ const REFUSALS: ReadonlySet<Finding['code']> = new Set([
   'secret-exposed',
   'secret-in-invalid-json',
   'secret-hidden',
+  'secret-unprotected',
   'near-miss',
   'unusable-token',
 ] as const);

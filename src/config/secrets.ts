@@ -239,6 +239,31 @@ export function isEncryptedAgain(
   );
 }
 
+/** A key, and the policies that apply to it. */
+interface Place {
+  readonly key: string;
+  readonly policies: readonly PlanPolicy[];
+}
+
+/** The secrets in a value that lose their mask, their encryption or their recipients if it goes to another place. */
+export function unprotectedSecrets(value: string | null, from: Place, to: Place): string[] {
+  const newKeyOf = (key: string) => to.key + key.slice(from.key.length);
+  const staysEncrypted = ({ key }: ValuePart) =>
+    encryptsKey(to.policies, newKeyOf(key)) &&
+    areSameRecipients(recipientsOf(from.policies, key), recipientsOf(to.policies, newKeyOf(key)));
+  const losesMask = ({ key }: ValuePart) =>
+    isSensitive(from.policies, key) && !isSensitive(to.policies, newKeyOf(key));
+  const secrets = [
+    ...encryptedParts(from.policies, from.key, value ?? '').filter(part => !staysEncrypted(part)),
+    ...[...secretsOf(from.policies, from.key, value)].filter(losesMask),
+  ];
+  return [...new Set(secrets.map(({ key }) => key))];
+}
+
+export function areSameRecipients(some: readonly string[], others: readonly string[]): boolean {
+  return String(some.toSorted()) === String(others.toSorted());
+}
+
 /** Compares the recipients that a prefix has under two sets of policies, including those that it inherits. */
 export function reviewRecipients(
   prefix: string,

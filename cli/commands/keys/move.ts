@@ -26,8 +26,8 @@ export const move = clientCommand({
 are first checked against the schemas of the destination. They are renamed in one revision, unless they exceed about 1 MB or keep
 changing. Then there are several atomic batches, and an interrupted move can be resumed by running it again.
 
-Policies and kept versions stay with the old names. A warning says which protection the keys lose. Others name the
-keys that become hidden, and ciphertext that arrives under other recipients.
+Policies and kept versions stay with the old names. So nothing is renamed if a secret would lose its mask, its encryption or its
+recipients: give TO the same policy first. Warnings name a schema or kept versions that the keys lose, and keys that become hidden.
 
 Concurrent writes and leases are preserved, but renaming the key of a lock or service registration makes its holder lose it. If a
 destination key exists, nothing is renamed and the exit status is 1, unless --overwrite is given. Other keys under the destination

@@ -1,6 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../../client/client.ts';
 import type { Policy, PolicyChange } from '../../../client/config/policies.ts';
+import { rejectRefusals } from '../../../client/config/target.ts';
+import { reviewPatterns } from '../../../client/tooling/policy-change.ts';
 import { reviewRecipients } from '../../../src/config/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
@@ -91,7 +93,7 @@ export const policy = commandGroup(
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
     usage:
-      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] [--yes] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
 removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
 says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
@@ -110,6 +112,7 @@ of a JSON object or list, and then mask the whole value: */password masks the ke
 
 --encrypt takes the same globs, and needs a --recipient. Clients then encrypt these keys and members before they send them, and nodes
 reject plain text. Keys that are still plain are reported and left unchanged. --encrypt, --recipient and --pinned each replace their list.
+A new list of --sensitive or --encrypt needs --yes if a stored secret would lose its mask or its encryption.
 
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --schema schema.json
@@ -118,13 +121,20 @@ reject plain text. Keys that are still plain are reported and left unchanged. --
   raftline policy set /production/ --encrypt '*password,*PASSWORD' --recipient age1…
   raftline policy list
   raftline policy purge /production/old/`,
-    flags: { ...SETTING_FLAGS, yes: { type: 'boolean', about: 'allow policy purge for the whole store' } },
+    flags: {
+      ...SETTING_FLAGS,
+      yes: {
+        type: 'boolean',
+        about: 'allow patterns that leave a stored secret unprotected, or policy purge for the whole store',
+      },
+    },
     arity: [1, 2],
   },
   {
     async set(invocation, { client }) {
       const change = parseSettings(invocation);
       const prefix = await resolvePrefix(invocation, client);
+      if (!invocation.flags.yes) rejectRefusals(await reviewPatterns(client, prefix, change));
       const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
       if (invocation.flags.json) await print(JSON.stringify(reply));
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);

@@ -13,6 +13,7 @@ import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/toke
 import type { Change, Draft, Goal, PlanPolicy, Target, Version } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
+  areSameRecipients,
   ciphertextsOf,
   filledKeysOf,
   hasEncryptedPart,
@@ -26,6 +27,7 @@ import {
   markedLeavesOf,
   nearMissOf,
   secretsOf,
+  unprotectedSecrets,
 } from '../secrets.ts';
 import { exposedSecrets, secretsInInvalidJson } from './exposure.ts';
 import { matchItems, type Properties, propertiesOf, propertyListsOf } from './list-items.ts';
@@ -43,6 +45,7 @@ const RULES: readonly Rule[] = [
   secretsInInvalidJson,
   exposedSecrets,
   hiddenSecrets,
+  unprotectedMoves,
   nearMisses,
   plainSecrets,
   plainSources,
@@ -189,6 +192,15 @@ function* hiddenSecrets({ goal, policies, stored, draft, keyOf }: Change): Itera
   }
 }
 
+/** Policies do not follow keys, so a move can take a secret to where it is less protected. */
+function* unprotectedMoves({ goal, policies, base }: Change): Iterable<SecretFinding> {
+  if (goal.kind !== 'move') return;
+  for (const [key, { value }] of goal.moved) {
+    const to = { key: base + key.slice(goal.from.length), policies };
+    yield { code: 'secret-unprotected', keys: unprotectedSecrets(value, { key, policies }, to), by: 'move' };
+  }
+}
+
 /** A new key looks like a secret, and a pattern of `encrypt` misses it only by case or by a dot. */
 function* nearMisses({ goal, policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
   if (!isForeignFile(goal) && goal.kind !== 'edit') return;
@@ -256,7 +268,7 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
       const recipients = recipientsOf(policies, part.key);
       const oldKey = after?.key === undefined ? undefined : keyOf(after.key) + part.key.slice(key.length);
       const old = oldKey === undefined ? [] : recipientsOf(policies, oldKey);
-      if (recipients.length === 0 || String(recipients.toSorted()) === String(old.toSorted())) continue;
+      if (recipients.length === 0 || areSameRecipients(recipients, old)) continue;
       const policy = policies.find(other => other.recipients === recipients);
       yield { code: 'foreign-ciphertext', keys: [part.key], prefix: policy?.prefix ?? '' };
     }

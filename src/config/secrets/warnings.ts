@@ -16,6 +16,7 @@ type Facts =
   | { readonly code: 'secret-exposed'; readonly into: string }
   | { readonly code: 'secret-copied'; readonly into: readonly string[] }
   | { readonly code: 'secret-in-invalid-json' }
+  | { readonly code: 'secret-unprotected'; readonly by: 'move' | 'patterns' }
   | { readonly code: 'near-miss'; readonly pattern: string }
   | { readonly code: 'plain-secret'; readonly prefix: string }
   | { readonly code: 'plain-source'; readonly prefix: string }
@@ -73,6 +74,10 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the plain text of ${listKeys(into)} contains the secret of ${listKeys(keys)}; add it to the encrypted patterns of the policy, and change the secret`,
   'secret-in-invalid-json': ({ keys }) =>
     `the value of ${listKeys(keys)} is no longer valid JSON, so its encrypted members would be stored as plain text; correct the JSON`,
+  'secret-unprotected': ({ keys, by }) =>
+    by === 'move'
+      ? `at the new place, the ${listSecrets(keys)} would not be masked, not be encrypted, or have other recipients; first give that place the same policy with raftline policy set`
+      : `the new list replaces the old one, and would end the masking or the encryption of the ${listSecrets(keys)}; repeat the patterns that stay, or run raftline policy set with --yes`,
   'near-miss': ({ keys, pattern }) =>
     `${listKeys(keys)} would be stored as plain text, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; add a matching pattern with raftline policy set --encrypt, or store a value that is no secret with raftline set`,
   'plain-secret': ({ keys, prefix }) =>

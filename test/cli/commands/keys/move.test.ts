@@ -89,13 +89,10 @@ describe(
       },
     );
 
-    slow.it('a move warns if the keys leave the protection of their policy', async () => {
-      await client.setPolicy('/a/', { keepVersions: 2, sensitive: ['db/password'] });
-      for (const key of ['/a/db/password', '/a/size']) await client.set(key, '1');
+    slow.it('a move warns if the keys lose their kept versions', async () => {
+      await client.setPolicy('/a/', { keepVersions: 2 });
+      await client.set('/a/size', '1');
       expect((await move('/a/size', '/a/length')).err).to.equal('');
-      expect((await move('/a/db', '/a/pg')).err)
-        .to.include('--sensitive')
-        .and.not.include('--keep-versions');
       expect((await move('/a/', '/b/')).err).to.include('under /b/, no versions are kept');
     });
 

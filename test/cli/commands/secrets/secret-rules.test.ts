@@ -76,17 +76,13 @@ describe('the rules about secrets in commands', function () {
     expect(await importText('app.env', text)).to.include({ err: '' });
   });
 
-  long.it('import and move warn of ciphertext that may be for other recipients', async () => {
+  long.it('import warns of ciphertext that may be for other recipients', async () => {
     await client.setPolicy('/q/', { encrypt: ['*/password'], recipients: [otherRecipient] });
     await client.set('/q/db/password', 'hunter2');
     const line = JSON.stringify({ key: 'mail/password', value: (await client.get('/q/db/password')).value });
     expect((await importText('keys.ndjson', line)).err).to.include(
       'ciphertext in "/p/mail/password" may not be for',
     );
-    expect((await cluster.run('move', '/q/db/', '/p/db/')).err).to.include(
-      'ciphertext in "/p/db/password" may not be for',
-    );
-    expect(await cluster.run('move', '/p/db/', '/p/database/')).to.include({ status: 0, err: '' });
   });
 
   long.it('rotate warns if its identity is no longer a recipient', async () => {
