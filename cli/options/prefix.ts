@@ -1,8 +1,11 @@
 import type { Client, Entry } from '../../client/client.ts';
 import { WITH_OUTLINES } from '../../client/context/outlines.ts';
 import { endsWithName } from '../../src/wire/text.ts';
+import { sendRequest } from '../program/command-context.ts';
 
 /* Prefixes on the command line: `/app` names a directory of keys, like a path, and `/app/web_` is a plain prefix. */
+
+const LAST_CHARACTER = '\u{10ffff}';
 
 /**
  * Appends a slash after a name, so that `/app` does not match `/application/db`. A prefix that ends with another
@@ -33,4 +36,16 @@ export async function listEntries(client: Client, prefix: string): Promise<reado
   const entries: Entry[] = [];
   for await (const entry of client.list(prefix, { values: true, ...WITH_OUTLINES })) entries.push(entry);
   return entries;
+}
+
+/** What a prefix such as `/tenants/1` matches besides that key and those below it, such as `/tenants/10/`. */
+export async function findLongerName(client: Client, prefix: string): Promise<string | undefined> {
+  if (!endsWithName(prefix)) return undefined;
+  const directoryEnd = `${prefix}/${LAST_CHARACTER}`;
+  // Longer names sort before the directory, as `1-old` does, or after it. The early stages have `list`, but no `range`.
+  for (let after = prefix; ; ) {
+    const [key] = (await sendRequest({ client }, 'list', { prefix, after, depth: 1, limit: 1 })).keys ?? [];
+    if (!key?.startsWith(`${prefix}/`)) return key;
+    after = key.startsWith(directoryEnd) ? key : directoryEnd;
+  }
 }

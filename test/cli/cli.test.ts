@@ -116,6 +116,13 @@ describe(
       expect((await run(['ls'])).out).to.equal('');
     });
 
+    it('remove --prefix finds a longer name at a stage without range', async () => {
+      for (const key of ['/tenants/1/plan', '/tenants/10/plan']) await run(['set', key, '']);
+      expect(await run(['remove', '/tenants/1', '--prefix'])).to.include({ status: 2 });
+      expect(await run(['remove', '/tenants/10', '--prefix'])).to.include({ out: '1 key removed\n' });
+      await run(['remove', '/tenants/', '--prefix']);
+    });
+
     it('a missing key or a failed condition exits with 1, and prints to standard error', async () => {
       await run(['set', '/held', 'a']);
       for (const [args, message] of [

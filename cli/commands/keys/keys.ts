@@ -25,10 +25,11 @@ import { type LeaseId, parseLeaseId, type ReadMode } from '../../../src/wire/fie
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import type { FieldsOf } from '../../../src/wire/request-fields.ts';
+import { quoteForShell } from '../../../src/wire/shell.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
-import { containsName, directoryPrefix } from '../../options/prefix.ts';
+import { containsName, directoryPrefix, findLongerName } from '../../options/prefix.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -325,7 +326,8 @@ export const remove = clientCommand({
   details: `Exits with 1 when there was nothing to remove.
 
 With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not asked, but a prefix
-such as "" or "/" requires --yes, because it may come from an unset variable.
+such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a letter or digit must not match a
+longer name, as /tenants/1 matches /tenants/10/.
 
   raftline remove /app/db
   raftline remove /app/ --prefix     everything that begins with /app/`,
@@ -338,6 +340,7 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
   async perform(invocation, context) {
     const [key = ''] = invocation.args;
     const { prefix, yes } = invocation.flags;
+    if (prefix) await checkWholeName(context.client, key);
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
     const reply = await sendRequest(context, 'remove', {
@@ -356,6 +359,16 @@ such as "" or "/" requires --yes, because it may come from an unset variable.
     return 0;
   },
 });
+
+/** Whoever removes `/tenants/1` may mean one tenant, or all that begin with 1. */
+async function checkWholeName(client: Client, prefix: string): Promise<void> {
+  const longer = await findLongerName(client, prefix);
+  if (longer === undefined) return;
+  const removeAll = quoteForShell(`{"then":[${JSON.stringify({ op: 'remove', prefix })}]}`);
+  throw new UsageError(
+    `remove: ${quoteIfNeeded(prefix)} also matches ${quoteIfNeeded(longer)}, so nothing was removed; end the prefix with its separator, as in ${quoteIfNeeded(`${prefix}/`)}, or remove every match with raftline txn ${removeAll}`,
+  );
+}
 
 /** Asks for confirmation at a terminal. A script needs `--yes` if the prefix is empty or only slashes. */
 async function confirmPrefixRemoval(
