@@ -1,6 +1,8 @@
+import type { Client } from '../../../client/client.ts';
 import type { RoleLimits, RoleStatus } from '../../../client/results.ts';
 import { textLines } from '../../../src/files/text-stream.ts';
-import { escapeInvisible } from '../../../src/wire/text.ts';
+import { endsWithName, escapeInvisible } from '../../../src/wire/text.ts';
+import { findLongerName } from '../../options/prefix.ts';
 import {
   type CommandContext,
   clientCommand,
@@ -24,9 +26,9 @@ export const user = commandGroup(
     name: 'user',
     about: 'creates, changes or removes a user',
     usage: 'user set NAME [--roles R[,R…]] [--all] | user remove NAME',
-    details: `Prompts for the password, or reads the first line of standard input. An empty password leaves the current one unchanged; a new
-user without one can log in only with a client certificate. --roles and --all replace the previous permissions. Removing a user
-revokes access immediately, and changing a password does so for clients that logged in with the old one.
+    details: `Prompts for the password, or reads the first line of standard input. A new user without one can log in only with a client
+certificate. --roles and --all replace the previous permissions, and with them an empty password leaves the current one unchanged.
+Removing a user revokes access immediately, and changing a password does so for clients that logged in with the old one.
 
   raftline user set me --all
   raftline user set app --roles web < password
@@ -41,10 +43,17 @@ revokes access immediately, and changing a password does so for clients that log
   {
     async set(invocation, context) {
       const [, name = ''] = invocation.args;
-      const { roles, all } = invocation.flags;
-      const permissions = roles !== undefined || all ? { roles: splitList(roles), all: all === true } : {};
-      const shouldPrompt = !invocation.flags['no-password'] && !context.isPrompt;
-      const password = shouldPrompt ? await readNewPassword(name, '(Enter: none, or unchanged)') : '';
+      const { roles, all, 'no-password': keepsPassword } = invocation.flags;
+      const hasPermissions = roles !== undefined || all;
+      const roleNames = roles?.split(',').filter(role => role !== '') ?? [];
+      const permissions = hasPermissions ? { roles: roleNames, all: all === true } : {};
+      const hint = hasPermissions ? '(Enter: none, or unchanged)' : '(Enter: none, for a new user)';
+      const password = keepsPassword || context.isPrompt ? '' : await readNewPassword(name, hint);
+      // A job that rotates a password from an empty file must not succeed.
+      if (password === '' && !keepsPassword && !hasPermissions && (await isUser(context.client, name)))
+        throw new UsageError(
+          `user set: no password was given for ${quoteIfNeeded(name)}, so nothing was changed; give one${context.isPrompt ? ' outside this prompt' : ''}, or add --no-password to keep the old one`,
+        );
       const fields = { user: name, ...(password !== '' && { password }), ...permissions };
       const reply = await sendRequest(context, 'set-user', fields);
       const passwordNote = reply.password
@@ -62,12 +71,19 @@ revokes access immediately, and changing a password does so for clients that log
   },
 );
 
+async function isUser(client: Client, name: string): Promise<boolean> {
+  for await (const { users } of pagesOf({ client }, 'users', 'after', {}))
+    if (users.some(({ user }) => user === name)) return true;
+  return false;
+}
+
 const ROLE_FLAGS = {
   read: { type: 'string', value: 'P[,P…]', about: 'readable key prefixes' },
   write: { type: 'string', value: 'P[,P…]', about: 'writable (and readable) key prefixes' },
   cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
   backup: { type: 'boolean', about: 'allow backups, which contain all keys and password hashes' },
   all: ALL_FLAG,
+  yes: { type: 'boolean', about: 'accept any prefix that ends in a letter or digit' },
   'max-keys': {
     type: 'string',
     value: 'N',
@@ -89,9 +105,10 @@ export const role = commandGroup(
     name: 'role',
     about: 'sets the permissions and quotas of a role, or removes it',
     usage:
-      'role set NAME [--read P[,P…]] [--write P[,P…]] [--cluster] [--backup] [--all] [--max-… N] | role remove NAME',
+      'role set NAME [--read P[,P…]] [--write P[,P…]] [--cluster] [--backup] [--all] [--max-… N] [--yes] | role remove NAME',
     details: `Permissions apply to key prefixes: /app/ covers all keys under it, and '' covers every key. Write permission implies read
-permission. Each "role set" that gives permissions replaces all previous ones.
+permission. Each "role set" that gives permissions replaces all previous ones. A prefix such as /app also covers /app-admin/, so it
+needs --yes, unless it is a stored key and matches no longer name.
 
 The --max-… options set quotas for each user with the role, so that one application cannot starve the others. A quota stays until
 it is changed, or removed with "none". Setting only quotas leaves the permissions unchanged. A key is charged to the user who wrote
@@ -114,12 +131,15 @@ it last. Watches and requests are counted per node. If a user has several roles,
       const hasPermissions =
         [read, write, backup].some(flagValue => flagValue !== undefined) || cluster || all;
       const permissions = {
-        read: splitList(read, true),
-        write: splitList(write, true),
+        read: parsePrefixes('read', read),
+        write: parsePrefixes('write', write),
         cluster,
         backup,
         all,
       };
+      if (!invocation.flags.yes)
+        for (const prefix of [...permissions.read, ...permissions.write])
+          await checkGrantedName(context.client, prefix);
       const fields = { ...((hasPermissions || !hasLimits) && permissions), ...(hasLimits && { limits }) };
       await sendRequest(context, 'set-role', { role: name, ...fields });
       const permissionText =
@@ -182,10 +202,24 @@ function parseLimitFlags({ flags }: Invocation<typeof ROLE_FLAGS>): RoleLimits {
   return limits;
 }
 
-/** Splits at commas. The empty string is not a valid name, but it is a valid prefix, which matches all keys. */
-function splitList(text: string | undefined, mayBeEmpty = false): string[] {
-  if (text === undefined) return [];
-  return text.split(',').filter(part => mayBeEmpty || part !== '');
+/** The empty prefix matches all keys, so it must stand alone, and not come from a stray comma or an unset variable. */
+function parsePrefixes(flag: 'read' | 'write', text: string | undefined): string[] {
+  const prefixes = text?.split(',') ?? [];
+  if (prefixes.length > 1 && prefixes.includes(''))
+    throw new UsageError(
+      `role set: --${flag} has an empty item, which would grant every key; remove it, or write --${flag} '' if you mean that`,
+    );
+  return prefixes;
+}
+
+/** A permission is a plain prefix, so `/app` also grants `/app-admin/`. That is harmless only if it names one key. */
+async function checkGrantedName(client: Client, prefix: string): Promise<void> {
+  if (!endsWithName(prefix)) return;
+  const longer = await findLongerName(client, prefix);
+  if (longer === undefined && (await client.get(prefix)).value !== null) return;
+  throw new UsageError(
+    `role set: ${quoteIfNeeded(prefix)} would also grant ${quoteIfNeeded(longer ?? `${prefix}-other/`)}, so nothing was changed; end it with its separator, as in ${quoteIfNeeded(`${prefix}/`)}, or add --yes`,
+  );
 }
 
 export const access = commandGroup(
