@@ -98,6 +98,7 @@ import type {
 } from './results.ts';
 import { RootContext } from './root.ts';
 import { Cached } from './views/cached.ts';
+import { isPassingDenial } from './views/denials.ts';
 import { type Settings, type SettingsOptions, settings } from './views/settings.ts';
 import { sync } from './views/sync.ts';
 import type { CacheOptions } from './views/view.ts';
@@ -385,7 +386,7 @@ export class Client implements StoreMethods {
     const failsOnTimeout = () => this.#root.hasExplicitTimeout;
     const updates = watch(this.#context, target, options, {
       timesOut: failsOnTimeout,
-      outlastsDenial: () => this.#root.retryDenied,
+      outlastsDenial: isPassingDenial,
     });
     const isShown = keyFilterOf(this.#context, 'key' in target ? target.key : target.prefix, options);
     return this.#iterateUntilClosed(this.#decryptEach(filterUpdates(updates, isShown, options.progress)));

@@ -42,7 +42,6 @@ export class RootContext implements UntypedContext {
   readonly timeout: number;
   readonly #explicitTimeout: number | undefined;
   readonly failFast: boolean;
-  readonly retryDenied = true;
   readonly ageIdentity: Identity | undefined;
   readonly openViews: UntypedContext['openViews'] = new Set();
   readonly #encrypter: RequestEncrypter;

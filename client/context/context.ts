@@ -64,8 +64,6 @@ export interface ClientContext {
   readonly timeout: number;
   /** Whether long-lived calls also fail at once when no node is reachable. */
   readonly failFast: boolean;
-  /** Whether a view or watch that has once loaded keeps trying after a denial. */
-  readonly retryDenied?: boolean | undefined;
   request<Op extends OpName, Given extends string>(
     op: Op,
     fields: ExactFieldsOf<Op, Given>,

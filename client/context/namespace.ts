@@ -50,10 +50,6 @@ export class Namespace implements UntypedContext {
     return this.#parent.failFast;
   }
 
-  get retryDenied(): boolean | undefined {
-    return this.#parent.retryDenied;
-  }
-
   get identity(): ClientIdentity {
     return this.#parent.identity;
   }

@@ -3,6 +3,7 @@ import { warn } from '../connection/notifications.ts';
 import type { ClientContext } from '../context/context.ts';
 import type { CallOptions, ServicesOptions } from '../options.ts';
 import { Cached } from '../views/cached.ts';
+import { ENDING_FOR_RESTART, endsForRestart } from '../views/denials.ts';
 import { type Instance, instanceOf, SERVICES_PREFIX, servicePrefix } from './instance.ts';
 import { keptListMessage, LastInstances } from './last-instances.ts';
 
@@ -16,7 +17,8 @@ export class Services {
 
   constructor(context: ClientContext, service: string, failsOnTimeout = false, options?: ServicesOptions) {
     this.service = service;
-    this.#cache = new Cached(context, servicePrefix(service), failsOnTimeout);
+    const cacheOptions = endsForRestart(options) ? ENDING_FOR_RESTART : {};
+    this.#cache = new Cached(context, servicePrefix(service), failsOnTimeout, cacheOptions);
     if (!options?.keepLast) return;
     const last = new LastInstances(this.#cache.prefix);
     this.#last = last;

@@ -7,6 +7,7 @@ import type { ClientContext } from '../context/context.ts';
 import { keyFilterOf } from '../context/outlines.ts';
 import { warnOfFindings } from '../context/report.ts';
 import type { Entry } from '../results.ts';
+import { endsForRestart } from './denials.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
@@ -37,7 +38,12 @@ export class Cached {
     const { cacheFile } = options;
     const isShown = keyFilterOf(context, prefix, options);
     const timesOut = () => failsOnTimeout && this.#isReadyAwaited;
-    const view = new View(context, { subject: excerpt(prefix), cacheFile, timesOut });
+    const view = new View(context, {
+      subject: excerpt(prefix),
+      cacheFile,
+      timesOut,
+      endsForRestart: endsForRestart(options),
+    });
     view.onChange(changes => {
       view.checkpoint()();
       for (const { key, entry } of changes) {

@@ -14,15 +14,17 @@ const MAX_DENIAL_BACKOFF_MS = 4_000;
 /** The key of an internal option of `client.watch`: a listener for each denial that it outlasts, and for their end. */
 export const ON_DENIAL = Symbol('onDenial');
 
-/**
- * The key of an internal option of a view, for a command that exits when its view ends. Such a view ends at a denial that
- * only a restart can cure. Other views keep trying, since their end would restart nothing.
- */
-export const ENDS_FOR_RESTART = Symbol('endsForRestart');
-
 export interface DenialOptions {
   readonly [ON_DENIAL]?: (denial: Error | undefined) => void;
-  readonly [ENDS_FOR_RESTART]?: boolean;
+}
+
+const ENDS_FOR_RESTART = Symbol('endsForRestart');
+
+/** Internal options of `cached` and `services`, which give their view the option `endsForRestart`. */
+export const ENDING_FOR_RESTART: object = { [ENDS_FOR_RESTART]: true };
+
+export function endsForRestart(options: object | undefined): boolean {
+  return Object.hasOwn(options ?? {}, ENDS_FOR_RESTART);
 }
 
 /** False for other errors, and for a password that has been rejected for a minute, and that only a restart can replace. */
@@ -101,6 +103,3 @@ export class DenialRetries {
     }
   }
 }
-
-export const RETRY_DENIED_HINT =
-  'to keep trying after a denial, give the option retryDenied, or set RAFTLINE_RETRY_DENIED=1';

@@ -52,7 +52,7 @@ export type Settings<Values> = Readonly<Values> & {
   readonly $isCurrent: boolean;
   /** The revision and age of the settings while they are not current. Undefined before they are loaded. */
   readonly $stale?: Staleness | undefined;
-  /** The error that ended the updates, such as DENIED, if any. With `retryDenied`, also a denial while it lasts. */
+  /** The error that ended the updates, or a denial while it lasts. */
   readonly $failure?: Error | undefined;
   /**
    * The prefix that each value came from, by its path, such as `pageSize` or `db/host`. A value that has its default is

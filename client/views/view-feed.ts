@@ -38,6 +38,8 @@ export interface FeedOwner {
   onUpdate(): void;
   /** The store is at an earlier revision than the feed had reached. */
   onRewind(): void;
+  /** Whether a feed that has been loaded keeps trying after this denial. */
+  outlastsDenial(denial: ClientError): boolean;
   /** An attempt has failed. The feed retries until it is stopped. */
   onRetry(error: ClientError): void;
   onFailure(error: Error): void;
@@ -68,7 +70,7 @@ export class Feed {
   isCurrent = false;
   /** Why the node has refused the watch, such as a quota. Until it accepts one, the view polls this feed. */
   refusal: ClientError | undefined;
-  /** Why the feed may not read its target at present. With `retryDenied`, it keeps trying. */
+  /** Why the feed may not read its target at present. It keeps trying. */
   denial: ClientError | undefined;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
@@ -144,7 +146,7 @@ export class Feed {
         this.#owner.onUpdate();
       },
       // A target that was never allowed would hold up the view for ever, even once its reader no longer wants it.
-      outlastsDenial: () => this.#context.retryDenied === true && this.isLoaded,
+      outlastsDenial: denial => this.isLoaded && this.#owner.outlastsDenial(denial),
       onDenial: denial => {
         if (signal.aborted || denial === this.denial) return;
         this.denial = denial;

@@ -5,10 +5,10 @@ import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort } from '../connection/signals.ts';
 import type { ClientContext, SyncableView, SyncLimits } from '../context/context.ts';
-import { isDenial, localError } from '../errors.ts';
+import { localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { CacheFile, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
-import { DenialWarning, RETRY_DENIED_HINT } from './denials.ts';
+import { DenialWarning, isPassingDenial } from './denials.ts';
 import { type EntryLookup, lookupIn, traceLookups } from './entry-lookup.ts';
 import { OfflineStart } from './offline-start.ts';
 import { SyncWaiters } from './sync.ts';
@@ -47,6 +47,11 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
   readonly isLive?: boolean;
   /** Whether to fail, instead of waiting, if no node responds within the timeout of the client at the start. */
   readonly timesOut?: () => boolean;
+  /**
+   * For a command that exits when its view ends: whether to end at a denial that only a restart can cure. Other views
+   * keep trying, since their end would restart nothing.
+   */
+  readonly endsForRestart?: boolean;
   /** Reports a hold, and the use and the problems of the cache file. Default: a process warning. */
   readonly onWarning?: (message: string) => void;
   /** Default: that of the client. */
@@ -152,7 +157,7 @@ export class View implements SyncableView {
     });
   }
 
-  /** With `retryDenied`: why the view may not read at present. It keeps its entries, and keeps trying. */
+  /** Why the view may not read at present. It keeps its entries, and keeps trying. */
   get denial(): Error | undefined {
     if (this.#stopController.signal.aborted) return undefined;
     return [...this.#feeds.values()].find(({ denial }) => denial !== undefined)?.denial;
@@ -307,6 +312,7 @@ export class View implements SyncableView {
   readonly #feedOwner: FeedOwner = {
     onUpdate: () => this.#scheduleAdvance(),
     onRewind: () => this.#restart(),
+    outlastsDenial: denial => !this.#options.endsForRestart || isPassingDenial(denial),
     onRetry: error => this.#offlineStart.handleFailedAttempt(error),
     onFailure: error => this.#fail(error),
   };
@@ -316,9 +322,7 @@ export class View implements SyncableView {
     this.close();
     // Warn, because nobody may be awaiting the view, and stale values look like current ones.
     if (this.#context.failFast) return;
-    const wouldRetry = isDenial(error) && this.#confirmation !== undefined && !this.#context.retryDenied;
-    const hint = wouldRetry ? `; ${RETRY_DENIED_HINT}` : '';
-    warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}${hint}`);
+    warn(`${this.#options.subject} is not kept up to date in memory: ${error.message}`);
   }
 
   // ---- Merging ----

@@ -2,6 +2,7 @@ import type { Client, Instance, Registration, Services } from '../../../client/c
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import { isTemporary } from '../../../client/coordination/registration.ts';
 import { ClientError, isDenial } from '../../../client/errors.ts';
+import { ENDING_FOR_RESTART } from '../../../client/views/denials.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
@@ -303,7 +304,7 @@ instance is registered ("up" and the same fields) or removed ("down" and its id)
       if (watch) throw new UsageError('services: --watch requires a SERVICE');
       return listServices(invocation, context);
     }
-    const serviceList = context.client.services(service);
+    const serviceList = context.client.services(service, ENDING_FOR_RESTART);
     try {
       if (watch) {
         return await runUntilStopped(context, stopSignal =>

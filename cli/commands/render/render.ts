@@ -123,6 +123,7 @@ permission is still an error.
     const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, {
       layers,
       findSecrets,
+      endsForRestart: true,
     });
     const report = findingPrinter('render');
     const changeTracker = new ChangeTracker(settlePolicyOf(invocation));

@@ -1,5 +1,6 @@
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
+import { ENDING_FOR_RESTART } from '../../../client/views/denials.ts';
 import { listingFilter } from '../../../src/document/listing.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { EXIT_NOT_FOUND, runHook } from '../../program/child-command.ts';
@@ -93,7 +94,7 @@ async function runOnChanges(
 ): Promise<number> {
   const argv = invocation.childArgv;
   // A new outline changes a type, which the command may read with `export`.
-  const cache = client.cached(prefix, WITH_OUTLINES);
+  const cache = client.cached(prefix, { ...WITH_OUTLINES, ...ENDING_FOR_RESTART });
   const isListed = listingFilter(prefix);
   await Promise.race([cache.ready, whenAborted(signal)]);
   // A cache that outlasts a denial has a failure too.

@@ -3,7 +3,7 @@ import { slow } from '../../shared/long.ts';
 import { InProcessProgram } from '../../shared/program.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { collectProcessWarnings } from '../../shared/warnings.ts';
+import { allowWarnings, collectProcessWarnings } from '../../shared/warnings.ts';
 import { addUsers, asRoot, PASSWORD } from '../../src/api/etcd/etcd-cluster.ts';
 
 describe(
@@ -13,9 +13,10 @@ describe(
     afterEach(() => Promise.all(programs.splice(0).map(program => program.end())));
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     const warnings = collectProcessWarnings(/denied/i);
+    allowWarnings('wrong-passwords');
     const allow = (prefix: string) => asRoot(cluster, { op: 'set-role', role: 'ann', read: [prefix] });
 
-    async function startAndDeny(args: string[]): Promise<InProcessProgram> {
+    async function start(args: string[]): Promise<InProcessProgram> {
       warnings.length = 0;
       await cluster.set('n1', '/app/flag', 'on');
       await addUsers(cluster);
@@ -28,8 +29,6 @@ describe(
       });
       programs.push(program);
       await advance(2_000);
-      await allow('/other/');
-      await advance(5_000);
       return program;
     }
 
@@ -37,11 +36,28 @@ describe(
     const COMMANDS: Record<string, () => string[]> = {
       'services --watch': () => ['services', 'web', '--watch'],
       watch: () => ['watch', '/app/'],
+      'watch with a command': () => ['watch', '/app/', '--', 'true'],
+      'watch --cluster': () => ['watch', '--cluster'],
       'render --watch': () => ['render', template(), '--out', cluster.path('app.conf'), '--watch'],
     };
+    const retirePassword = () => asRoot(cluster, { op: 'remove-user', user: 'ann' });
+
     for (const [name, args] of Object.entries(COMMANDS)) {
+      slow.it(
+        `${name} exits with 4 once a password from a variable has been rejected for a minute`,
+        async () => {
+          const program = await start(args());
+          await retirePassword();
+          expect(await Promise.race([program.exit, advance(59_000)])).to.equal(undefined);
+          expect(await Promise.race([program.exit, advance(20_000)])).to.include({ status: 4 });
+        },
+      );
+
+      if (name === 'watch --cluster') continue;
       slow.it(`${name} names only the denial, and exits with 0 on Ctrl-C`, async () => {
-        const program = await startAndDeny(args());
+        const program = await start(args());
+        await allow('/other/');
+        await advance(5_000);
         program.kill('SIGINT');
         const { status, err } = await program.finish();
         expect(status, err).to.equal(0);

@@ -15,6 +15,7 @@ import { ANY_PORT, TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings, collectProcessWarnings } from '../../shared/warnings.ts';
 import { closeAfterEach } from '../closing.ts';
 import { type Operator, setUpOperator } from '../operator.ts';
+import { outcomeOf } from '../outcome.ts';
 
 const RECOVERY_MS = 15_000;
 
@@ -50,7 +51,7 @@ describe(
   'a client after a mistake with its login or permissions',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
-    const warnings = collectProcessWarnings(/is denied|is allowed again|is not kept up to date/);
+    const warnings = collectProcessWarnings(/is denied|is allowed again|is not kept up to date|the registration of/);
     allowWarnings('wrong-passwords');
     const app = (options: ClientOptions = {}): Client => cluster.client(['n1'], { user: 'app', ...options });
     let operator: Operator;
@@ -138,6 +139,33 @@ describe(
       expect(codeOf(await failureOf(client.cached('/other/').ready))).to.equal('DENIED');
       expect(codeOf(await failureOf(client.watch('/other/').next()))).to.equal('DENIED');
     });
+
+    slow.it(
+      'a password that is not from a file ends a watch after a minute, but no view or registration',
+      async () => {
+        await operator.allowWriting('/');
+        const client = app({ password: 'first' });
+        const [cache, services] = [client.cached('/app/'), client.services('web')];
+        const registration = await client.register('web', { id: 'a', address: 'a:80' });
+        const [watch, watchWithFile] = [client, app()].map(each => outcomeOf(each.watch('/app/').next()));
+        await advance(100);
+        await operator.setPassword('second');
+        await advance(59_000);
+        expect(watch?.error).to.equal(undefined);
+        await advance(60_000);
+        expect({ fixed: codeOf(watch?.error), withFile: codeOf(watchWithFile?.error) }).to.deep.equal({
+          fixed: 'UNAUTHENTICATED',
+          withFile: undefined,
+        });
+        await operator.setPassword('first');
+        await advance(RECOVERY_MS);
+        expect({
+          cache: cache.isCurrent,
+          services: services.isCurrent,
+          registration: registration.isThere,
+        }).to.deep.equal({ cache: true, services: true, registration: true });
+      },
+    );
 
     it('retryDenied and its variable are accepted, and have no effect', async () => {
       process.env.RAFTLINE_RETRY_DENIED = '0';
