@@ -70,9 +70,11 @@ import {
   type RangeOptions,
   type ReadOptions,
   type RemoveOptions,
+  rejectUnsupportedOptions,
   type ServicesOptions,
   type SetOptions,
   type Txn,
+  unsupportedOptionError,
   type WatchOptions,
   type WriteOptions,
 } from './options.ts';
@@ -222,6 +224,8 @@ export class Client implements StoreMethods {
   /** Reads one key. For a key that does not exist `value` is null and `mod` is 0. */
   get(key: string, options: ReadOptions = {}): Promise<GetReply> {
     const { read, ...rest } = options;
+    const error = unsupportedOptionError('get', rest);
+    if (error !== undefined) return Promise.reject(error);
     return this.#send('get', { key, read } satisfies WithEvery<ReadOptions>, rest);
   }
 
@@ -365,6 +369,7 @@ export class Client implements StoreMethods {
     options: TransactionOptions = {},
   ): Promise<T> {
     checkOptions('transaction', options, true);
+    rejectUnsupportedOptions('transaction', options);
     return transaction(this.#context, work, options);
   }
 
@@ -381,6 +386,7 @@ export class Client implements StoreMethods {
     options: WatchOptions = {},
   ): AsyncGenerator<WatchUpdate, void, void> {
     checkOptions('watch', options);
+    rejectUnsupportedOptions('watch', options);
     const target: WatchTarget =
       typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key };
     const failsOnTimeout = () => this.#root.hasExplicitTimeout;
@@ -419,6 +425,7 @@ export class Client implements StoreMethods {
     options: ChangesOptions = {},
   ): AsyncGenerator<Change, void, void> {
     checkOptions('changes', options);
+    rejectUnsupportedOptions('changes', options);
     return changes(
       this.#context,
       typeof keyOrPrefix === 'string' ? { prefix: keyOrPrefix } : { key: keyOrPrefix.key },

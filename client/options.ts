@@ -1,7 +1,7 @@
 import type { LeaseId, ReadMode } from '../src/wire/fields.ts';
 import type { Condition, KeyOp } from '../src/wire/key-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
-import { localError } from './errors.ts';
+import { type ClientError, localError } from './errors.ts';
 
 /**
  * The type of a field that some applications read as a narrow type, while others assign a wider one.
@@ -410,4 +410,52 @@ export function checkOptions(op: string, options: object, takesCondition = false
     const message = `${op} has no option ${excerpt(name)}; check the spelling or remove it`;
     throw localError('BAD_REQUEST', message, { op }, { field: name });
   }
+}
+
+const AT_REVISION = 'to read an earlier revision, use getAt, listAt or range';
+const FROM_REVISION = 'to start at a revision, use "from"';
+const IF_UNCHANGED = 'to write only if a key is unchanged, use "if" with its "mod"';
+const ON_THE_OPERATION = 'give it to the operation that writes the key';
+const ON_THE_TRANSACTION = 'give it to the transaction';
+const EXPIRY_ON_THE_OPERATION = { lease: ON_THE_OPERATION, ttl: ON_THE_OPERATION, window: ON_THE_OPERATION };
+
+/** For each call, the options of other calls that it cannot honour, and must not ignore. Each has the way on. */
+const UNSUPPORTED_OPTIONS = {
+  get: { rev: AT_REVISION },
+  watch: { rev: FROM_REVISION, since: FROM_REVISION },
+  changes: { rev: FROM_REVISION },
+  set: { rev: IF_UNCHANGED, window: 'use "ttl"' },
+  add: { rev: IF_UNCHANGED, lease: 'use "ttl" or "window"' },
+  remove: { rev: IF_UNCHANGED, to: 'name the range in the first argument, as { key, to }' },
+  txn: { rev: IF_UNCHANGED, ...EXPIRY_ON_THE_OPERATION },
+  transaction: { rev: IF_UNCHANGED, ...EXPIRY_ON_THE_OPERATION },
+  'tx.set': {
+    rev: 'read the key with tx.get',
+    if: ON_THE_TRANSACTION,
+    ttl: 'use "lease"',
+    window: 'use "lease"',
+    keep: 'use txn',
+  },
+  'tx.add': { rev: 'read the key with tx.get', if: ON_THE_TRANSACTION, lease: 'use "ttl" or "window"' },
+} as const;
+
+const UNSUPPORTED_BY_ANY_WRITE = { rev: 'remove it' };
+
+/**
+ * The error for an option that a call would ignore, so that it would not do what was asked. A call that is not in the
+ * table must be a write.
+ */
+export function unsupportedOptionError(call: string, options: object): ClientError | undefined {
+  const waysOn = UNSUPPORTED_OPTIONS[call as keyof typeof UNSUPPORTED_OPTIONS] ?? UNSUPPORTED_BY_ANY_WRITE;
+  for (const name in waysOn) {
+    if ((options as Record<string, unknown>)[name] === undefined) continue;
+    const message = `${call} cannot honour the option "${name}": ${waysOn[name as 'rev']}`;
+    return localError('BAD_REQUEST', message, { op: call }, { field: name });
+  }
+  return undefined;
+}
+
+export function rejectUnsupportedOptions(call: string, options: object): void {
+  const error = unsupportedOptionError(call, options);
+  if (error !== undefined) throw error;
 }

@@ -2,6 +2,7 @@ import { type Clock, sleep } from '../src/ports/clock.ts';
 import { Resolver } from '../src/ports/resolver.ts';
 import { formatAddress } from '../src/wire/address.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS, defaultTimeoutMs } from '../src/wire/limits.ts';
+import { isMutating, OPS, type OpName } from '../src/wire/ops.ts';
 import type { ListedPolicy } from '../src/wire/policy-ops.ts';
 import { excerpt } from '../src/wire/text.ts';
 import { Identity } from './age/identity.ts';
@@ -20,7 +21,7 @@ import { type PursuitOptions, Pursuits } from './context/pursuits.ts';
 import { notRevokedError } from './coordination/lease.ts';
 import { RequestEncrypter } from './encryption/request-encrypter.ts';
 import { type ClientError, closedError, localError, rethrowWithCallerStack } from './errors.ts';
-import { type CallOptions, type ClientOptions, checkOptions } from './options.ts';
+import { type CallOptions, type ClientOptions, checkOptions, rejectUnsupportedOptions } from './options.ts';
 import { followLeader } from './views/watch.ts';
 
 /** How long `close` waits for the cluster to revoke the client's leases. */
@@ -172,6 +173,7 @@ export class RootContext implements UntypedContext {
   ): Promise<unknown> {
     return new Promise(resolve => {
       checkOptions(op, options);
+      if (Object.hasOwn(OPS, op) && isMutating(op as OpName)) rejectUnsupportedOptions(op, options);
       this.#noteUse();
       const fields = resolveAnchors(rawFields);
       if (op === 'set-policy' && fields.encrypt !== undefined)

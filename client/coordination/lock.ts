@@ -1,7 +1,6 @@
-import { sleep, type Timer } from '../../src/ports/clock.ts';
+import { sleep } from '../../src/ports/clock.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { warn } from '../connection/notifications.ts';
 import { onAbort, withAnySignal } from '../connection/signals.ts';
 import { type ClientContext, interruptedError, startWithRetry } from '../context/context.ts';
 import { anchor } from '../context/guards.ts';
@@ -78,26 +77,11 @@ async function waitForLock(context: ClientContext, name: string, options: LockOp
   const { value = context.processName(), ...rest } = options;
   const subject = `the lock ${excerpt(name)}`;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name), subject);
-  const warningTimer = warnIfTimeoutPasses(context, subject, options);
-  try {
-    return await waitForTurn(context, queue, subject, value, rest);
-  } finally {
-    warningTimer?.stop();
+  if ((options as CallOptions).timeout !== undefined && options.wait === undefined) {
+    const message = 'lock cannot honour the option "timeout": to limit the wait, use "wait", in seconds';
+    throw localError('BAD_REQUEST', message, { op: 'lock' }, { field: 'timeout' });
   }
-}
-
-/** A lock ignores `timeout`, which may belong to options that are shared with other calls. */
-function warnIfTimeoutPasses(
-  { awakeClock }: ClientContext,
-  subject: string,
-  { timeout, wait }: LockOptions & CallOptions,
-): Timer | undefined {
-  if (typeof timeout !== 'number' || !(timeout > 0) || wait !== undefined) return undefined;
-  return awakeClock.after(timeout, () =>
-    warn(
-      `still waiting for ${subject} after ${timeout} ms, because "timeout" does not limit the wait for a lock; use "wait", in seconds`,
-    ),
-  );
+  return waitForTurn(context, queue, subject, value, rest);
 }
 
 function toLock(context: ClientContext, name: string, queueEntry: QueueEntry): Lock {

@@ -12,7 +12,7 @@ import { backoffMs, refusalBackoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { withAnySignal } from '../connection/signals.ts';
 import { backOff, type ClientContext, startWithRetry } from '../context/context.ts';
-import { ClientError, closedError, hasCode, isQuotaExceeded } from '../errors.ts';
+import { ClientError, closedError, hasCode, isQuotaExceeded, localError } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
 import type { WatchUpdate } from '../results.ts';
 import { watch } from '../views/watch.ts';
@@ -97,13 +97,11 @@ export class Registration {
   ): Promise<Registration> {
     const instance = { id, address, ...(meta !== undefined && { meta }) };
     instanceKey(service, id);
-    const registration = new Registration(context, service, instance, ttl);
     if (!hasAddress(instance)) {
-      const advice = 'pass a string such as "10.0.0.5:80"';
-      warn(
-        `${registration.#subject} is invisible to clients, because its address is not a string; ${advice}`,
-      );
+      const message = 'the address of an instance must be a string, such as "10.0.0.5:80"';
+      throw localError('BAD_REQUEST', message, { op: 'register' }, { field: 'address' });
     }
+    const registration = new Registration(context, service, instance, ttl);
     try {
       // A new registration replaces an existing one: it may be the same program after a restart, whose old lease is
       // still valid.

@@ -8,7 +8,13 @@ import { type ClientContext, interruptedError } from '../context/context.ts';
 import { anchor, anchorOf } from '../context/guards.ts';
 import { warnOfUnknownOptions } from '../context/report.ts';
 import { ClientError, localError } from '../errors.ts';
-import type { AddOptions, CallOptions, TxnOp, WriteOptions } from '../options.ts';
+import {
+  type AddOptions,
+  type CallOptions,
+  rejectUnsupportedOptions,
+  type TxnOp,
+  type WriteOptions,
+} from '../options.ts';
 import type { Entry, TxnReply } from '../results.ts';
 import { Speculation, type SpeculativeReads } from './speculation.ts';
 
@@ -279,6 +285,7 @@ class Attempt implements Transaction {
   }
 
   set(rawKey: string, value: string, options: { readonly lease?: number | undefined } = {}): void {
+    rejectUnsupportedOptions('tx.set', options);
     warnOfUnknownOptions('tx.set', options, SET_OPTIONS);
     const { lease } = options;
     const key = this.#context.canonicalKey(rawKey);
@@ -288,6 +295,7 @@ class Attempt implements Transaction {
   }
 
   add(rawKey: string, by = 1, options: Pick<AddOptions, 'ttl' | 'window'> = {}): void {
+    rejectUnsupportedOptions('tx.add', options);
     warnOfUnknownOptions('tx.add', options, ADD_OPTIONS);
     const { ttl, window } = options;
     const key = this.#context.canonicalKey(rawKey);

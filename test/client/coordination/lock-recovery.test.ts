@@ -13,7 +13,7 @@ describe(
   simulated(() => {
     const nodes = FaultyCluster.forEachTest();
     const { cluster } = nodes;
-    const warnings = collectProcessWarnings(/a waiter for|still waiting for|waits for the store/);
+    const warnings = collectProcessWarnings(/a waiter for|waits for the store/);
     beforeEach(() => {
       warnings.length = 0;
       return nodes.bootstrap();
@@ -267,23 +267,5 @@ describe(
         await advance(1_000);
         expect(waiters.filter(({ state }) => state === 'resolved')).to.have.length(1);
       });
-
-    slow.it(
-      'a wait that outlasts the option `timeout` goes on, with a warning that names `wait`',
-      async () => {
-        const options = { ttl: 10, timeout: 2_000 };
-        const held = await cluster.client().lock('job', options);
-        const waiter = outcomeOf(cluster.client().lock('job', options));
-        outcomeOf(cluster.client().lock('job', { ...options, wait: 5 }));
-        await advance(1_900);
-        expect(warnings).to.deep.equal([]);
-        await advance(4_000);
-        expect(warnings).to.have.length(1);
-        expect(warnings[0]).to.include('after 2000 ms').and.include('use "wait"');
-        await held.release();
-        await advance(100);
-        expect(waiter.state).to.equal('resolved');
-      },
-    );
   }),
 );

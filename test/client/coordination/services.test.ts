@@ -190,14 +190,14 @@ describe(
       ]);
     });
 
-    it('register() warns of an address that clients cannot read', async () => {
+    it('register() rejects an address that clients cannot read, and writes nothing', async () => {
       const client = cluster.client();
-      for (const [id, address] of Object.entries({ port: 80, url: new URL('http://a/'), text: 'a' }))
-        await client.register('typed', { id, address: address as string });
-      expect(warnings).to.have.length(1);
-      expect(warnings[0]).to.include(
-        '"typed/port" is invisible to clients, because its address is not a string',
-      );
+      const register = (id: string, address: unknown) =>
+        client.register('typed', { id, address: address as string });
+      expect(await failureOf(register('port', 80))).to.include({ code: 'BAD_REQUEST' });
+      expect(await failureOf(register('unset', undefined))).to.include({ code: 'BAD_REQUEST' });
+      await register('url', new URL('http://a/'));
+      expect(await client.range('/services/typed/', { to: '/services/typed0' })).to.include({ count: 1 });
     });
 
     slow.it(
