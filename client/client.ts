@@ -701,7 +701,8 @@ export class Client implements StoreMethods {
    * Runs `work` once across all instances that call this with the same name and id. Resolves when it is done: with true
    * if this instance ran it, and with false if another did. If the running instance dies or its `work` throws, the next
    * one takes over. After `attempts` failures (default: 3), all of them reject. Completion is recorded for `keep`
-   * seconds (default: one day). To stop early when its `signal` fires, `work` must throw: a return counts as done.
+   * seconds (default: one day). If `work` has read its `signal`, and the caller's `signal` or `close` stops it, the run is
+   * not done, and the promise rejects. The first ten such stops do not count as attempts.
    *
    *     cron.schedule('0 2 * * *', ({ date }) => client.once('report', date.toISOString(), makeReport));
    */
@@ -807,8 +808,9 @@ export class Client implements StoreMethods {
 
   /**
    * Releases locks, leaderships, registrations and leases, and closes the connection. Pending requests are rejected; a
-   * write that was already sent has `definite: false`. Running callbacks of `withLock`, `lead` and `once` are told
-   * first, through `lost` or `signal`, but are not awaited.
+   * write that was already sent has `definite: false`. A running callback of `withLock`, `lead` or `once` is told
+   * through `lost` or `signal`, and keeps its lock and the connection until it ends, for up to 2 s. So do not await
+   * `close` inside such a callback.
    *
    * Never rejects. If the release is not confirmed within a second, `unreleased` is set.
    */

@@ -15,7 +15,7 @@ import type { Stream, StreamListener } from './connection/link.ts';
 import { type ClientEvents, ConnectionMonitor } from './connection/monitor.ts';
 import { currentPlatform } from './connection/platform.ts';
 import { endWithError, startTrace, traceOpening } from './connection/tracing.ts';
-import type { ClientIdentity, UntypedContext } from './context/context.ts';
+import type { ClientIdentity, RunningCallback, UntypedContext } from './context/context.ts';
 import { resolveAnchors } from './context/guards.ts';
 import { type PursuitOptions, Pursuits } from './context/pursuits.ts';
 import { notRevokedError } from './coordination/lease.ts';
@@ -26,12 +26,21 @@ import { followLeader } from './views/watch.ts';
 
 /** How long `close` waits for the cluster to revoke the client's leases. */
 const CLOSE_TIMEOUT_MS = 1_000;
+/** How long `close` waits for a callback before it releases the callback's lock or leadership. */
+const CALLBACK_TIMEOUT_MS = 2_000;
 
 /** Lets a command that checks which node has answered use the last good answers of its process. */
 export const RESOLVER: unique symbol = Symbol('resolver');
 
 export interface RootOptions extends ClientOptions {
   readonly [RESOLVER]?: Resolver;
+}
+
+/** What `close` releases. See `ClientContext.endOnClose`. */
+interface Handle {
+  readonly end: () => Promise<void>;
+  readonly expiresBy: (() => number) | undefined;
+  readonly callback: RunningCallback | undefined;
 }
 
 /** The state that a client and its recipes share: the request exchange, and the handles to release on close. */
@@ -52,8 +61,7 @@ export class RootContext implements UntypedContext {
   readonly #scheme: string;
   readonly #addresses: readonly string[];
   readonly #user: string;
-  /** Maps the release function of each open handle to a function that returns its expiry time, if it has one. */
-  readonly #handles = new Map<() => Promise<void>, (() => number) | undefined>();
+  readonly #handles = new Set<Handle>();
   readonly #closeController = new AbortController();
   readonly #hasLookup: boolean;
   #inLookupScope: typeof inBackground | undefined;
@@ -243,11 +251,12 @@ export class RootContext implements UntypedContext {
     this.#exchange.disconnectIfUnused();
   }
 
-  endOnClose(end: () => Promise<void>, expiresBy?: () => number): () => void {
+  endOnClose(end: () => Promise<void>, expiresBy?: () => number, callback?: RunningCallback): () => void {
     // A view makes all its requests in the background.
     this.#noteUse();
-    this.#handles.set(end, expiresBy);
-    return () => this.#handles.delete(end);
+    const handle = { end, expiresBy, callback };
+    this.#handles.add(handle);
+    return () => this.#handles.delete(handle);
   }
 
   close(): Promise<void> {
@@ -265,13 +274,22 @@ export class RootContext implements UntypedContext {
   /** Releases all handles. If that is not confirmed in time, resolves with the expiry time of the last lease. */
   async #closeHandles(): Promise<number | undefined> {
     if (this.#handles.size === 0) return undefined;
-    const allClosed = Promise.allSettled([...this.#handles.keys()].map(end => end()));
-    const timerController = new AbortController();
-    await Promise.race([allClosed, sleep(this.awakeClock, CLOSE_TIMEOUT_MS, timerController.signal)]);
-    timerController.abort();
-    const expiryTimes = [...this.#handles.values()].flatMap(expiresBy => expiresBy?.() ?? []);
+    await Promise.all([...this.#handles].map(handle => this.#closeHandle(handle)));
+    const expiryTimes = [...this.#handles].flatMap(({ expiresBy }) => expiresBy?.() ?? []);
     return expiryTimes.length === 0
       ? undefined
       : expiryTimes.reduce((latest, time) => Math.max(latest, time));
+  }
+
+  async #closeHandle({ end, callback }: Handle): Promise<void> {
+    const running = callback?.();
+    if (running !== undefined) await this.#waitAtMost(CALLBACK_TIMEOUT_MS, running);
+    await this.#waitAtMost(CLOSE_TIMEOUT_MS, end());
+  }
+
+  async #waitAtMost(timeoutMs: number, work: Promise<void>): Promise<void> {
+    const timerController = new AbortController();
+    await Promise.race([work.catch(() => {}), sleep(this.awakeClock, timeoutMs, timerController.signal)]);
+    timerController.abort();
   }
 }

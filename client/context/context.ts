@@ -52,6 +52,9 @@ export type OnlyCallOptions<Given extends string> = CallOptions & {
   readonly [Name in Given]?: Name extends keyof CallOptions ? unknown : never;
 };
 
+/** Returns a promise for the end of the application's callback that uses a handle, if one is running. */
+export type RunningCallback = () => Promise<void> | undefined;
+
 /** The parts of a client that the recipes use. */
 export interface ClientContext {
   /** Three members of `Platform`. Importing that type would make applications need the types of Node.js. */
@@ -104,9 +107,10 @@ export interface ClientContext {
   switchNode(reason: string, minServedMs?: number): void;
   /**
    * Registers `end` to be called when the client closes, and returns a function that unregisters it. `until` returns
-   * the monotonic time at which the lease expires if it cannot be revoked.
+   * the monotonic time at which the lease expires if it cannot be revoked. If a `callback` is running under
+   * that lease, `end` is called only when it has settled, or has had its time.
    */
-  endOnClose(end: () => Promise<void>, until?: () => number): () => void;
+  endOnClose(end: () => Promise<void>, until?: () => number, callback?: RunningCallback): () => void;
 }
 
 /** A context that also passes on an application's own requests, which may be malformed or newer than this client. */

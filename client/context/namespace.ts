@@ -6,7 +6,7 @@ import { OPS } from '../../src/wire/ops.ts';
 import type { Fields, ReplyTo } from '../connection/call.ts';
 import type { Stream, StreamListener } from '../connection/link.ts';
 import type { CallOptions } from '../options.ts';
-import type { ClientContext, ClientIdentity, UntypedContext } from './context.ts';
+import type { ClientContext, ClientIdentity, RunningCallback, UntypedContext } from './context.ts';
 import { anchorOf } from './guards.ts';
 import type { PursuitOptions } from './pursuits.ts';
 
@@ -109,8 +109,8 @@ export class Namespace implements UntypedContext {
     this.#parent.switchNode(reason, minServedMs);
   }
 
-  endOnClose(end: () => Promise<void>, until?: () => number): () => void {
-    return this.#parent.endOnClose(end, until);
+  endOnClose(end: () => Promise<void>, until?: () => number, callback?: RunningCallback): () => void {
+    return this.#parent.endOnClose(end, until, callback);
   }
 
   #addPrefix(key: string): string {

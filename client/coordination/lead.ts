@@ -3,7 +3,8 @@ import { linkSignals, withAnySignal } from '../connection/signals.ts';
 import { type ClientContext, retryUntilAborted } from '../context/context.ts';
 import { ClientError, hasCode, isQuotaExceeded } from '../errors.ts';
 import type { KeepOptions } from '../options.ts';
-import { createCandidate, type Leadership, type Lock } from './lock.ts';
+import { createCandidate, toHandle } from './lock.ts';
+import type { QueueEntry } from './lock-queue.ts';
 
 /** The context of work that must run on only one instance at a time. */
 export interface Turn {
@@ -49,21 +50,23 @@ export async function lead<T>(
 export function runWhileHolding<T>(
   context: ClientContext,
   signal: AbortSignal | undefined,
-  acquire: () => Promise<Lock | Leadership>,
+  acquire: () => Promise<QueueEntry>,
   work: (turn: Turn) => Promise<T>,
 ): Promise<T> {
   return withAnySignal([signal, context.closing], async stopSignal => {
     // Also retry if the lease quota is exceeded, since the lost lease may count towards the quota until it expires.
     const isRetryable = (error: ClientError) => error.retry || isQuotaExceeded(error);
     for (
-      let handle = await acquire();
+      let queueEntry = await acquire();
       ;
-      handle = await retryUntilAborted(context, stopSignal, acquire, undefined, isRetryable)
+      queueEntry = await retryUntilAborted(context, stopSignal, acquire, undefined, isRetryable)
     ) {
+      const handle = toHandle(context, queueEntry);
       const { lost, fence, guard } = handle;
       try {
         // Never unlinked, since a task that `work` started may outlive `work`. Both sources are short-lived, so nothing leaks.
-        const result = await work({ signal: linkSignals([lost, stopSignal]).signal, fence, guard });
+        const turn = { signal: linkSignals([lost, stopSignal]).signal, fence, guard };
+        const result = await queueEntry.runCallback(() => work(turn));
         if (!lost.aborted || stopSignal.aborted) return result;
       } catch (error) {
         if (stopSignal.aborted || !(lost.aborted || (await isGuardFailure(context, guard, error))))

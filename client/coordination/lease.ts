@@ -66,6 +66,8 @@ export class Lease {
   /** When the lease was lost, on the monotonic clock. */
   #lostAt = 0;
   #timer: Timer | undefined;
+  /** Resolves when the callback that runs under the lease has settled. */
+  #callback: Promise<void> | undefined;
 
   private constructor(
     context: ClientContext,
@@ -80,6 +82,7 @@ export class Lease {
     this.#unregister = context.endOnClose(
       () => this.revoke(),
       () => this.#expiresBy,
+      () => this.#callback,
     );
     this.#clusterReplaced = context.clusterReplaced;
     this.#clusterReplaced.addEventListener('abort', this.#onClusterReplaced);
@@ -98,6 +101,19 @@ export class Lease {
     // `close` does not wait for this lease. It has no keys, so it does no harm if it is left to expire.
     context.request('revoke', { lease: reply.lease }).catch(() => {});
     throw closedError('grant');
+  }
+
+  /** Runs a callback that relies on the lease. Closing the client gives it time to finish before the lease is revoked. */
+  static async runCallback<T>(lease: Lease, callback: () => T | Promise<T>): Promise<T> {
+    let onSettled = (): void => {};
+    lease.#callback = new Promise(resolve => {
+      onSettled = resolve;
+    });
+    try {
+      return await callback();
+    } finally {
+      onSettled();
+    }
   }
 
   /** Revokes a lost lease in the background, once the work that it protected has had time to stop. */

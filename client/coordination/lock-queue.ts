@@ -279,6 +279,7 @@ export class QueueEntry {
   /** The revision that created the key. */
   readonly create: number;
   readonly #lease: Lease;
+  readonly #closing: AbortSignal;
   readonly #lostController = new AbortController();
   readonly #inOwnerScope = captureScope();
   readonly #stopController = new AbortController();
@@ -292,6 +293,7 @@ export class QueueEntry {
     this.key = key;
     this.create = create;
     this.#lease = lease;
+    this.#closing = context.closing;
     // Release the entry before its lease on close. Otherwise the revocation would count as a loss.
     this.#unregister = context.endOnClose(() => this.release());
     this.#stopListening = onAbort(lease.lost, () => this.markLost(lease.lost.reason));
@@ -358,6 +360,20 @@ export class QueueEntry {
 
   get isHeld(): boolean {
     return !this.#isReleased && !this.#lostController.signal.aborted && this.#lease.isHeld;
+  }
+
+  /**
+   * Runs a callback of the holder. If the client closes meanwhile, the entry counts as lost, so that the callback stops.
+   * Its key stays until the callback has ended or has had its time.
+   */
+  async runCallback<T>(callback: () => T | Promise<T>): Promise<T> {
+    this.#closing.throwIfAborted();
+    const stopListening = onAbort(this.#closing, () => this.markLost(this.#closing.reason));
+    try {
+      return await Lease.runCallback(this.#lease, callback);
+    } finally {
+      stopListening();
+    }
   }
 
   /** Ends the entry, but not its lease. The caller must remove the key. */

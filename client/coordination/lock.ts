@@ -1,7 +1,7 @@
 import { sleep } from '../../src/ports/clock.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { onAbort, withAnySignal } from '../connection/signals.ts';
+import { withAnySignal } from '../connection/signals.ts';
 import { type ClientContext, interruptedError, startWithRetry } from '../context/context.ts';
 import { anchor } from '../context/guards.ts';
 import { ClientError, localError } from '../errors.ts';
@@ -15,7 +15,7 @@ const ELECTIONS_PREFIX = '/elections/';
 const OUTAGE_POLL_INTERVAL_MS = 250;
 
 /** What locks and leaderships have in common. */
-interface HeldEntry {
+export interface HeldEntry {
   /** The key of the holder. It is removed when the lock or leadership ends. */
   readonly key: string;
   /** The fencing token: a number that is greater than that of every earlier holder. */
@@ -73,7 +73,11 @@ export async function lock(context: ClientContext, name: string, options: LockOp
   return toLock(context, name, await waitForLock(context, name, options));
 }
 
-async function waitForLock(context: ClientContext, name: string, options: LockOptions): Promise<QueueEntry> {
+export async function waitForLock(
+  context: ClientContext,
+  name: string,
+  options: LockOptions,
+): Promise<QueueEntry> {
   const { value = context.processName(), ...rest } = options;
   const subject = `the lock ${excerpt(name)}`;
   const queue = new LockQueue(context, queuePrefix(LOCKS_PREFIX, name), subject);
@@ -97,13 +101,9 @@ export async function withLock<T>(
 ): Promise<T> {
   const queueEntry = await waitForLock(context, name, options);
   const acquired = toLock(context, name, queueEntry);
-  // Closing the client releases the lock while `work` still runs, so report the lock as lost.
-  const stopListening = onAbort(context.closing, () => queueEntry.markLost(context.closing.reason));
   try {
-    context.closing.throwIfAborted();
-    return await work(acquired);
+    return await queueEntry.runCallback(() => work(acquired));
   } finally {
-    stopListening();
     await acquired[Symbol.asyncDispose]();
   }
 }
@@ -115,7 +115,8 @@ export async function elect(
   options: KeepOptions = {},
   failsOnTimeout = false,
 ): Promise<Leadership> {
-  return createCandidate(context, name, value, options, failsOnTimeout)();
+  const queueEntry = await createCandidate(context, name, value, options, failsOnTimeout)();
+  return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
 }
 
 /**
@@ -128,7 +129,7 @@ export function createCandidate(
   value: string,
   options: KeepOptions,
   failsOnTimeout = false,
-): () => Promise<Leadership> {
+): () => Promise<QueueEntry> {
   const subject = `the election ${excerpt(name)}`;
   const candidate = `a candidate in ${subject}`;
   const queue = new LockQueue(context, queuePrefix(ELECTIONS_PREFIX, name), subject);
@@ -142,10 +143,7 @@ export function createCandidate(
   const wait = () => waitForTurn(context, queue, subject, value, { ...rest, signal, onWait });
   const campaign = () => denials.outlast(signal, wait, () => queue.hasEnqueued);
   const mayTimeOut = (): boolean => failsOnTimeout && !queue.hasEnqueued;
-  return async () => {
-    const queueEntry = await startWithRetry(context, candidate, signal, campaign, mayTimeOut);
-    return Object.assign(toHandle(context, queueEntry), { name, value, resign: () => queueEntry.release() });
-  };
+  return () => startWithRetry(context, candidate, signal, campaign, mayTimeOut);
 }
 
 /**
@@ -235,7 +233,7 @@ function queuePrefix(root: string, name: string): string {
   throw localError('BAD_REQUEST', 'a lock or an election needs a name', { op: 'lock' });
 }
 
-function toHandle(context: ClientContext, queueEntry: QueueEntry): HeldEntry {
+export function toHandle(context: ClientContext, queueEntry: QueueEntry): HeldEntry {
   const { key, create } = queueEntry;
   return {
     key,

@@ -1,16 +1,24 @@
 import { excerpt } from '../../src/wire/text.ts';
 import { warn } from '../connection/notifications.ts';
-import { type ClientContext, retryUntilAborted, startWithRetry } from '../context/context.ts';
-import { type ClientError, closedError, hasCode, localError } from '../errors.ts';
+import {
+  type ClientContext,
+  interruptedError,
+  retryUntilAborted,
+  startWithRetry,
+} from '../context/context.ts';
+import { type ClientError, closedError, localError } from '../errors.ts';
 import type { OnceOptions } from '../options.ts';
+import { DenialRetries, DenialWarning } from '../views/denials.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
-import { lock } from './lock.ts';
+import { waitForLock } from './lock.ts';
+import { type Progress, RunRecord } from './run-record.ts';
 
 const DEFAULT_KEEP_SECONDS = 86_400;
 const DEFAULT_MAX_ATTEMPTS = 3;
+/** The stops of a run that do not count as attempts. A crash handler that closes the client looks like a stop. */
+const MAX_FREE_STOPS = 10;
 
-/** Matches the value of a record whose work is unfinished. Any other value, even one set by an operator, means done. */
-const ATTEMPT_PATTERN = /^attempt (\d+) /;
+type Work = (turn: Turn) => unknown;
 
 /**
  * Runs `work` once across all instances that call this with the same name and id. True if this instance ran it.
@@ -23,95 +31,138 @@ export async function once(
   context: ClientContext,
   name: string,
   id: string,
-  work: (turn: Turn) => unknown,
+  work: Work,
   { keep = DEFAULT_KEEP_SECONDS, attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
 ): Promise<boolean> {
   if (name === '' || id === '') rejectOption('once requires a name and an id');
   for (const [option, value] of Object.entries({ keep, attempts }))
     if (!(Number.isSafeInteger(value) && value > 0)) rejectOption(`"${option}" must be a positive integer`);
-  const path = `once/${name}/${id}`;
-  const processName = context.processName();
-  const record = new WorkRecord(context, `/${path}`, keep);
-  const withStartRetry = <T>(step: () => Promise<T>) =>
-    startWithRetry(context, `the work ${excerpt(path)}`, signal, step);
-  // Check the record first, so that an instance that arrives after completion need not take the lock.
-  if (isDone(await withStartRetry(() => record.read(signal)))) return false;
-  /** Set once this instance has finished the work. If it then loses the lock, it only has to write the record. */
-  let hasCompletedWork = false;
-  return runWhileHolding(
-    context,
-    signal,
-    () => withStartRetry(() => lock(context, path, { signal, ttl })),
-    async turn => {
-      const value = await retryUntilAborted(context, turn.signal, () => record.read());
-      if (isDone(value)) return hasCompletedWork;
-      if (!hasCompletedWork) {
-        const startedAttempts = Number(ATTEMPT_PATTERN.exec(value ?? '')?.[1] ?? 0);
-        if (startedAttempts >= attempts) throw attemptsExhaustedError(path, startedAttempts, value);
-        await retryUntilAborted(context, turn.signal, () =>
-          record.write(`attempt ${startedAttempts + 1} by ${processName}`, turn),
-        );
-        await work(turn);
-        hasCompletedWork = true;
-        // The work may have finished all the same, so it must not run again.
-        if (turn.signal.aborted) warnOfEarlyReturn(name, id);
-      }
-      await retryUntilAborted(context, turn.signal, () => record.write(`done by ${processName}`, turn));
-      return true;
-    },
-  );
+  return new Run(context, { name, id, work, keep, attempts, signal, ttl }).complete();
 }
 
-function warnOfEarlyReturn(name: string, id: string): void {
-  warn(
-    `the job ${excerpt(name)} (run ${excerpt(id)}) returned after its signal had fired, so it may be recorded as done; to stop a job early, call signal.throwIfAborted()`,
-  );
+interface RunOptions extends Pick<OnceOptions, 'signal' | 'ttl'> {
+  readonly name: string;
+  readonly id: string;
+  readonly work: Work;
+  readonly keep: number;
+  readonly attempts: number;
+}
+
+/** One instance's part in a run. */
+class Run {
+  readonly #context: ClientContext;
+  readonly #options: RunOptions;
+  readonly #path: string;
+  readonly #subject: string;
+  readonly #record: RunRecord;
+  readonly #denials: DenialRetries;
+  /** Once this instance has begun the work, it outlasts denials. */
+  #hasBegun = false;
+  /** Set once this instance has finished the work. If it then loses the lock, it only has to write the record. */
+  #hasFinished = false;
+
+  constructor(context: ClientContext, options: RunOptions) {
+    const { name, id, keep } = options;
+    this.#context = context;
+    this.#options = options;
+    this.#path = `once/${name}/${id}`;
+    this.#subject = `the job ${excerpt(name)} (run ${excerpt(id)})`;
+    this.#record = new RunRecord(context, `/${this.#path}`, keep);
+    this.#denials = new DenialRetries(context, new DenialWarning(this.#subject));
+  }
+
+  async complete(): Promise<boolean> {
+    const context = this.#context;
+    const { signal, ttl } = this.#options;
+    const start = <T>(step: () => Promise<T>) =>
+      startWithRetry(context, `the work ${excerpt(this.#path)}`, signal, () =>
+        this.#outlastDenials(signal, step),
+      );
+    // Check the record first, so that an instance that arrives after completion need not take the lock.
+    if ((await start(() => this.#record.read(signal))) === 'done') return false;
+    const lockOptions = { signal, ttl, onWait: () => this.#denials.recordSuccess() };
+    const acquire = () => start(() => waitForLock(context, this.#path, lockOptions));
+    return runWhileHolding(context, signal, acquire, turn => this.#takeTurn(turn));
+  }
+
+  async #takeTurn(turn: Turn): Promise<boolean> {
+    const retry = <T>(step: () => Promise<T>) =>
+      retryUntilAborted(this.#context, turn.signal, () => this.#outlastDenials(turn.signal, step));
+    const progress = await retry(() => this.#record.read());
+    if (progress === 'done') return this.#hasFinished;
+    if (!this.#hasFinished) {
+      if (progress.attempts >= this.#options.attempts) throw attemptsExhaustedError(this.#path, progress);
+      await retry(() => this.#record.write({ ...progress, attempts: progress.attempts + 1 }, turn));
+      this.#hasBegun = true;
+      if ((await this.#runWork(turn, progress)) === 'recorded') return true;
+      this.#hasFinished = true;
+    }
+    await retry(() => this.#record.write('done', turn));
+    return true;
+  }
+
+  #outlastDenials<T>(signal: AbortSignal | undefined, step: () => Promise<T>): Promise<T> {
+    return this.#denials.outlast(signal, step, () => this.#hasBegun);
+  }
+
+  /**
+   * Rejects unless the work is done. Only work that has read `turn.signal` can have stopped early. Asking the
+   * `AbortSignal` who has read it would not do, since Node's own code reads it too.
+   */
+  async #runWork(turn: Turn, before: Progress): Promise<'finished' | 'recorded'> {
+    let hasReadSignal = false;
+    const observedTurn = {
+      ...turn,
+      get signal() {
+        hasReadSignal = true;
+        return turn.signal;
+      },
+    };
+    try {
+      await this.#options.work(observedTurn);
+    } catch (error) {
+      if (hasReadSignal && this.#stopErrorOf(turn) !== undefined) await this.#recordStop(turn, before);
+      throw error;
+    }
+    const stopError = this.#stopErrorOf(turn);
+    if (stopError !== undefined && hasReadSignal) {
+      if ((await this.#recordStop(turn, before)) === 'done') return 'recorded';
+      throw stopError;
+    }
+    // After a loss, the work may have finished all the same, so it must not run again.
+    if (stopError === undefined && turn.signal.aborted)
+      warn(
+        `${this.#subject} returned after its signal had fired, so it may be recorded as done; to stop a job early, call signal.throwIfAborted()`,
+      );
+    return 'finished';
+  }
+
+  /** The error to reject with if the caller's signal or `close` has ended the turn. A lost lock is no stop. */
+  #stopErrorOf({ signal: { aborted, reason } }: Turn): ClientError | undefined {
+    const { signal } = this.#options;
+    if (!aborted) return undefined;
+    if (reason === this.#context.closing.reason) return closedError('once');
+    if (signal === undefined || reason !== signal.reason) return undefined;
+    return interruptedError('once', signal, `${this.#subject} was stopped, and is not done`);
+  }
+
+  /** Gives the attempt back, unless the work has set its own record. The caller is leaving, so nothing is retried. */
+  async #recordStop(turn: Turn, { attempts, stops }: Progress): Promise<'done' | 'unfinished'> {
+    try {
+      if ((await this.#record.read()) === 'done') return 'done';
+      if (stops < MAX_FREE_STOPS) await this.#record.write({ attempts, stops: stops + 1 }, turn);
+    } catch {
+      // The stop then counts as an attempt.
+    }
+    return 'unfinished';
+  }
 }
 
 function rejectOption(message: string): never {
   throw localError('BAD_REQUEST', message, { op: 'once' });
 }
 
-function isDone(value: string | null): boolean {
-  return value !== null && !ATTEMPT_PATTERN.test(value);
-}
-
-function attemptsExhaustedError(
-  path: string,
-  startedAttempts: number,
-  lastRecord: string | null,
-): ClientError {
-  const message = `${path} has begun ${startedAttempts} times and was never done (${lastRecord}): correct the work, and remove the key /${path} to try again`;
+function attemptsExhaustedError(path: string, { attempts, text }: Progress): ClientError {
+  const message = `${path} has begun ${attempts} times and was never done (${text}): correct the work, and remove the key /${path} to try again`;
   return localError('CONFLICT', message, { op: 'once' }, { definite: true, retry: false });
-}
-
-/** The key that records progress. Its lease makes it expire eventually. */
-class WorkRecord {
-  readonly #context: ClientContext;
-  readonly #key: string;
-  readonly #keepSeconds: number;
-
-  constructor(context: ClientContext, key: string, keep: number) {
-    this.#context = context;
-    this.#key = key;
-    this.#keepSeconds = keep;
-  }
-
-  async read(signal?: AbortSignal): Promise<string | null> {
-    const fields = { key: this.#key };
-    const { value } = await this.#context.request('get', fields, { signal });
-    return value;
-  }
-
-  /** Writes the value under the lock's guard, and restarts the retention period. */
-  async write(value: string, { guard }: Turn): Promise<void> {
-    const fields = { key: this.#key, value, if: guard };
-    try {
-      await this.#context.request('set', { ...fields, ttl: this.#keepSeconds });
-    } catch (error) {
-      // `close` has released the lock, so the guard fails. To the caller, CONFLICT would mean that no attempts are left.
-      const isConflict = hasCode(error, 'CONFLICT');
-      throw isConflict && this.#context.closing.aborted ? closedError('once') : error;
-    }
-  }
 }

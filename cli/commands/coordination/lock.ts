@@ -3,7 +3,7 @@ import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { Turn } from '../../../client/coordination/lead.ts';
 import type { Leadership, Lock } from '../../../client/coordination/lock.ts';
 import { ClientError } from '../../../client/errors.ts';
-import type { Timer } from '../../../src/ports/clock.ts';
+import { type Timer, yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import {
   type CommandContext,
@@ -74,7 +74,9 @@ they are killed at once), and the exit status is 3. If --wait expires, the exit 
 and 3 if no node responded. It is 127 if COMMAND is not found.
 
 With --once, COMMAND succeeds only once for each RUN id, such as a date, even if another machine starts later. The others wait
-until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. A RUN is recorded for one day.
+until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. If SIGTERM or SIGINT arrives
+while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts. A RUN is
+recorded for one day.
 
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it
@@ -143,6 +145,7 @@ async function runOnce(
   const cancelWait = () => waitController.abort();
   stopSignal.addEventListener('abort', cancelWait);
   let status = 0;
+  let wasStopped = false;
   let warningTimer: Timer | undefined;
   const warnUnrecorded = () => {
     printError(`${labels.subject}: the command succeeded, but this is not recorded yet: waiting for a node`);
@@ -152,20 +155,24 @@ async function runOnce(
   const work = async ({ signal: lost, fence, guard }: Turn) => {
     // From here on, signals are forwarded to the child instead of cancelling the wait.
     stopSignal.removeEventListener('abort', cancelWait);
-    status = await runWhileHeld(invocation, { key: guard.key, fence, lost }, stopSignal, labels);
-    if (status === 0) {
-      warningTimer = currentPlatform().clock.after(UNRECORDED_WARNING_DELAY_MS, warnUnrecorded);
-      return;
-    }
-    // Throwing marks the run as failed. Abort first, so that this process does not retry the run.
-    waitController.abort();
-    throw new Error(`exit status ${status}`);
+    const onExit = () => {
+      wasStopped = stopSignal.aborted;
+    };
+    status = await runWhileHeld(invocation, { key: guard.key, fence, lost }, stopSignal, labels, onExit);
+    // After a stop, `once` rejects unless the command has set its own record. After a loss, it must not run it again.
+    const isLost = lost.aborted;
+    if (wasStopped || isLost) waitController.abort();
+    if (wasStopped && !isLost) return;
+    // Throwing marks the attempt as failed.
+    if (status !== 0) throw new Error(`exit status ${status}`);
+    warningTimer = currentPlatform().clock.after(UNRECORDED_WARNING_DELAY_MS, warnUnrecorded);
   };
   try {
     const options = { ttl: invocation.flags.ttl ?? DEFAULT_TTL_SECONDS, signal: waitController.signal };
     await client.once(name, runId, work, options);
-    return 0;
+    return status;
   } catch (error) {
+    if (wasStopped) printError(`${labels.subject}: the command was stopped, so the run is not done`);
     if (status !== 0) return status;
     if (stopSignal.aborted) return stopBySignal(stopSignal.reason);
     throw error;
@@ -181,16 +188,20 @@ interface MessageLabels {
 
 /**
  * Runs the child while a lock or leadership is held. Resolves when its whole process tree has exited, with its exit
- * status or `EXIT_LOCK_LOST`.
+ * status or `EXIT_LOCK_LOST`. `onExit` is called as soon as the child itself is not running.
  */
 async function runWhileHeld(
   { childArgv, flags }: Invocation<{ ttl: typeof TTL_FLAG }>,
   handle: Pick<Lock, 'key' | 'fence' | 'lost'>,
   stopSignal: AbortSignal,
   { commandName, subject }: MessageLabels,
+  onExit = (): void => {},
 ): Promise<number> {
   // A stop signal arrived before the child was started.
-  if (stopSignal.aborted) return stopBySignal(stopSignal.reason);
+  if (stopSignal.aborted) {
+    onExit();
+    return stopBySignal(stopSignal.reason);
+  }
   const ttl = flags.ttl ?? DEFAULT_TTL_SECONDS;
   const env = { RAFTLINE_FENCE: String(handle.fence), RAFTLINE_LOCK_KEY: handle.key };
   const child = new ChildCommand(childArgv, {
@@ -208,6 +219,9 @@ async function runWhileHeld(
   if (handle.lost.aborted) onLost();
   else handle.lost.addEventListener('abort', onLost, { once: true });
   const status = await child.status;
+  // After Ctrl-C, the child's exit can arrive just before this process's own SIGINT.
+  await yieldToEventLoop(currentPlatform().clock);
+  onExit();
   await child.terminate(BACKGROUND_STOP_TIMEOUT_MS);
   handle.lost.removeEventListener('abort', onLost);
   return handle.lost.aborted ? EXIT_LOCK_LOST : status;

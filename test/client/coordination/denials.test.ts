@@ -1,23 +1,24 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
-import type { Client, ClientError, ClientOptions } from '../../../client/client.ts';
+import type { Client, ClientOptions } from '../../../client/client.ts';
 import { slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings, collectProcessWarnings } from '../../shared/warnings.ts';
 import { type Operator, setUpOperator } from '../operator.ts';
+import { outcomeOf } from '../outcome.ts';
 
 const RECOVERY_MS = 15_000;
 
 /** Its `state` is `pending`, `resolved`, or the code of the error. */
-function track(promise: Promise<unknown>): { state: string } {
-  const outcome = { state: 'pending' };
-  promise.then(
-    () => Object.assign(outcome, { state: 'resolved' }),
-    ({ code }: ClientError) => Object.assign(outcome, { state: code }),
-  );
-  return outcome;
+function track(promise: Promise<unknown>): { readonly state: string } {
+  const outcome = outcomeOf(promise);
+  return {
+    get state() {
+      return outcome.error?.code ?? outcome.state;
+    },
+  };
 }
 
 describe(
@@ -99,6 +100,30 @@ describe(
       await advance(RECOVERY_MS);
       expect({ ...leading, turns: turns.length }).to.deep.equal({ state: 'pending', turns: 2 });
     });
+
+    it('a job whose role does not cover its record is rejected', async () => {
+      await operator.root.request('set-role', { role: 'app', read: ['/once/'], write: ['/locks/'] });
+      expect(await failureOf(app().once('job', '1', () => {}))).to.include({ code: 'DENIED' });
+    });
+
+    for (const seconds of [2, 30])
+      slow.it(
+        `a job that ends in a denial of ${seconds} s is recorded afterwards, and runs once`,
+        async () => {
+          let runs = 0;
+          const job = track(
+            app().once('job', '1', () => {
+              runs += 1;
+              return advance(500);
+            }),
+          );
+          await advance(100);
+          await denyFor(seconds * 1_000);
+          await advance(RECOVERY_MS);
+          expect({ ...job, runs }).to.deep.equal({ state: 'resolved', runs: 1 });
+          expect((await operator.root.get('/once/job/1')).value).to.match(/^done /);
+        },
+      );
 
     it('a denied standby ends with its signal, and with its client', async () => {
       await operator.root.elect('job', 'root');

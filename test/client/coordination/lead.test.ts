@@ -1,13 +1,13 @@
 import { expect } from 'chai';
 import { retryUntilAborted } from '../../../client/context/context.ts';
 import { runWhileHolding } from '../../../client/coordination/lead.ts';
-import type { Lock } from '../../../client/coordination/lock.ts';
+import type { QueueEntry } from '../../../client/coordination/lock-queue.ts';
 import { once } from '../../../client/coordination/once.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, now, simulated } from '../../shared/simulated.ts';
 import { flush, outcomeOf } from '../outcome.ts';
-import { entry, errorOf, ScriptedContext } from '../scripted-context.ts';
+import { errorOf, ScriptedContext } from '../scripted-context.ts';
 
 long.describe(
   'work that runs under a lock',
@@ -24,7 +24,8 @@ long.describe(
       const acquire = async () => {
         if (turns > 0) await context.request('lock', {});
         const lost = turns > 0 ? new AbortController().signal : lostController.signal;
-        return { lost, guard: { key: '/g', create: 3 }, [Symbol.asyncDispose]: async () => {} } as Lock;
+        const runCallback = (callback: () => unknown) => callback();
+        return { lost, key: '/g', create: 3, runCallback, release: async () => {} } as QueueEntry;
       };
       return outcomeOf(
         runWhileHolding(context, signal, acquire, async () =>
@@ -84,28 +85,6 @@ long.describe(
       };
       await failureOf(retryUntilAborted(context, controller.signal, work));
       expect(times).to.deep.equal([0, 25, 75, 175]);
-    });
-
-    it('once() renews the lease of its record, or writes it with a new one if that has expired', async () => {
-      const outcome = outcomeOf(once(context, 'job', '1', () => {}, { keep: 50, ttl: 900 }));
-      await context.answer('get', { value: null });
-      await context.answer('grant', { lease: 7, ttl: 900 }, { ttl: 900 });
-      const write = await context.take('set');
-      await write.succeed({ mod: 10 });
-      await context.answer('list', {
-        entries: [entry(String(write.fields.key), 'me', 10, { lease: 7 })],
-        next: null,
-      });
-      await context.answer('get', { value: 'attempt 1 by you', lease: 3 });
-      await context.refuse('renew', 'NO_LEADER');
-      await advance(30);
-      await context.refuse('renew', 'LEASE_NOT_FOUND');
-      await context.answer('set', {}, { value: 'attempt 2 by me', ttl: 50 });
-      await context.answer('get', { lease: 4 });
-      await context.answer('renew', { lease: 4 }, { lease: 4 });
-      await context.answer('set', {}, { value: 'done by me', lease: 4 });
-      await context.answer('revoke');
-      expect(outcome.value).to.equal(true);
     });
 
     it('once() stops waiting for its lock when its signal is aborted', async () => {

@@ -2,12 +2,10 @@ import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { collectProcessWarnings } from '../../shared/warnings.ts';
 
 long.describe(
   'once while its client closes',
   simulated(() => {
-    collectProcessWarnings(/returned after its signal/);
     const cluster = TestCluster.forSuite({ nodes: 1 });
 
     it('the call never rejects with CONFLICT, which would mean that the job has used up its attempts', async () => {
@@ -24,8 +22,7 @@ long.describe(
         await client.close();
         outcomes.add(await outcome);
       }
-      // LEADER_LOST is for a write that was in flight, and may still take effect.
-      expect([...outcomes]).to.have.members(['SHUTTING_DOWN', 'LEADER_LOST', 'done']);
+      expect([...outcomes]).to.have.members(['SHUTTING_DOWN', 'done']);
     });
   }),
 );

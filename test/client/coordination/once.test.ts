@@ -106,14 +106,19 @@ describe(
       expect(runs).to.equal(1);
     });
 
-    it('work that returns after its signal has fired counts as done, with a warning', async () => {
+    it('work that returns after its lock is lost counts as done, with a warning', async () => {
       const client = cluster.client();
-      const shutdown = new AbortController();
       warnings.length = 0;
-      await client.once('mail', 'whole', () => {}, { signal: shutdown.signal });
-      expect(await client.once('mail', 'cut', () => shutdown.abort(), { signal: shutdown.signal })).to.equal(
-        true,
-      );
+      let runs = 0;
+      const work = async ({ signal, guard }: Turn) => {
+        runs += 1;
+        await cluster.client().remove(guard.key);
+        await aborted(signal);
+      };
+      expect({ hasRun: await client.once('mail', 'cut', work), runs }).to.deep.equal({
+        hasRun: true,
+        runs: 1,
+      });
       expect(await client.once('mail', 'cut', () => {})).to.equal(false);
       expect(warnings).to.have.length(1);
       expect(warnings[0]).to.match(/the job "mail" \(run "cut"\) .* signal\.throwIfAborted\(\)/);

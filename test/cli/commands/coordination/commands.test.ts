@@ -571,12 +571,29 @@ describe('the child commands of lock, elect and register', function () {
     },
   );
 
-  long.it('lock --once records a run whose command handles a signal and succeeds', async () => {
-    const args = (script: string) => ['lock', 'graceful', '--once', 'day 1', '--', 'sh', '-c', script];
-    const first = startCommand(...args('trap "exit 0" TERM; echo in; while :; do sleep 0.05; done'));
-    await first.waitForOutput(/in\n/);
-    expect(await first.terminate(), first.errors).to.deep.equal({ status: 0, signal: null });
-    expect(await run(args('echo again'))).to.deep.equal({ status: 0, out: '', err: '' });
+  long.describe('lock --once with a command that exits with 0 on SIGTERM', () => {
+    const SCRIPT = 'trap "exit 0" TERM; echo in; while :; do sleep 0.05; done';
+    const args = (id: string, script: string) => ['lock', 'graceful', '--once', id, '--', 'sh', '-c', script];
+    const record = async (id: string) => (await cluster.client().get(`/once/graceful/${id}`)).value;
+
+    it('says that the run is not done, and counts only a failure as an attempt', async () => {
+      const first = startCommand(...args('1', SCRIPT));
+      await first.waitForOutput(/in\n/);
+      expect(await first.terminate(), first.errors).to.deep.equal({ status: 143, signal: null });
+      expect(first.errors).to.include('the command was stopped, so the run is not done');
+      expect(await record('1')).to.match(/^attempt 0 after 1 stops by /);
+      expect(await run(args('1', 'exit 5'))).to.include({ status: 5, err: '' });
+      expect(await record('1')).to.match(/^attempt 1 after 1 stops by /);
+      expect(await run(args('1', 'echo again'))).to.deep.equal({ status: 0, out: 'again\n', err: '' });
+    });
+
+    it('succeeds if the command has set its own record', async () => {
+      const first = startCommand(...args('2', SCRIPT));
+      await first.waitForOutput(/in\n/);
+      await cluster.client().set('/once/graceful/2', 'sent');
+      expect(await first.terminate(), first.errors).to.deep.equal({ status: 0, signal: null });
+      expect(await record('2')).to.equal('sent');
+    });
   });
 
   long.it('the command of a lost lock gets time to clean up', async () => {
