@@ -89,7 +89,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
-  raftline env /common/ /production/ optional:/canary/ --cache-file /var/cache/app/env.json -- ./server
+  raftline env /common/ /production/ optional:/canary/ --cache-file env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
   raftline env /app/ --format dotenv > .env`,
   flags: ENV_FLAGS,
