@@ -132,11 +132,32 @@ export class Identity {
   async #decryptFile(key: string, part: ValuePart): Promise<string> {
     const result = await decryptText(part.text, this.#secretKeys);
     if ('text' in result) return result.text;
-    const name =
-      part.span === undefined ? excerpt(key) : `the member ${excerpt(part.key)} of ${excerpt(key)}`;
-    const message = `${name} cannot be decrypted: ${result.problem}`;
-    throw localError('BAD_REQUEST', message, { op: 'decrypt' }, { key });
+    throw decryptionError(key, result.problem, part);
   }
+}
+
+export type Decrypter = Pick<Identity, 'decrypt'>;
+
+/** Why a reader without an identity fails. */
+export const NO_IDENTITY = {
+  library: 'there is no identity; connect with the option identity',
+  cli: 'there is no identity; pass --identity',
+} as const;
+
+/** Fails like a wrong identity, for a reader that must not take ciphertext for a value. */
+export function missingIdentity(audience: keyof typeof NO_IDENTITY): Decrypter {
+  return {
+    async decrypt(key, value, isUsed = () => true) {
+      const part = armouredParts(key, value).find(({ text }) => isUsed(text));
+      if (part !== undefined) throw decryptionError(key, NO_IDENTITY[audience], part);
+      return value;
+    },
+  };
+}
+
+export function decryptionError(key: string, problem: string, part?: ValuePart): ClientError {
+  const name = part?.span === undefined ? excerpt(key) : `the member ${excerpt(part.key)} of ${excerpt(key)}`;
+  return localError('BAD_REQUEST', `${name} cannot be decrypted: ${problem}`, { op: 'decrypt' }, { key });
 }
 
 function isWhole(parts: readonly ValuePart[]): boolean {

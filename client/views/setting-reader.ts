@@ -1,5 +1,5 @@
 import type { Finding } from '../../src/config/findings.ts';
-import { findUndecrypted, type Reading } from '../../src/config/read.ts';
+import type { Reading } from '../../src/config/read.ts';
 import type { Secret } from '../../src/config/secrets.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { type Fault, isWithin, Pass, type Result } from './setting-pass.ts';
@@ -48,10 +48,10 @@ export class SettingReader {
 
   /**
    * Returns the stored value, or the default if there is none. An invalid layer keeps its last valid value. If it has had
-   * none, the earlier layers apply. For a client with an identity, ciphertext is never a last valid value. A required
+   * none, the earlier layers apply. Ciphertext is never a last valid value. A required
    * setting keeps its last value in place of the default.
    */
-  read(reading: Reading, hasIdentity = false): unknown {
+  read(reading: Reading): unknown {
     const pass = new Pass(reading, this.#name, this.#defaultValue, this.#lastParsed);
     const previous = this.#accepted;
     this.#accepted = undefined;
@@ -64,16 +64,13 @@ export class SettingReader {
     // An object whose stored members are all invalid or unknown consists of defaults.
     const absence = this.#accepted?.sources.length ? undefined : this.#absenceProblem(previous);
     if (absence !== undefined) this.#accepted = previous;
-    if (hasIdentity) for (const key of pass.encryptedKeys) pass.parsed.delete(key);
+    for (const key of pass.encryptedKeys) pass.parsed.delete(key);
     this.#lastParsed = pass.parsed;
     this.problems = pass
       .faultsOf(this.#accepted)
       .map(fault => this.problemAt(fault, `${excerpt(fault.key)} ${fault.problem}`));
     if (absence !== undefined) this.problems.push(absence);
-    this.findings = [
-      ...[...pass.hidden].map(([hiddenBy, keys]) => ({ code: 'hidden', keys, hiddenBy }) as const),
-      ...findUndecrypted(pass.secretsOf(this.#accepted)),
-    ];
+    this.findings = [...pass.hidden].map(([hiddenBy, keys]) => ({ code: 'hidden', keys, hiddenBy }));
     return this.#accepted === undefined ? this.#defaultValue : this.#accepted.value;
   }
 

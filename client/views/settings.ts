@@ -5,6 +5,7 @@ import { isOutline, type Layer, mayAffectAnyMember, READERS, read } from '../../
 import { parentsOf } from '../../src/document/paths.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import { missingIdentity } from '../age/identity.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';
@@ -104,6 +105,7 @@ export function settings<Values extends object>(
     layers,
     hasDefaults: true,
     cacheFile,
+    identity: context.ageIdentity ?? missingIdentity('library'),
     mayRead: key => readersOf([key]).size > 0,
     findSecrets(entriesOf, keys) {
       const reading = readLayers(entriesOf);
@@ -168,7 +170,7 @@ export function settings<Values extends object>(
     for (const [name, reader] of readers) if (reader.isMissing) affected.set(name, reader);
     for (const [name, reader] of affected) {
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
-      const value = reader.read(reading, context.ageIdentity !== undefined);
+      const value = reader.read(reading);
       findings.push(...reader.findings);
       problems.push(
         ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),

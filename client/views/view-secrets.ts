@@ -6,7 +6,7 @@
 
 import type { Layer } from '../../src/config/read.ts';
 import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/secrets.ts';
-import type { Identity } from '../age/identity.ts';
+import type { Decrypter } from '../age/identity.ts';
 import type { Entry } from '../results.ts';
 
 /** Returns the ciphertexts that a reader would use, of which only those in `keys` matter. It must not throw. */
@@ -29,12 +29,12 @@ export interface StoredEntries {
 }
 
 export class ViewSecrets {
-  readonly #identity: Identity;
+  readonly #identity: Decrypter;
   readonly #use: SecretUse;
   /** By stored entry. `errors` has the ciphertexts that are left, which in a JSON value may be only some members. */
   readonly #decrypted = new WeakMap<Entry, { readonly entry: Entry; readonly errors?: Map<string, Error> }>();
 
-  constructor(identity: Identity, use: SecretUse) {
+  constructor(identity: Decrypter, use: SecretUse) {
     this.#identity = identity;
     this.#use = use;
   }

@@ -1,5 +1,5 @@
 import type { Secret } from '../../src/config/secrets.ts';
-import type { Identity } from '../age/identity.ts';
+import type { Decrypter } from '../age/identity.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
@@ -55,7 +55,7 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
   /** Reports a hold, and the use and the problems of the cache file. Default: a process warning. */
   readonly onWarning?: (message: string) => void;
   /** Default: that of the client. */
-  readonly identity?: Identity | undefined;
+  readonly identity?: Decrypter | undefined;
   /** The reader's `invalidKeys` among other entries, for a cache file that does not record them. */
   readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
 }

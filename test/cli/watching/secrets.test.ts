@@ -175,7 +175,7 @@ describe('secrets in layers', function () {
     const login = JSON.stringify({ password: 'ours' });
     expect(JSON.parse((await render('--format', 'json', '--identity', identity)).out)).to.eql({ login });
     expect((await render('--format', 'properties', '--identity', identity)).out).to.include('"ours"');
-    expect((await render('--format', 'yaml')).err).to.include('/prod/login');
+    expect((await render('--format', 'yaml')).err).to.include('"/prod/login" cannot be decrypted');
   });
 
   long.it('settings fail over a secret that they fall back to', async () => {
@@ -211,31 +211,51 @@ describe('secrets in layers', function () {
     expect(readFileSync(cacheFile, 'utf8')).to.not.include('"ours"');
   });
 
-  long.it(
-    'a reader without an identity warns once of the ciphertext that it returns, and of no other',
-    async () => {
-      await write({ '/common/a': ours, '/common/b': ours, '/prod/b': 'plain' });
-      const text = 'ciphertext is used as the value of "/common/a"; to decrypt it,';
-      const template = join(directory, 'template');
-      writeFileSync(template, '{{ "/common/a" | key }}');
-      for (const args of [
-        ['env', ...LAYERS, '--json'],
-        ['render', ...LAYERS, '--format', 'json'],
-        ['render', template],
-      ])
-        expect(await cluster.run(...args)).to.include({
-          status: 0,
-          err: `raftline: ${args[0]}: warning: ${text} pass --identity\n`,
-        });
-      const [settings, cache] = [writer.settings(LAYERS, { a: '', b: '' }), writer.cached('/common/')];
-      await Promise.all([settings.$ready, cache.ready]);
-      expect([settings.a, cache.get('/common/a'), cache.get('/common/a')]).to.deep.equal([ours, ours, ours]);
-      await eventually('both have warned', () => warnings.length >= 2);
-      expect(warnings).to.deep.equal(
-        Array(2).fill(`RaftlineWarning: ${text} connect with the option identity`),
-      );
-    },
-  );
+  slow.it('without an identity, readers fail over a secret that they use, and over no other', async () => {
+    await write({ '/common/a': ours, '/common/b': ours, '/prod/b': 'plain' });
+    const problem = '"/common/a" cannot be decrypted: there is no identity;';
+    const readers = [
+      ['env', ...LAYERS, '--json'],
+      ['render', ...LAYERS, '--format', 'json'],
+      ['render', ...LAYERS, '--format', 'properties'],
+    ];
+    for (const args of readers) {
+      const { status, out, err } = await cluster.run(...args);
+      expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+      expect(err).to.include(`${problem} pass --identity`);
+    }
+    expect(await cluster.run('env', ...LAYERS, '--sources')).to.include({ status: 0, err: '' });
+    const settings = writer.settings(LAYERS, { a: '', b: '' });
+    const { message } = await failureOf<ClientError>(settings.$ready);
+    expect({ message, a: settings.a }).to.deep.equal({
+      message: `${problem} connect with the option identity`,
+      a: '',
+    });
+    await writer.settings(LAYERS, { b: '' }).$ready;
+    await write({ '/prod/a': 'plain' });
+    for (const args of readers) expect(await cluster.run(...args)).to.include({ status: 0, err: '' });
+  });
+
+  it('without an identity, running settings keep the value of a key that becomes a secret', async () => {
+    await write({ '/prod/a': 'plain' });
+    const settings = writer.settings(LAYERS, { a: '', size: 0 });
+    await settings.$ready;
+    await write({ '/prod/a': ours, '/prod/size': '1' });
+    await writer.sync({ timeout: 60_000 });
+    expect({ ...settings }).to.deep.equal({ a: 'plain', size: 1 });
+    expect(settings.$problems.map(({ key }) => key)).to.deep.equal(['/prod/a']);
+  });
+
+  it('without an identity, a cache returns ciphertext, and warns once', async () => {
+    await write({ '/common/a': ours });
+    const cache = writer.cached('/common/');
+    await cache.ready;
+    expect([cache.get('/common/a'), cache.get('/common/a')]).to.deep.equal([ours, ours]);
+    await eventually('it has warned', () => warnings.length > 0);
+    expect(warnings).to.deep.equal([
+      'RaftlineWarning: ciphertext is used as the value of "/common/a"; to decrypt it, connect with the option identity',
+    ]);
+  });
 
   long.it(
     'render and export warn of a new file in which others can read a decrypted value',
