@@ -126,8 +126,7 @@ export class Prompt {
           user: login.user,
           password: login.password(),
         };
-        if (request !== undefined)
-          await this.#rawConnection.send(JSON.stringify(request), this.#timeout, signal);
+        if (request !== undefined) await this.#rawConnection.logIn(request, this.#timeout, signal);
       }
       // The node sees only the raw lines, so it could take an indented one for part of a request that has long ended.
       const request = parseLine(line) === undefined ? line : line.trimStart();

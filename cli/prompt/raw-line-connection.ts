@@ -3,9 +3,16 @@ import split2 from 'split2';
 import { parseTargets } from '../../client/connection/addresses.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { openSocket } from '../../client/connection/tls.ts';
-import { describeCloseReason, isTruncatedLine, localError, socketErrorReason } from '../../client/errors.ts';
+import {
+  describeCloseReason,
+  isTruncatedLine,
+  localError,
+  replyError,
+  socketErrorReason,
+} from '../../client/errors.ts';
 import type { Address } from '../../src/wire/address.ts';
 import { parseJson } from '../../src/wire/json.ts';
+import type { SentRequest } from '../../src/wire/request-fields.ts';
 
 /** The fields of a line; undefined if it is not JSON. */
 export function parseLine(
@@ -53,6 +60,18 @@ export class RawLineConnection {
     });
     this.#socket.on('close', () => lines.end());
     this.#socket.pipe(lines);
+  }
+
+  /** Pings first: a node that speaks only TLS says so in its first reply, and must not get the password in clear text. */
+  async logIn(request: SentRequest<'auth'>, timeout: number, signal: AbortSignal | undefined): Promise<void> {
+    const reply = await this.send('{"op":"ping"}', timeout, signal);
+    const { ok, error } = parseLine(reply) ?? {};
+    if (ok !== true) {
+      this.isClosed = true;
+      this.close();
+      throw replyError(error, 'auth', this.#address, reply);
+    }
+    await this.send(JSON.stringify(request), timeout, signal);
   }
 
   /** Resolves with the unchanged reply line. */

@@ -24,6 +24,9 @@ const MAX_PUSH_BYTES = 268_435_456;
 /** With this many bytes in the socket's write buffer, the link reports no write capacity until it drains. */
 const MAX_UNSENT_BYTES = 1_048_576;
 
+/** The id of the ping that precedes a login on a plain connection. The ids of calls are numbers. */
+const FIRST_PING_ID = 'first';
+
 /** A connection to one node with the line protocol over TCP. */
 export class LineLink implements Link {
   readonly name: string;
@@ -38,13 +41,15 @@ export class LineLink implements Link {
   lastReceivedAt = 0;
   resolvedAt: number | undefined;
   isAccepted = false;
+  /** What waits for the reply to the first ping. Undefined if nothing has to wait. */
+  #heldText: string | undefined;
   #isOpen = false;
   #isClosed = false;
   /** The client has closed the connection. Further lines are ignored. */
   #isDestroyed = false;
   #closeReason: CloseReason | undefined;
 
-  /** With a `login`, the link logs in before it sends anything else. */
+  /** With a `login`, the link logs in before it sends a call. */
   constructor(platform: Platform, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
     const { clock } = platform;
     this.name = formatAddress(address);
@@ -54,11 +59,16 @@ export class LineLink implements Link {
     this.#login =
       login &&
       new LineLogin(login, platform, {
-        send: request => socket.destroyed || socket.write(`${JSON.stringify(request)}\n`),
+        send: request => socket.destroyed || this.write(`${JSON.stringify(request)}\n`),
         idsInFlight: () => Array.from(this.inFlight, ([id]) => id),
       });
     const onOpen = (): void => {
       this.#isOpen = true;
+      // A node that speaks only TLS says so in its first reply, and must not get the password in clear text.
+      if (login !== undefined && tls === undefined) {
+        socket.write(`{"id":"${FIRST_PING_ID}","op":"ping"}\n`);
+        this.#heldText = '';
+      }
       // Send the login and the first requests in a single socket write.
       socket.cork();
       this.#login?.start();
@@ -76,7 +86,8 @@ export class LineLink implements Link {
       this.isAccepted = true;
     });
     socket.on('data', chunk => {
-      this.lastReceivedAt = clock.now();
+      // The reply to the first ping does not show that the node serves calls.
+      if (this.#heldText === undefined) this.lastReceivedAt = clock.now();
       for (const line of lineBuffer.pushChunk(chunk)) this.#handleLine(line);
       if (lineBuffer.pendingBytes > maxLineBytes())
         this.destroy(`sent a line of more than ${maxLineBytes()} bytes`);
@@ -106,11 +117,20 @@ export class LineLink implements Link {
   }
 
   get writeCapacity(): number {
-    return MAX_UNSENT_BYTES - this.#socket.writableLength;
+    return MAX_UNSENT_BYTES - this.#socket.writableLength - (this.#heldText?.length ?? 0);
   }
 
   write(text: string): void {
-    this.#socket.write(text);
+    if (this.#heldText === undefined) this.#socket.write(text);
+    else this.#heldText += text;
+  }
+
+  #sendHeldText(): void {
+    const text = this.#heldText;
+    this.#heldText = undefined;
+    if (text === undefined || this.#socket.destroyed) return;
+    // The owner may be waiting for capacity, and the socket reports a drain only if it has been full itself.
+    if (this.#socket.write(text)) this.#owner.onDrain(this);
   }
 
   destroy(summary: string): void {
@@ -145,6 +165,10 @@ export class LineLink implements Link {
       return;
     }
     const { id, ok } = reply;
+    if (id === FIRST_PING_ID) {
+      this.#sendHeldText();
+      return;
+    }
     if (id === LOGIN_REQUEST_ID) {
       this.#login?.handleReply(reply);
       return;

@@ -24,6 +24,7 @@ const CONNECT_TIMEOUT_MS = 2_000;
 const LIVENESS_CHECK_INTERVAL_MS = 2_000;
 const MAX_SILENT_CHECKS = 5;
 const PING_ID = 'alive';
+const PING_LINE = `{"id":"${PING_ID}","op":"ping"}\n`;
 /** The maximum line length, which fits a backup chunk even if every character is escaped. */
 const MAX_LINE_CHARS = 16_777_216;
 
@@ -64,8 +65,14 @@ export async function* streamBackup(
     user: login.user,
     password: login.password(),
   };
-  for (const request of [loginRequest, { op: 'backup', timeout } satisfies SentRequest<'backup'>])
-    if (request !== undefined) socket.write(`${JSON.stringify(request)}\n`);
+  const sendRequests = (): void => {
+    for (const request of [loginRequest, { op: 'backup', timeout } satisfies SentRequest<'backup'>])
+      if (request !== undefined) socket.write(`${JSON.stringify(request)}\n`);
+  };
+  // A node that speaks only TLS says so in its first reply, and must not get the password in clear text.
+  let isHolding = login !== undefined && tls === undefined;
+  if (isHolding) socket.write(PING_LINE);
+  else sendRequests();
   const lines = socket.pipe(split2('\n', { maxLength: MAX_LINE_CHARS }));
   destroyWhenSilent(socket);
   socket.once('close', () => lines.end());
@@ -91,8 +98,12 @@ export async function* streamBackup(
       }
       hasStarted = true;
       if (message === undefined) break;
-      if (message.id === PING_ID) continue;
-      if (isLoggingIn) {
+      if (message.id === PING_ID) {
+        if (isHolding) sendRequests();
+        isHolding = false;
+        continue;
+      }
+      if (isLoggingIn && !isHolding) {
         isLoggingIn = false;
         loginError = message.error;
         continue;
@@ -126,7 +137,7 @@ function destroyWhenSilent(socket: Socket): void {
     if (socket.connecting || socket.isPaused()) return;
     silentChecks += 1;
     if (silentChecks > MAX_SILENT_CHECKS) socket.destroy(new Error('backup stream timed out'));
-    else if (silentChecks > 1) socket.write(`{"id":"${PING_ID}","op":"ping"}\n`);
+    else if (silentChecks > 1) socket.write(PING_LINE);
   });
   socket.once('close', () => checkTimer.stop());
 }

@@ -33,8 +33,8 @@ export function rejection(code: string, definite: boolean, retry: boolean, detai
 
 /**
  * Listens on a free port and calls `handler` for each request; if `handler` is null, nothing is read. The server
- * replies to a client's greeting itself, unless `greets` is false. Without `hasSessions` it also rejects session
- * requests itself, as the first stages do. Neither kind of request is recorded.
+ * answers the ping before a login itself, and a client's greeting unless `greets` is false. Without `hasSessions` it also rejects session
+ * requests itself, as the first stages do. None of these is recorded.
  */
 export async function startScriptedServer(
   handler: ((request: ReceivedRequest, socket: Socket, requestNumber: number) => void) | null,
@@ -62,6 +62,7 @@ export async function startScriptedServer(
         });
         return;
       }
+      if (String(request.id) === 'first') return reply(socket, request.id);
       if (request.op === 'session' && !hasSessions) {
         reply(socket, request.id, rejection('WRONG_STAGE', true, false));
         return;

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { streamBackup } from '../../../client/tooling/backup.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { long } from '../../shared/long.ts';
-import { collect, rejection, startScriptedServer } from '../../shared/scripted-server.ts';
+import { collect, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { closeAfterEach } from '../closing.ts';
 import { ScriptedGrpc } from '../connection/scripted-grpc.ts';
@@ -39,7 +39,10 @@ long.describe(
       options?: { login: typeof login },
     ) {
       const node = closeLater(
-        await startScriptedServer(({ op }, socket) => op === 'backup' && onBackup(socket)),
+        await startScriptedServer(({ op, id }, socket, requestNumber) => {
+          if (op === 'backup') onBackup(socket);
+          else if (op === 'ping' && requestNumber === 1) reply(socket, id);
+        }),
       );
       const reader = read(node.address, timeout, options);
       await advance(100);
@@ -50,6 +53,7 @@ long.describe(
       const text = lines({ ok: true }, { chunk: 'a' }, { id: 'alive', ok: true }, {}, { chunk: 'b' }, DONE);
       const { chunks, outcome, node } = await readFrom(socket => socket.write(text), 9_000, { login });
       expect(node.received).to.deep.equal([
+        { id: 'alive', op: 'ping' },
         { op: 'auth', user: 'ann', password: 'secret' },
         { op: 'backup', timeout: 9_000 },
       ]);
