@@ -7,9 +7,14 @@ cp "$config"/* .
 raftline render /shop/common/ /shop/production/ --format yaml --identity test.key
 raftline render /mail/ --format properties --identity test.key
 raftline render /users/ --format json --identity test.key
-before=$(raftline get /.raftline-apply/shop/production/record --json)
-raftline apply --yes
-test "$before" = "$(raftline get /.raftline-apply/shop/production/record --json)"
+before=$(raftline get /.raftline-apply/users/record --json)
+raftline apply /mail/ /users/ --yes
+test "$before" = "$(raftline get /.raftline-apply/users/record --json)"
+
+raftline apply --yes || echo "a token outside the patterns: $?"
+sed "s|base: /shop/common/|&\\
+    encrypt: ['*password', mailToken]|" "$config/raftline.yaml" >raftline.yaml
+raftline apply --yes --quiet
 
 sed 's/host: pg/host: pg2/' "$config/production.yaml" >production.yaml
 raftline apply --yes
