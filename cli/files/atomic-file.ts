@@ -58,6 +58,8 @@ interface AtomicFileOptions {
    * pattern such as `*.conf`. A subdirectory would too, but would break the file's relative includes.
    */
   readonly keepsExtension?: boolean;
+  /** For `stageIfChanged`: whether a new file gets mode 600. An existing file keeps its mode. */
+  readonly isPrivate?: boolean;
 }
 
 /**
@@ -245,7 +247,8 @@ export function stageIfChanged(
   if (existing !== undefined && existing.size === bytes.length && readFileSync(path).equals(bytes))
     return undefined;
   // Until it has the old file's mode, the new content is private.
-  const atomicFile = new AtomicFile(path, existing === undefined ? 0o666 : FILE_MODE, options);
+  const isPrivate = existing !== undefined || options?.isPrivate;
+  const atomicFile = new AtomicFile(path, isPrivate ? FILE_MODE : 0o666, options);
   try {
     atomicFile.write(bytes);
     if (existing !== undefined && atomicFile.isInTargetDirectory) atomicFile.copyOwnerAndMode(existing);

@@ -14,6 +14,10 @@ export const IDENTITY_FLAG = {
   },
 } satisfies Flags;
 
+export function hasIdentityVariable(): boolean {
+  return Boolean(process.env[VARIABLE]);
+}
+
 /** The identity is the text of the files. Each may be a pipe, and so can be read only once. */
 export function identityOptionOf({ flags }: Invocation<typeof IDENTITY_FLAG>): {
   readonly identity?: string;

@@ -1,6 +1,4 @@
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { Transform } from 'node:stream';
 import ndjson from 'ndjson';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
@@ -24,9 +22,9 @@ import {
   type StoredEntry,
 } from '../../documents/prefix-document.ts';
 import { withFileErrors } from '../../files/atomic-file.ts';
-import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
+import { standardOutputCheck } from '../../files/readable-file.ts';
 import { KEPT_VALUE, MAX_SETTINGS_CHARS } from '../../formats/settings.ts';
-import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
+import { hasIdentityVariable, IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
 import { resolvePast } from '../../options/past.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../../options/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
@@ -38,7 +36,7 @@ import { findingPrinter } from '../../program/warnings.ts';
 import { escapeNonAscii } from '../../program/windows.ts';
 import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
 import { shapeOfPrefix } from '../../review/schemas.ts';
-import { documentMaskingOf, REVEAL_FLAG } from '../../review/sensitive.ts';
+import { documentMaskingOf, maskingOf, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { isDetectedAsSettings } from './input-layout.ts';
 import { writeKeyDirectory } from './key-directory.ts';
 
@@ -47,7 +45,10 @@ const EXPORT_FLAGS = {
   as: { type: 'string', value: 'PREFIX', about: 'print the keys under this prefix instead of their own' },
   format: { type: 'string', value: 'FORMAT', about: 'print one document, as yaml or json' },
   ...REVEAL_FLAG,
-  ...IDENTITY_FLAG,
+  identity: {
+    ...IDENTITY_FLAG.identity,
+    about: 'decrypt values with the secret keys in this age file; repeatable',
+  },
   rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
   at: { type: 'time', about: 'export the keys as of this time' },
   from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
@@ -84,14 +85,15 @@ which import keeps the stored value; --reveal prints them.
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
 a directory has the same name, nothing is written, and the error names the key. A binary value is written as its data URL, with
-a warning. With --bytes, every file gets the exact bytes of its value, and import --bytes reads them back.
+a warning. With --bytes, every file gets the exact bytes of its value, and import --bytes reads them back. A new file with a
+decrypted or sensitive value has mode 600.
 
 --rev and --at export the keys as of that revision or time, within the retained history (see raftline serve --help). TIME is local
 time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
 memory. If the history does not reach back to that point, nothing is exported and the exit status is 1.
 
-With --identity or RAFTLINE_IDENTITY, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked
-in a document.
+With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document. If only
+RAFTLINE_IDENTITY is set, an encrypted value is an error: give --identity, or make the variable empty.
 
 --from reads the keys from a backup file, without contacting a node.
 
@@ -161,10 +163,14 @@ async function exportAll(
   readStored: EntryReader,
   readPolicies: PolicyReader,
 ): Promise<number> {
-  const { identity } = identityOptionOf(invocation);
+  const identity = invocation.flags.identity && identityOptionOf(invocation).identity;
   const decryptedKeys: string[] = [];
-  const read: EntryReader =
-    identity === undefined ? readStored : prefix => decryptEach(identity, readStored(prefix), decryptedKeys);
+  const read: EntryReader = prefix => {
+    if (identity !== undefined) return decryptEach(identity, readStored(prefix), decryptedKeys);
+    return hasIdentityVariable()
+      ? readUnlessEncrypted(invocation, () => readStored(prefix))
+      : readStored(prefix);
+  };
   const { to } = invocation.flags;
   for (const name of ['bytes', 'prune'] as const)
     if (invocation.flags[name] && to === undefined) throw new UsageError(`export: --${name} requires --to`);
@@ -185,18 +191,35 @@ async function exportAll(
   const progress = new ProgressReporter(invocation.flags.progress);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
-    : writeFiles(to, invocation, read, progress, decryptedKeys));
+    : writeFiles(to, invocation, read, progress, decryptedKeys, await readPolicies()));
   if (to === undefined) warnOfOutput(decryptedKeys);
-  if (decryptedKeys.length > 0 && invocation.flags.identity === undefined)
-    printNote(
-      invocation,
-      'export: secrets are in plain text; for a backup or a copy, unset RAFTLINE_IDENTITY',
-    );
   if (leasedCount > 0 && !invocation.flags.quiet)
     printError(
       `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
     );
   return 0;
+}
+
+/**
+ * With only RAFTLINE_IDENTITY, either result may be wrong: a copy would have the secrets in plain text, and a deployment
+ * would get a mask as its password.
+ */
+async function* readUnlessEncrypted(
+  { flags }: ExportInvocation,
+  read: () => AsyncIterable<StoredEntry>,
+): AsyncGenerator<StoredEntry> {
+  const check = ({ key, value, lease }: StoredEntry): void => {
+    if ((lease !== undefined && !flags.leased) || findingsOfKey(key, value).length === 0) return;
+    throw new UsageError(
+      `export: ${quoteIfNeeded(key)} is encrypted, and RAFTLINE_IDENTITY does not decrypt an export: give --identity for the plain text, or make the variable empty to keep it secret`,
+    );
+  };
+  // JSON lines are printed as they are read, and a refusal must print nothing.
+  if (flags.format === undefined && flags.to === undefined) for await (const entry of read()) check(entry);
+  for await (const entry of read()) {
+    check(entry);
+    yield entry;
+  }
 }
 
 /** Prints the keys as one document. Resolves with those that it has masked. */
@@ -295,29 +318,34 @@ async function writeFiles(
   read: EntryReader,
   progress: ProgressReporter,
   decryptedKeys: readonly string[],
+  policies: readonly ClusterPolicy[],
 ): Promise<number> {
   const [prefixArg] = invocation.args;
   const prefix = directoryPrefix(prefixArg ?? '/');
   const { bytes, prune, quiet } = invocation.flags;
   const values = new Map<string, string | Buffer>();
+  const secretPaths = new Set<string>();
   const findings: Finding[] = [];
+  // A pattern of `encrypt` does not make a file private while its value is ciphertext.
+  const isSensitive = maskingOf(policies);
+  const isSensitiveDespiteEncryption = documentMaskingOf(policies, false, true);
   let leasedCount = 0;
   // Without a prefix all keys are exported, including those that do not begin with a slash.
   for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
-    const value = entry.value ?? '';
-    if (entry.lease !== undefined) leasedCount += 1;
-    else values.set(pathOf(entry, prefix), bytes ? Buffer.from(decodeBinaryValue(value)) : value);
-    if (entry.lease === undefined) findings.push(...findingsOfKey(entry.key, value));
+    if (entry.lease !== undefined) {
+      leasedCount += 1;
+      continue;
+    }
+    const [key, path, value] = [entry.key, pathOf(entry, prefix), entry.value ?? ''];
+    values.set(path, bytes ? Buffer.from(decodeBinaryValue(value)) : value);
+    const isSecret = mayHoldCiphertext(value) ? isSensitiveDespiteEncryption : isSensitive;
+    if (decryptedKeys.at(-1) === key || isSecret(key, value)) secretPaths.add(path);
+    findings.push(...findingsOfKey(key, value));
     progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
-  const fileOf = (key: string) => join(directory, key.slice(prefix.length));
-  const newKeys = decryptedKeys.filter(key => !existsSync(fileOf(key)));
-  const counts = writeKeyDirectory(directory, values, prefix, prune === true);
-  findingPrinter('export')([
-    ...findings,
-    ...newKeys.flatMap(key => findReadableFile(fileOf(key), [key], directory)),
-  ]);
+  const counts = writeKeyDirectory(directory, values, { prefix, prune: prune === true, secretPaths });
+  findingPrinter('export')(findings);
   const parts = [`${formatCount(counts.written, 'file')} written`];
   if (counts.unchanged > 0) parts.push(`${formatCount(counts.unchanged, 'file')} unchanged`);
   if (counts.removed > 0) parts.push(`${formatCount(counts.removed, 'file')} removed`);

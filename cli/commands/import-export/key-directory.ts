@@ -112,16 +112,23 @@ interface WriteCounts {
   readonly left: number;
 }
 
+interface WriteOptions {
+  /** The key of each file is this prefix plus its path. */
+  readonly prefix: string;
+  /** Whether to remove all other files. */
+  readonly prune: boolean;
+  /** The files that only their owner may read, if they are new. */
+  readonly secretPaths: ReadonlySet<string>;
+}
+
 /**
- * Writes values to files by relative path; the key of each is `prefix` plus its path. Each changed file is replaced
- * atomically; a file that has a string's text in another encoding counts as unchanged. With `prune`, all other
- * files are removed. If a key cannot be a file, writes nothing and throws a UsageError.
+ * Writes values to files by relative path. Each changed file is replaced atomically; a file that has a string's text in
+ * another encoding counts as unchanged. If a key cannot be a file, writes nothing and throws a UsageError.
  */
 export function writeKeyDirectory(
   directory: string,
   values: ReadonlyMap<string, string | Buffer>,
-  prefix: string,
-  prune: boolean,
+  { prefix, prune, secretPaths }: WriteOptions,
 ): WriteCounts {
   const problems = findUnmappableKeys(values, prefix);
   if (problems.length > 0)
@@ -151,7 +158,9 @@ export function writeKeyDirectory(
         `export: ${quoteIfNeeded(collidingPath)} and ${quoteIfNeeded(path)} are the same name on this disk: rename a key`,
       );
     const isUnchanged = existing !== undefined && typeof value === 'string' && hasText(file, value);
-    const atomicFile = isUnchanged ? undefined : stageIfChanged(file, value);
+    const atomicFile = isUnchanged
+      ? undefined
+      : stageIfChanged(file, value, { isPrivate: secretPaths.has(path) });
     atomicFile?.commit({ isDurable: false });
     if (atomicFile !== undefined) written += 1;
     pathsByInode.set(lstatSync(file, { bigint: true }).ino, path);

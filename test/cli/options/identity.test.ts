@@ -1,17 +1,11 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
 const GET = ['get', '/app/password'];
-const READERS = [
-  GET,
-  ['env', '/app/'],
-  ['render', '/app/', '--format', 'json'],
-  ['export', '/app/'],
-  ['export', '/app/', '--format', 'yaml'],
-];
+const READERS = [GET, ['env', '/app/'], ['render', '/app/', '--format', 'json']];
 
 long.describe(
   'RAFTLINE_IDENTITY',
@@ -45,8 +39,24 @@ long.describe(
       }
     });
 
-    it('makes export say that a copy of the keys has plain text, and has no effect if it is empty', async () => {
-      expect((await runWith(cluster.path('app.key'), ['export'])).err).to.include('unset RAFTLINE_IDENTITY');
+    it('makes export refuse an encrypted value, and write nothing, unless the flag is given too', async () => {
+      const [identity, directory] = [cluster.path('app.key'), cluster.path('files')];
+      for (const output of [[], ['--format', 'yaml'], ['--to', directory]]) {
+        const refusal = await runWith(identity, ['export', '/app/', ...output]);
+        expect(refusal).to.include({ status: 2, out: '' });
+        expect(refusal.err).to.include('/app/password is encrypted').and.include('--identity');
+      }
+      expect(existsSync(directory)).to.equal(false);
+      expect((await runWith(identity, ['export', '/app/', '--identity', identity])).out).to.include(
+        'hunter2',
+      );
+    });
+
+    it('does not stop an export without secrets, and has no effect if it is empty', async () => {
+      expect(await runWith(cluster.path('app.key'), ['export', '/app/host'])).to.include({
+        status: 0,
+        err: '',
+      });
       const { out, err } = await runWith('', ['export']);
       expect(out).to.include('BEGIN AGE').and.not.include('hunter2');
       expect(err).to.equal('');

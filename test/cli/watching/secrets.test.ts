@@ -258,7 +258,7 @@ describe('secrets in layers', function () {
   });
 
   long.it(
-    'render and export warn of a new file in which others can read a decrypted value',
+    'render warns of a new file in which others can read a decrypted value',
     async function () {
       if (process.platform === 'win32') skip(this, 'Windows has no file modes');
       await write({ '/prod/password': ours, '/common/size': '1' });
@@ -274,9 +274,6 @@ describe('secrets in layers', function () {
       const render = (umask: number, prefix: string, name: string) =>
         errorsWith(umask, 'render', prefix, '--out', join(directory, name));
       expect(await render(0o022, '/prod/', 'open.yaml')).to.include(warning);
-      expect(await errorsWith(0o022, 'export', '/prod/', '--to', join(directory, 'files'))).to.include(
-        warning,
-      );
       expect(await render(0o077, '/prod/', 'private.yaml'), 'a private file').to.equal('');
       expect(await render(0o022, '/common/', 'plain.yaml'), 'a file without secrets').to.equal('');
       await write({ '/canary/password': 'plain' });
