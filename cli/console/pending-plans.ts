@@ -5,7 +5,6 @@ import { hasCode } from '../../client/errors.ts';
 import { describeFindings } from '../../src/config/findings.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { formatCount } from '../program/output.ts';
 import { describeLeftAlone } from '../review/apply-plan.ts';
 import { describeOutlines, unchanged } from '../review/outline-diff.ts';
 import { policiesOf } from '../review/policies.ts';
@@ -26,7 +25,8 @@ export interface LocatedPlan extends PlanWithFindings {
 
 /** The oldest plan is dropped first. */
 const MAX_PLANS = 16;
-const RESTORE_ADVICE = 'The console does not restore secrets; use raftline rollback --include-encrypted.';
+const RESTORE_ADVICE =
+  'The console does not restore a secret that has changed; use raftline rollback --include-encrypted.';
 
 /** Keeps plans until the user confirms them, so that exactly the diff that was shown is applied, or nothing. */
 export class PendingPlans {
@@ -42,7 +42,7 @@ export class PendingPlans {
     const id = randomUUID();
     this.#plans.set(id, located);
     for (const oldId of [...this.#plans.keys()].slice(0, -MAX_PLANS)) this.#plans.delete(oldId);
-    const { isMasked, exposedCount, maskedWrites } = await this.#masksOf(located);
+    const { isMasked, maskedWrites } = await this.#masksOf(located);
     const listedDiff = listedDiffs();
     const outlines = await describeOutlines(new Map(plan.differences.map(change => [change.path, change])), {
       read: async path => unchanged((await this.#currentClient().get(target + path)).value),
@@ -64,7 +64,7 @@ export class PendingPlans {
       changes,
       leasedKeys: plan.leased.length,
       leftAlone: describeLeftAlone(plan, target),
-      warnings: [...warningsOf(located, exposedCount), ...applyWarnings],
+      warnings: [...warningsOf(located), ...applyWarnings],
       rejections: await this.#rejectionsOf(located, maskedWrites),
     };
   }
@@ -98,13 +98,9 @@ export class PendingPlans {
     const isMasked = ({ path, before, after }: Pick<Difference, 'path' | 'before' | 'after'>) =>
       [...new Set([target, source])].some(base => masking(base + path, before, after));
     const masked = plan.differences.filter(isMasked);
-    const exposed = masked.filter(
-      ({ path, after }) => after !== null && masking(source + path, after) && !masking(target + path, after),
-    );
     const maskedWrites = masked.filter(({ after }) => hasMaskedMembers(after, true));
     return {
       isMasked,
-      exposedCount: exposed.length,
       maskedWrites: new Set(maskedWrites.map(({ path }) => target + path)),
     };
   }
@@ -131,14 +127,9 @@ function keyOf(target: string, { key, path }: Difference): string {
   return key ?? target + path;
 }
 
-function warningsOf(
-  { plan, findings, target, source, warnings = [] }: LocatedPlan,
-  exposedCount: number,
-): string[] {
-  const exposure = `No policy of ${target} masks ${formatCount(exposedCount, 'sensitive value')} that this copies.`;
+function warningsOf({ plan, findings, target, source, warnings = [] }: LocatedPlan): string[] {
   return [
     ...warnings,
-    ...(exposedCount > 0 ? [exposure] : []),
     ...plan.unmatchedPatterns.map(pattern => `The excluded pattern ${pattern} matches no key.`),
     ...(plan.encrypted !== undefined && source === target ? [RESTORE_ADVICE] : []),
     ...describeFindings(findings, 'console').map(text => `${text}.`),

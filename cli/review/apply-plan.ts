@@ -41,7 +41,7 @@ export const PLAN_FLAGS = {
   },
   'include-encrypted': {
     type: 'boolean',
-    about: 'also change the keys that a policy encrypts',
+    about: 'also change the keys that a policy encrypts, and promote sensitive ones',
   },
   ...IDENTITY_FLAG,
   ...REVIEW_FLAGS,
@@ -55,11 +55,13 @@ lease are left alone. Without a trailing slash, /a means that key and all keys u
 
 A key that matches --exclude is neither written nor removed, and changing it is not a conflict. Patterns are relative to the prefix. * stands
 for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
-excluded member of it would change. That causes a warning, as does a pattern that matches nothing.
+excluded member of it would change. That causes a warning, as does a pattern that matches nothing. A pattern such as db.host that
+matches no key as it is written stands for db/host.
 
-Keys that a policy encrypts are left alone, unless you pass --include-encrypted. That needs --identity, except for a rollback
-with unchanged recipients. A promotion never changes the keys that the policy of its target pins. A warning names the secrets and
-pinned keys that the target lacks.
+Unless you pass --include-encrypted, a promotion leaves encrypted and sensitive keys alone. So does a rollback with an encrypted key
+that has changed, and it stops if a revision wrote that key together with one that would go back. Writing an encrypted key needs
+--identity, except for a rollback with unchanged recipients. A promotion never changes the keys that the policy of its target pins.
+A warning names the secrets and pinned keys that the target lacks.
 
 --dry-run also checks schemas and quotas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
 exit status is 1 unless the diff still has that id. The id does not reveal sensitive values.`;
@@ -122,7 +124,7 @@ export async function applyPlan(
   }
   // A reviewer may have read-only access.
   if (isDryRun) await plan.check(options).catch(ignoring('DENIED'));
-  const state = (plan.encrypted ?? plan.pinned) ? 'has no other differences' : 'is up to date';
+  const state = leftAlone !== undefined ? 'has no other differences' : 'is up to date';
   if (plan.differences.length === 0)
     await printConfirmation(invocation, `${quoteIfNeeded(target)} ${state}, and nothing was written`);
   else if (isDryRun) await printConfirmation(invocation, `${summary} (dry run: nothing was written)`);
@@ -151,10 +153,10 @@ export function reportChangedDiff(command: string, invocation: Invocation<typeof
 
 /** The secrets and pinned keys that differ between environments are routine, and so cause no warning. */
 export function describeLeftAlone(
-  { encrypted = [], pinned = [] }: ReviewablePlan,
+  { encrypted = [], sensitive = [], pinned = [] }: ReviewablePlan,
   target: string,
 ): string | undefined {
-  const parts = Object.entries({ encrypted, pinned })
+  const parts = Object.entries({ encrypted, sensitive, pinned })
     .filter(([, paths]) => paths.length > 0)
     .map(
       ([kind, paths]) =>

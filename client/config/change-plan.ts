@@ -45,6 +45,8 @@ export interface ReviewablePlan extends PromotePlan {
   readonly withheld: readonly string[];
   /** The paths that differ but are left alone, because a policy encrypts them or a member of their JSON values. */
   readonly encrypted?: readonly string[];
+  /** The paths that a promotion leaves alone, because a part that a policy marks as sensitive would change. */
+  readonly sensitive?: readonly string[];
   /** The paths that differ but are left alone, because a policy of the target pins them or such a member. */
   readonly pinned?: readonly string[];
   /** The keys that applications would not see after the change, each with the key that hides it. */
@@ -95,7 +97,11 @@ export async function changePlanOf(
   const decrypted = await decryptCopies(context, target, goal, writes, identity, options);
   const skippedAs = (wanted: string) =>
     [...skipped].flatMap(([key, reason]) => (reason === wanted ? key.slice(base.length) : []));
-  const [encrypted, pinned] = [skippedAs('encrypted'), skippedAs('pinned')];
+  const [encrypted, sensitive, pinned] = [
+    skippedAs('encrypted'),
+    skippedAs('sensitive'),
+    skippedAs('pinned'),
+  ];
   const pathOf = (key: string) => (isSelected(keys, key) ? key.slice(base.length) : undefined);
   return {
     plan: {
@@ -103,6 +109,7 @@ export async function changePlanOf(
       leased: leased.map(key => key.slice(base.length)),
       withheld: skippedAs('withheld'),
       ...(encrypted.length > 0 && { encrypted }),
+      ...(sensitive.length > 0 && { sensitive }),
       ...(pinned.length > 0 && { pinned }),
       hidden,
       unmatchedPatterns,

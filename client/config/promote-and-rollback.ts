@@ -13,10 +13,14 @@ import { type SelectionOptions, selectScopes } from '../keys/name-neighbours.ts'
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
-import { contextOfClient, identityFrom, targetOf } from './target.ts';
+import { findSplitRevision } from './split-revision.ts';
+import { contextOfClient, identityFrom, rejectRefusals, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {
-  /** Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. */
+  /**
+   * Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. A pattern that
+   * matches no path as it is written is read with slashes for its dots.
+   */
   readonly exclude?: readonly string[] | undefined;
   /**
    * Called if applications would not see some keys after the change, such as `db/pool` while `db` holds a JSON object.
@@ -24,8 +28,9 @@ export interface PlanOptions extends SelectionOptions {
    */
   readonly onHidden?: ((hidden: readonly HiddenKey[]) => void) | undefined;
   /**
-   * Also promote or roll back the keys that a policy encrypts. Copying an encrypted value needs an identity, except in a
-   * rollback if no recipients have changed since that value was written.
+   * Also promote the keys that a policy encrypts or marks as sensitive, or roll back encrypted keys that have changed.
+   * Without this, a rollback rejects if a revision has written such a key together with one that goes back. Copying an
+   * encrypted value needs an identity, except in a rollback if no recipients have changed since that value was written.
    */
   readonly includeEncrypted?: boolean | undefined;
   /** The path or the text of an age identity file, to compare and copy encrypted values. Default: that of the client. */
@@ -75,7 +80,9 @@ export async function planRollback(
   const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
   const { entries, skippedPaths } = past;
   const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;
-  return planCopy(context, target, source, exclusion, settings);
+  const planned = await planCopy(context, target, source, exclusion, settings);
+  rejectRefusals(await findSplitRevision(context, past, planned.plan, options));
+  return planned;
 }
 
 export async function planPromote(
@@ -138,11 +145,17 @@ async function planCopy(
   context: ClientContext,
   state: KeyState,
   { entries, removes, skippedPaths = [], ...source }: Source,
-  exclusion: Exclusion,
+  patterns: Exclusion,
   settings: PlanOptions,
 ): Promise<PlanWithFindings> {
   const { keys, base } = state;
   const identity = identityFrom(context, settings);
+  const knownPaths = [
+    ...knownPathsOf(state.entries),
+    ...knownPathsOf(entries),
+    ...skippedPaths.map(path => [path, null] as const),
+  ];
+  const exclusion = patterns.respelledFor(knownPaths);
   const selects = (key: string) => isSelected(keys, key);
   const goal: CopyGoal = {
     ...source,
@@ -152,11 +165,7 @@ async function planCopy(
     exclusion,
     includesEncrypted: Boolean(settings.includeEncrypted),
   };
-  const unmatchedPatterns = exclusion.unmatchedIn([
-    ...knownPathsOf(state.entries),
-    ...knownPathsOf(entries),
-    ...skippedPaths.map(path => [path, null] as const),
-  ]);
+  const unmatchedPatterns = exclusion.unmatchedIn(knownPaths);
   const options = callOptionsOf(settings);
   const target = await targetOf(context, state, options, exclusion);
   return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns, options });

@@ -20,6 +20,20 @@ export class Exclusion extends PathPatterns {
     super(patterns);
   }
 
+  /**
+   * Reads a pattern such as `db.host`, which matches none of these paths as it is written, as `db/host`. That is where an
+   * import stores such a property. A pattern that matches in neither form keeps its spelling.
+   */
+  respelledFor(entries: Parameters<PathPatterns['unmatchedIn']>[0]): Exclusion {
+    const isUnmatched = (pattern: string) => new PathPatterns([pattern]).unmatchedIn(entries).length > 0;
+    return new Exclusion(
+      this.patterns.map(pattern => {
+        const nested = pattern.replaceAll('.', '/');
+        return nested !== pattern && isUnmatched(pattern) && !isUnmatched(nested) ? nested : pattern;
+      }),
+    );
+  }
+
   /** The key ranges under `base` that can contain excluded keys. */
   rangesAt(context: ClientContext, base: string): ExcludedRange[] {
     // Patterns ignore a leading slash in a path, so also cover `base/`, unless `base` already ends with a slash.

@@ -29,7 +29,7 @@ export function warnIfIncomplete(
   warn(LEASED_OMISSION_WARNING);
 }
 
-async function* changePages(
+export async function* changePages(
   context: ClientContext,
   target: WatchTarget,
   { since, from, ...options }: ChangesOptions = {},

@@ -14,6 +14,7 @@ const REFUSALS: ReadonlySet<Finding['code']> = new Set([
   'secret-in-invalid-json',
   'secret-hidden',
   'secret-unprotected',
+  'secret-split',
   'near-miss',
   'unusable-token',
 ] as const);

@@ -184,6 +184,22 @@ export function* secretsOf(
   else for (const leaf of eachLeafOf(key, value)) if (isSecret(relevant, leaf)) yield leaf;
 }
 
+/** The leaves of a copied value that a policy masks, at its `key` or at its `sourceKey`. */
+export function sensitiveLeavesOf(
+  policies: readonly PlanPolicy[],
+  { key, sourceKey }: { readonly key: string; readonly sourceKey: string },
+  value: string | null | undefined,
+): ValuePart[] {
+  if (![key, sourceKey].some(name => isSensitive(policies, name, value))) return [];
+  return leavesOf(
+    key,
+    value,
+    leaf =>
+      !isBlankText(leaf.text) &&
+      [leaf.key, sourceKey + leaf.key.slice(key.length)].some(name => isSensitive(policies, name)),
+  );
+}
+
 export function isSwitch(text: string): boolean {
   return SWITCH.test(text);
 }

@@ -7,7 +7,6 @@ import { clientCommand, reportNoResult } from '../../program/command-context.ts'
 import { UsageError } from '../../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../../program/error-report.ts';
 import { printError } from '../../program/output.ts';
-import { findingPrinter } from '../../program/warnings.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
 import { policiesOf } from '../../review/policies.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
@@ -47,12 +46,8 @@ ${PLAN_HELP}
       );
       return status;
     }
-    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan))) {
-      // The keys did exist if all of them were secrets, which are left alone.
-      findingPrinter('rollback')(planned.findings);
-      const problem = planned.plan.encrypted ? 'nothing was written' : describeMissing(keys, when);
-      return reportNoResult(invocation, `rollback: ${problem}`);
-    }
+    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan)))
+      return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
     return applyPlan('rollback', invocation, context, planned, await policiesOf(client), {
       target: { keys },
       source: { keys, note: describePast(when) },

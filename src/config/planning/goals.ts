@@ -130,7 +130,7 @@ export interface Write {
   readonly lease?: number | 'kept' | undefined;
 }
 
-export type SkipReason = 'withheld' | 'pinned' | 'encrypted';
+export type SkipReason = 'withheld' | 'pinned' | 'encrypted' | 'sensitive';
 
 export interface Plan extends Draft {
   /** These hold while the guarded ranges of the target are unchanged. */

@@ -6,7 +6,7 @@ import { PathPatterns } from '../../document/path-patterns.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import { layerOf, READERS, read } from '../read.ts';
 import { SecretKeeper } from '../secrets/keep-secrets.ts';
-import { hasEncryptedPart, mayHoldCiphertext } from '../secrets.ts';
+import { hasEncryptedPart, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
 import { reviewPromotion } from './canary-differences.ts';
 import type { CopyGoal, Draft, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
 import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
@@ -148,7 +148,7 @@ class Skips {
     const path = key.slice(this.#target.base.length);
     if (goal.exclusion.isChangedBy(path, before, after)) return 'withheld';
     if (this.#isPinned(key) || this.#changesPinnedMember(key, before, after)) return 'pinned';
-    return isLeftEncrypted(this.#target, goal, path, [before, after]) ? 'encrypted' : undefined;
+    return reasonToKeepSecret(this.#target, goal, path, before, after);
   }
 
   #isPinned(key: string): boolean {
@@ -170,16 +170,29 @@ class Skips {
   }
 }
 
-/** A promotion or a rollback leaves a path alone if the source or the target encrypts a part of one of its values. */
-function isLeftEncrypted(
-  { policies, base, canonicalKey }: Target,
+/**
+ * A promotion leaves the secrets of its target alone, whether the source or the target encrypts or masks them. A rollback
+ * leaves only encrypted keys alone, and restores one that is missing.
+ */
+function reasonToKeepSecret(
+  { policies, base, canonicalKey = name => name }: Target,
   { kind, includesEncrypted, sourceBase = base }: CopyGoal,
   path: string,
-  values: readonly (string | null)[],
-): boolean {
-  if (kind === 'update' || includesEncrypted) return false;
-  const keys = [base + path, sourceBase + path].map(key => canonicalKey?.(key) ?? key);
-  return keys.some(key => values.some(value => hasEncryptedPart(policies, key, value)));
+  before: string | null,
+  after: string | null,
+): SkipReason | undefined {
+  if (kind === 'update' || includesEncrypted || (kind === 'rollback' && before === null)) return undefined;
+  const [key, sourceKey] = [canonicalKey(base + path), canonicalKey(sourceBase + path)];
+  if ([key, sourceKey].some(name => [before, after].some(value => hasEncryptedPart(policies, name, value))))
+    return 'encrypted';
+  if (kind === 'rollback') return undefined;
+  const sensitiveTextOf = (value: string | null) =>
+    String(
+      sensitiveLeavesOf(policies, { key, sourceKey }, value)
+        .map(leaf => JSON.stringify([leaf.key, leaf.text]))
+        .sort(),
+    );
+  return sensitiveTextOf(before) === sensitiveTextOf(after) ? undefined : 'sensitive';
 }
 
 function resolveVerbatim({

@@ -10,7 +10,7 @@ import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { isSensitive } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
-import type { Change, Draft, Goal, PlanPolicy, Target, Version } from '../planning/goals.ts';
+import type { Change, Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
   areSameRecipients,
@@ -27,6 +27,7 @@ import {
   markedLeavesOf,
   nearMissOf,
   secretsOf,
+  sensitiveLeavesOf,
   unprotectedSecrets,
 } from '../secrets.ts';
 import { exposedSecrets, secretsInInvalidJson } from './exposure.ts';
@@ -139,7 +140,7 @@ function* emptySecrets({ goal, policies, writes }: Change): Iterable<SecretFindi
 }
 
 /** A promotion or a rollback leaves a secret out, and the target has none of its own. */
-function* missingSecrets({ goal, stored, draft }: Change): Iterable<SecretFinding> {
+function* missingSecrets({ goal, policies, stored, draft, keyOf, base }: Change): Iterable<SecretFinding> {
   if (goal.kind !== 'promote' && goal.kind !== 'rollback') return;
   const isFilled = filledKeysOf(stored);
   // Either side may have encrypted a JSON value as a whole.
@@ -149,9 +150,13 @@ function* missingSecrets({ goal, stored, draft }: Change): Iterable<SecretFindin
     parentsOf(key).some(parent => isCiphertext(stored.get(parent)?.value ?? ''));
   for (const [key, reason] of draft.skipped ?? []) {
     const value = goal.values.get(key)?.value;
-    const ciphertexts = ciphertextsOf(key, value);
-    const isPlainSecret = ciphertexts.length === 0 && reason === 'encrypted';
-    const secrets = isPlainSecret ? [{ key, text: value ?? '' }] : ciphertexts;
+    const secrets = ciphertextsOf(key, value);
+    if (secrets.length === 0 && reason === 'encrypted') secrets.push({ key, text: value ?? '' });
+    if (reason === 'sensitive') {
+      const keys = { key: keyOf(key), sourceKey: keyOf((goal.sourceBase ?? base) + key.slice(base.length)) };
+      for (const leaf of sensitiveLeavesOf(policies, keys, value))
+        secrets.push({ key: key + leaf.key.slice(keys.key.length), text: leaf.text });
+    }
     if (secrets.some(secret => !isBlankText(secret.text) && !isStored(secret)))
       yield { code: 'secret-missing', keys: [key], by: goal.kind, isJson: isContainer(value ?? '') };
   }
@@ -174,7 +179,8 @@ function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<
     }
   }
   const keys = [...misplacedIn(propertiesOf(base, stored), propertiesOf(base, result))].map(({ key }) => key);
-  yield { code: 'secret-misplaced', keys: keys.filter(key => draft.skipped?.get(key) === 'encrypted') };
+  const reasons: (SkipReason | undefined)[] = ['encrypted', 'sensitive'];
+  yield { code: 'secret-misplaced', keys: keys.filter(key => reasons.includes(draft.skipped?.get(key))) };
 }
 
 /** A new value takes the place of a section whose secret stays, so readers would lose that secret. */

@@ -43,7 +43,7 @@ describe(
       await client.set('/a/size', '1');
       expect((await cluster.run('promote', '/a/', '/b/', '--dry-run')).err).not.to.include('warning');
       await client.set('/a/password', 'secret');
-      expect((await cluster.run('promote', '/a/', '/b/', '--dry-run')).err).to.include(
+      expect((await cluster.run('promote', '/a/', '/b/', '--dry-run', '--include-encrypted')).err).to.include(
         'under /b/, sensitive values are not masked',
       );
     });

@@ -79,16 +79,17 @@ describe(
     long.it('the id does not depend on a sensitive value, but notices that it was written', async () => {
       await client.setPolicy('/p/', { sensitive: ['*/password'] });
       const backup = cluster.path('before.ndjson');
+      const promote = [...PROMOTE, '--include-encrypted'];
       const ids = [];
       await cluster.run('backup', backup);
       for (const password of ['hunter2', 'guess']) {
         client = await startFromBackup(cluster, backup);
         await client.set('/s/db', JSON.stringify({ password }));
-        ids.push(await idOf(...PROMOTE), await idOf(...PROMOTE, '--reveal'));
+        ids.push(await idOf(...promote), await idOf(...promote, '--reveal'));
       }
       expect(new Set(ids).size).to.equal(1);
       await client.set('/s/db', '{"password":"other"}');
-      expect(await idOf(...PROMOTE)).not.to.equal(ids[0]);
+      expect(await idOf(...promote)).not.to.equal(ids[0]);
     });
 
     slow.it(

@@ -174,7 +174,7 @@ describe(
         await setAll({ '/prod/db/password': 'secret3' });
         for (const args of [
           ['diff', '/prod/', '/stage/'],
-          ['promote', '/stage/', '/prod/', '--dry-run'],
+          ['promote', '/stage/', '/prod/', '--dry-run', '--include-encrypted'],
           ['rollback', '/prod/db/password', '--rev', rev, '--dry-run'],
           ['history', '/prod/db/password'],
           ['changes', '/prod/'],

@@ -147,22 +147,23 @@ describe('the rules about secrets in commands', function () {
     },
   );
 
-  long.it('rollback restores a secret without an identity, unless the recipients have changed', async () => {
-    const { rev } = await client.set('/p/db/password', 'hunter2');
-    const rollBack = (...flags: string[]) =>
-      cluster.run('rollback', '/p/db/password', `--rev=${rev}`, ...flags);
-    await client.remove('/p/db/password');
-    await client.setPolicy('/p/', { keepVersions: 5, recipients: [recipient] });
-    await client.setPolicy('/q/', { recipients: [otherRecipient] });
-    expect((await rollBack()).err).to.include('warning: the target lacks a secret in "/p/db/password"');
-    expect(await rollBack('--include-encrypted')).to.include({ status: 0, err: '' });
-    expect(await plainAt('/p/db/password')).to.equal('hunter2');
+  long.it(
+    'rollback restores a missing secret without an identity, unless the recipients have changed',
+    async () => {
+      const { rev } = await client.set('/p/db/password', 'hunter2');
+      const rollBack = () => cluster.run('rollback', '/p/db/password', `--rev=${rev}`);
+      await client.remove('/p/db/password');
+      await client.setPolicy('/p/', { keepVersions: 5, recipients: [recipient] });
+      await client.setPolicy('/q/', { recipients: [otherRecipient] });
+      expect(await rollBack()).to.include({ status: 0, err: '' });
+      expect(await plainAt('/p/db/password')).to.equal('hunter2');
 
-    await client.remove('/p/db/password');
-    await client.setPolicy('/p/db/', { recipients: [otherRecipient] });
-    expect((await rollBack('--include-encrypted')).err).to.include('needs an identity');
-    expect(await plainAt('/p/db/password')).to.equal(null);
-  });
+      await client.remove('/p/db/password');
+      await client.setPolicy('/p/db/', { recipients: [otherRecipient] });
+      expect((await rollBack()).err).to.include('needs an identity');
+      expect(await plainAt('/p/db/password')).to.equal(null);
+    },
+  );
 
   /** Sends a signal to `edit` while its editor runs. Returns the text of the file before, and whether it is left. */
   async function interruptEdit(signal: NodeJS.Signals, ...args: string[]) {
