@@ -1,4 +1,5 @@
 import type { Client } from '../../client/client.ts';
+import { RECORD_PREFIX } from '../../client/tooling/apply/record.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { sendRequest } from '../program/command-context.ts';
@@ -22,12 +23,16 @@ export async function readPermissions(client: Client): Promise<Permissions> {
   };
 }
 
-/** Sorts prefixes, and drops those that another one covers. */
+/**
+ * Sorts prefixes, and drops those that another one covers. The records of `apply` come last, since the page opens on the
+ * first prefix, and proposes it for a new key.
+ */
 function outermost(prefixes: readonly string[]): string[] {
   const roots: string[] = [];
   for (const prefix of prefixes.toSorted(byCodePoint)) {
     const last = roots.at(-1);
     if (last === undefined || !hasPrefix(prefix, last)) roots.push(prefix);
   }
-  return roots;
+  const isRecord = (prefix: string) => Number(prefix.startsWith(RECORD_PREFIX));
+  return roots.sort((a, b) => isRecord(a) - isRecord(b));
 }

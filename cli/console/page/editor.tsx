@@ -9,6 +9,7 @@ import {
 import { EditorState } from '@codemirror/state';
 import { EditorView, highlightSpecialChars, keymap, lineNumbers } from '@codemirror/view';
 import { useLayoutEffect, useRef } from 'preact/hooks';
+import { protectCiphertext } from './ciphertext.ts';
 
 const STYLE_NONCE = document.querySelector<HTMLMetaElement>('meta[name=style-nonce]')?.content ?? '';
 
@@ -62,6 +63,7 @@ export function Editor(props: EditorProps) {
           ...historyKeymap,
         ]),
         EditorState.readOnly.of(isReadOnly),
+        protectCiphertext,
         EditorView.lineWrapping,
         EditorView.cspNonce.of(STYLE_NONCE),
         EditorView.contentAttributes.of({ 'aria-label': props.label, tabindex: '0' }),

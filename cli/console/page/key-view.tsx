@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
 import type { Edit, EntryView } from '../api.ts';
+import { isCiphertext } from './ciphertext.ts';
 import { type Draft, isCovered, useConsole } from './context.ts';
 import { ChangeList } from './history-view.tsx';
 import { useQuery } from './hooks.ts';
@@ -57,6 +58,9 @@ export function KeyView({ path }: { path: string }) {
           onSave={review}
         />
       )}
+      {canWrite && entry.isEncrypted && value !== null && (
+        <p class="muted">Ciphertext cannot be edited, only replaced as a whole.</p>
+      )}
       <div class="actions">
         {canWrite && value !== null && (
           <>
@@ -73,7 +77,7 @@ export function KeyView({ path }: { path: string }) {
             {reveal ? 'Hide' : 'Reveal'}
           </button>
         )}
-        {canWrite && value === null && (
+        {canWrite && (value === null || isCiphertext(value)) && (
           <button type="button" onClick={() => edit('')}>
             {exists ? 'Replace' : 'Create'}
           </button>

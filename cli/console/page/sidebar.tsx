@@ -60,7 +60,7 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
   }, [cursor, query, foundIndex === -1, selected === undefined]);
   useEffect(() => {
     const focusSearch = (event: KeyboardEvent) => {
-      if (event.key !== '/' || (event.target as Element).closest('input, dialog, .editor')) return;
+      if (event.key !== '/' || (event.target as Element).closest('input, textarea, dialog, .editor')) return;
       event.preventDefault();
       search.current?.focus();
     };

@@ -6,10 +6,12 @@ import { ConsoleServer } from '../../../cli/console/server.ts';
 import { KEPT_VALUE } from '../../../cli/formats/settings.ts';
 import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
+import { decryptEntry } from '../../../client/tooling/secret-keys.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn, PASSWORD } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
+import { cheapHash } from '../../shared/passwords.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -368,6 +370,51 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await page.content()).not.to.contain('hunter3');
   });
 
+  it('a slash and Enter reach the patterns of a policy, and elsewhere a slash searches', async () => {
+    await set('/typed/db/password', 'hunter2');
+    await open('prefix', '/typed/', '&policy');
+    await page.getByLabel('Sensitive keys').focus();
+    await page.keyboard.type('tls/*\ndb/password');
+    expect(await page.getByLabel('Sensitive keys').inputValue()).to.equal('tls/*\ndb/password');
+    await save();
+    const policy = (await admin.policies()).find(({ prefix }) => prefix === '/typed/');
+    expect(policy?.sensitive).to.have.members(['tls/*', 'db/password']);
+    await page.getByRole('link', { name: 'History' }).press('/');
+    expect(await page.locator('input[type=search]:focus').count()).to.equal(1);
+  });
+
+  it('ciphertext can be replaced but not edited, unlike the plain members beside it', async () => {
+    const { recipient, secretKey } = await generateKeyPair();
+    await admin.setPolicy('/sealed/', { encrypt: ['password', 'db/password'], recipients: [recipient] });
+    await set('/sealed/password', 'hunter2');
+    await set('/sealed/db', '{"password":"hunter2","port":1}');
+    const decrypted = async (key: string) => (await decryptEntry(secretKey, key, await admin.get(key))).value;
+    const press = async (...keys: string[]) => {
+      for (const key of keys) await page.keyboard.press(key);
+    };
+    async function reveal(key: string): Promise<void> {
+      await open('key', key);
+      await button('Reveal').click();
+      await shows('Ciphertext cannot be edited');
+      await editor().press('ControlOrMeta+End');
+    }
+
+    await reveal('/sealed/password');
+    await press('x', 'ArrowUp', 'ArrowUp', 'Backspace', 'ControlOrMeta+Home', 'y');
+    expect(await button('Review and save…').isDisabled(), 'there is nothing to save').to.equal(true);
+    await button('Replace').click();
+    await editor().pressSequentially('hunter3');
+    await save();
+    expect(await decrypted('/sealed/password')).to.equal('hunter3');
+
+    await reveal('/sealed/db');
+    await press('ArrowLeft', '0');
+    await press(...Array('","port":10'.length).fill('ArrowLeft'), 'x', 'Backspace', 'Delete');
+    await save();
+    expect(await decrypted('/sealed/db')).to.equal('{"password":"hunter2","port":10}');
+    await admin.removePolicy('/sealed/');
+  });
+
   it('a loaded diff is hidden when a new policy makes its key sensitive', async () => {
     await set('/late-policy/token', `hunter4${'x'.repeat(10_000)}`);
     await open('key', '/late-policy/token', '&history');
@@ -605,6 +652,16 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
       client = admin;
       await impatient.close();
     }
+  });
+
+  it('a reviewer starts at the configuration, and not at the records of apply', async () => {
+    await admin.request('set-role', { role: 'review', read: ['/shop/', '/.raftline-apply/shop/'] });
+    await admin.request('set-user', { user: 'reviewer', hash: cheapHash(PASSWORD), roles: ['review'] });
+    client = clientAs(cluster, 'reviewer');
+    await page.goto(`${consoleUrl}#`);
+    await page.reload();
+    await row('/.raftline-apply/shop/').waitFor();
+    expect(await page.locator('h1').textContent()).to.equal('/shop/');
   });
 
   it('the tree starts at the readable prefixes, and a read-only key cannot be edited', async () => {
