@@ -1,11 +1,13 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, type ChildProcessByStdio, spawn, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { accessSync, constants as fsConstants, readdirSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { delimiter, resolve } from 'node:path';
+import type { Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { currentPlatform } from '../../client/connection/platform.ts';
+import { isOutOfDescriptors } from '../../src/files/system-errors.ts';
 import { monotonicNow, sleep as sleepOnPlatform } from './clock.ts';
 import { hookStdio, inheritedStdio, isSocketActivated, withOwnListenPid } from './descriptors.ts';
 import { readOptionalFile, readProcessStat } from './optional-file.ts';
@@ -356,10 +358,24 @@ export function findSpawnProblem(
   return error?.code === 'E2BIG' ? describeSpawnError(command, error, variables) : undefined;
 }
 
-/** The error code that searching for a command would give; undefined if an executable file is found. */
-function lookUpErrorCode(command: string, path = DEFAULT_PATH): string | undefined {
+/** The executable file that a command stands for, except on Windows. */
+export function findProgram(command: string, path: string | undefined): string | undefined {
+  return candidatesFor(command, path).find(file => executionErrorCode(file) === undefined);
+}
+
+function candidatesFor(command: string, path = DEFAULT_PATH): string[] {
   const directories = command.includes('/') ? [''] : path.split(delimiter);
-  const codes = directories.map(directory => executionErrorCode(resolve(directory, command)));
+  return directories.map(directory => resolve(directory, command));
+}
+
+/** Whether a process could not be started for lack of descriptors, processes or memory, which may pass. */
+export function isShortage(error: NodeJS.ErrnoException): boolean {
+  return isOutOfDescriptors(error) || error.code === 'EAGAIN' || error.code === 'ENOMEM';
+}
+
+/** The error code that searching for a command would give; undefined if an executable file is found. */
+function lookUpErrorCode(command: string, path: string | undefined): string | undefined {
+  const codes = candidatesFor(command, path).map(executionErrorCode);
   if (codes.includes(undefined)) return undefined;
   return codes.includes('EACCES') ? 'EACCES' : 'ENOENT';
 }
@@ -408,8 +424,13 @@ function spawnWatchdog(stopTimeout: number): ChildProcess | undefined {
   const script = `read -r it || exit; read -r _; kill -TERM "$it"; left=$1
     while [ "$left" -gt 0 ] && kill -0 "$it"; do sleep 0.1; left=$((left - 1)); done; kill -KILL "$it"`;
   const args = ['-c', script, 'sh', String(Math.ceil(stopTimeout / 100))];
-  const shell = spawn('sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
-  // If there is no shell or no free descriptor, run without a watchdog.
+  // If there is no shell, no free descriptor or no memory, run without a watchdog. Only the last is thrown.
+  let shell: ChildProcessByStdio<Writable, null, null>;
+  try {
+    shell = spawn('sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
+  } catch {
+    return undefined;
+  }
   shell.on('error', () => {});
   if (shell.pid === undefined) return undefined;
   shell.stdin.on('error', () => {});

@@ -1,12 +1,13 @@
 /* One run of the command that `register --check` names. */
 import { type StdioOptions, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { closeSync, fstatSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { escapeControls, truncateText } from '../../../src/wire/text.ts';
-import { tryKill, warnOfOrphans } from '../../program/child-command.ts';
+import { isShortage, tryKill, warnOfOrphans } from '../../program/child-command.ts';
 import { hookStdio } from '../../program/descriptors.ts';
 import { killProcessTree } from '../../program/windows.ts';
 
@@ -21,13 +22,28 @@ export interface CheckFailure {
   readonly problem: string;
   /** The last line that the check has printed, safe to print. Empty if there is none. */
   readonly lastLine: string;
+  /** The system could not start the check, which says nothing about the instance. */
+  readonly isShortage?: boolean;
+}
+
+/** Runs a check in a shell. Resolves with undefined if it passes. */
+export function runHealthCheck(
+  check: string,
+  timeout: number,
+  signal: AbortSignal,
+): Promise<CheckFailure | undefined> {
+  return runWithOutput(check, timeout, signal).catch((error: NodeJS.ErrnoException) => ({
+    problem: `cannot be run: ${error.message}`,
+    lastLine: '',
+    isShortage: isShortage(error),
+  }));
 }
 
 /**
- * Runs a check in a shell. Resolves with undefined if it passes. A command such as curl fails if it cannot print, so a
- * failure counts only if the output had room. Without room, the output is discarded.
+ * A command such as curl fails if it cannot print, so a failure counts only if the output had room. Without room, the
+ * output is discarded.
  */
-export async function runHealthCheck(
+async function runWithOutput(
   check: string,
   timeout: number,
   signal: AbortSignal,
@@ -97,38 +113,34 @@ function readLastLine(fd: number): string {
   return escapeControls(truncateText(lines.at(-1)?.trim() ?? '', MAX_LINE_CHARACTERS));
 }
 
-/** Resolves with the reason for a failure, or with undefined if the command exits with 0. */
-function runInShell(
+/** Resolves with the reason for a failure, or with undefined if the command exits with 0. Rejects if it cannot start. */
+async function runInShell(
   line: string,
   output: number | 'ignore',
   timeout: number,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  return new Promise(resolve => {
-    const isWindows = process.platform === 'win32';
-    const stdio: StdioOptions = ['ignore', output, output, ...hookStdio()];
-    const child = spawn(line, { shell: true, stdio, detached: !isWindows, windowsHide: true });
-    let problem: string | undefined;
-    const killCheck = () => {
-      if (isWindows) killProcessTree(child);
-      else if (child.pid !== undefined) tryKill(-child.pid, 'SIGKILL');
-    };
-    const onTimeout = () => {
-      problem = `timed out after ${timeout / 1_000} s`;
-      killCheck();
-      warnOfOrphans('register');
-    };
-    const timer = currentPlatform().clock.after(timeout, onTimeout);
-    signal.addEventListener('abort', killCheck);
-    const done = (exitProblem: string | undefined) => {
-      timer.stop();
-      signal.removeEventListener('abort', killCheck);
-      resolve(problem ?? exitProblem);
-    };
-    child.on('error', error => done(`cannot be run: ${error.message}`));
-    child.on('exit', (status, name) => {
-      if (status === 0) done(undefined);
-      else done(status === null ? `was killed by ${name}` : `exits with ${status}`);
-    });
+  const isWindows = process.platform === 'win32';
+  const stdio: StdioOptions = ['ignore', output, output, ...hookStdio()];
+  const child = spawn(line, { shell: true, stdio, detached: !isWindows, windowsHide: true });
+  let hasTimedOut = false;
+  const killCheck = () => {
+    if (isWindows) killProcessTree(child);
+    else if (child.pid !== undefined) tryKill(-child.pid, 'SIGKILL');
+  };
+  const timer = currentPlatform().clock.after(timeout, () => {
+    hasTimedOut = true;
+    killCheck();
+    warnOfOrphans('register');
   });
+  signal.addEventListener('abort', killCheck);
+  try {
+    const [status, name] = await once(child, 'exit');
+    if (hasTimedOut) return `timed out after ${timeout / 1_000} s`;
+    if (status === 0) return undefined;
+    return status === null ? `was killed by ${name}` : `exits with ${status}`;
+  } finally {
+    timer.stop();
+    signal.removeEventListener('abort', killCheck);
+  }
 }

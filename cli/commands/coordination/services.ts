@@ -24,6 +24,7 @@ import {
   quoteIfNeeded,
 } from '../../program/output.ts';
 import { reserveChildSignals } from '../../program/signals.ts';
+import { flushOutput } from '../../program/standard-streams.ts';
 import { strippedQuotesHint } from '../../program/windows.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { type CheckFailure, runHealthCheck } from './health-check.ts';
@@ -79,6 +80,7 @@ A second SIGINT ends either wait. At a terminal, Ctrl-C reaches COMMAND at once.
 --check runs a shell command periodically as a health check. The instance is registered when it exits with 0, and deregistered when
 it has failed --failures times in a row. A failure is reported with the last line of its output. Until the first success, the
 interval starts at 1 s and doubles, up to --every. A check times out after 10 s, or after --every if that is longer.
+A check that cannot start, for lack of descriptors, processes or memory, has neither failed nor passed.
 
 The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
 it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
@@ -111,6 +113,7 @@ the other one is gone. A denial or an exceeded quota at the first registration e
         // Without a health check, register before starting the command, so that the command never starts if the
         // registration fails. With a health check, the command must start first, or the check could not pass.
         if (check === undefined) await registration.register(stopSignal).catch(ignoreIfStopped);
+        await flushOutput();
         if (childArgv.length > 0 && !stopSignal.aborted)
           return await runRegistered(childArgv, registration, drain);
         await registration.maintain(stopSignal).catch(ignoreIfStopped);
@@ -189,17 +192,19 @@ class ManagedRegistration {
     const confirmation = json
       ? JSON.stringify({ service: this.#service, ...this.#instance, key: registration.key })
       : `${this.#name} is registered at ${quoteIfNeeded(this.#instance.address)}`;
-    const printRegistered = () => (quiet ? Promise.resolve() : printLogLine(confirmation));
+    const printRegistered = () => {
+      if (!quiet) printLogLine(confirmation);
+    };
     // The library warns of a `failure`, which may come and go while the instance is still there.
     let lastAbsence = registration.isThere ? undefined : '';
     registration.onChange(() => {
       const absence = registration.isThere ? undefined : describeAbsence(registration);
       if (absence === lastAbsence) return;
       lastAbsence = absence;
-      if (absence === undefined) void printRegistered();
+      if (absence === undefined) printRegistered();
       else printError(`register: ${this.#name} ${absence}`);
     });
-    await printRegistered();
+    printRegistered();
   }
 
   /** Keeps the instance registered while its check passes, until the signal is aborted. */
@@ -210,11 +215,12 @@ class ManagedRegistration {
     for (let failures = 0; !signal.aborted; delayMs = Math.min(2 * delayMs, intervalMs)) {
       const failure = await runHealthCheck(check, Math.max(intervalMs, MIN_CHECK_TIMEOUT_MS), signal);
       if (signal.aborted) return;
-      failures = failure === undefined ? 0 : failures + 1;
       if (failure === undefined) {
+        failures = 0;
         delayMs = intervalMs;
         await this.#tryRegister(signal);
-      } else await this.#handleFailedCheck(failure, failures);
+      } else if (failure.isShortage) this.#reportProblem(`stays as it is: its check ${failure.problem}`);
+      else await this.#handleFailedCheck(failure, ++failures);
       await sleep(delayMs, signal);
     }
   }
@@ -237,9 +243,8 @@ class ManagedRegistration {
    * that was registered before also outlasts a quota, a restore or a denial.
    */
   async #tryRegister(signal: AbortSignal): Promise<void> {
-    if (this.#registration !== undefined) return;
     try {
-      await this.register(signal);
+      if (this.#registration === undefined) await this.register(signal);
       this.#lastProblem = '';
     } catch (error) {
       if (signal.aborted) return;

@@ -1,9 +1,8 @@
 import { spawnSync } from 'node:child_process';
+import { isShortage } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
 import { printError } from '../../program/output.ts';
 
-/** The system lacks descriptors, processes or memory, which may pass. */
-const SHORTAGE_CODES = ['EMFILE', 'ENFILE', 'EAGAIN', 'ENOMEM'];
 const RETRY_INTERVAL_MS = 1_000;
 
 /**
@@ -25,5 +24,5 @@ function findShortage(): string | undefined {
   const error: NodeJS.ErrnoException | undefined = spawnSync(process.execPath, ['--version'], {
     stdio: 'ignore',
   }).error;
-  return SHORTAGE_CODES.find(code => code === error?.code);
+  return error !== undefined && isShortage(error) ? error.code : undefined;
 }

@@ -36,6 +36,22 @@ long.describe('a command without a free file descriptor', function () {
     expect(await program.terminate()).to.include({ status: 7 });
   });
 
+  it('keeps an instance whose check cannot start, and withdraws it once the check fails', async () => {
+    const check = `test ! -e ${cluster.path('broken')}`;
+    start(['register', 'web', 'a', 'a:80', '--ttl=600', '--every=20ms', '--check', check], 'exec sleep 600');
+    await program.waitForOutput(/is registered/);
+    const readInstance = () => cluster.request('n1', { op: 'get', key: '/services/web/a' });
+    limitDescriptors(3);
+    await eventually('the check could not start', () => program.errors.includes('EMFILE'));
+    expect(program.errors).to.match(
+      /^raftline: register: a of web stays as it is: its check cannot be run: .*\n$/,
+    );
+    expect((await readInstance()).value).to.include('a:80');
+    cluster.write('broken', '');
+    limitDescriptors(256);
+    await eventually('the instance is withdrawn', async () => (await readInstance()).value === null);
+  });
+
   it('reports a hook that cannot be started, and runs it at a later change', async () => {
     start(['watch', '/app/'], 'cat');
     await program.waitForOutput(/"value":"1"/);
