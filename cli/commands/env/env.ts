@@ -14,7 +14,13 @@ import { sleep } from '../../program/clock.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
-import { exitCodeForSignal, reserveChildSignals, signalsWhere } from '../../program/signals.ts';
+import {
+  exitCodeForSignal,
+  handleSignals,
+  reserveChildSignals,
+  STOP_SIGNALS,
+} from '../../program/signals.ts';
+import { flushOutput } from '../../program/standard-streams.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import {
   ChangeTracker,
@@ -24,6 +30,7 @@ import {
 } from '../../watching/change-tracker.ts';
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
+import { DeployedProgram } from './deployed-program.ts';
 import { hasInterpolation, isMisreadByDotenv, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
 import { waitOutShortage } from './shortage.ts';
 import { Environment, type Variables } from './variables.ts';
@@ -83,7 +90,8 @@ PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it
 
 With --watch, COMMAND is restarted when its variables have changed: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
 It keeps running with its current variables while the cluster is unreachable, the keys are invalid or a layer is gone, or the system
-could not start it again, as with a value that is too large for a variable. --splay delays each restart by a random part of TIME,
+could not start it again, as with a value that is too large for a variable. A restart also waits until the program exists,
+and has not changed for 2 s. --splay delays each restart by a random part of TIME,
 so that several machines do not restart at once. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
 (5 s), for the rest of a move or import.
 
@@ -133,6 +141,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     const { variables, sources } = environment;
     if (flags.format === 'dotenv') checkDotenvQuoting(variables);
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
+    if (hasCommand) await flushOutput();
     if (flags.watch)
       return runWithRestarts(
         { view, layers, keepsCase, name: `env ${subject}`, report },
@@ -191,18 +200,26 @@ async function runWithRestarts(
   const changeTracker = new ChangeTracker(settlePolicyOf(invocation, waitForBulkWrites));
   changeTracker.track(keys.view);
   warnWhenStale(keys.view, keys.name);
+  const program = new DeployedProgram(keys.name, invocation.childArgv[0] ?? '');
   let variables = initial;
   for (;;) {
     const child = startChild(invocation.childArgv, variables);
     const exitController = new AbortController();
     void child.status.then(() => exitController.abort());
+    const { signal } = exitController;
     let next = variables;
     while (changedNames(variables, next).length === 0) {
       const splayMs = currentPlatform().random() * (invocation.flags.splay ?? 0);
-      await changeTracker.waitForChange(exitController.signal, splayMs);
-      if (exitController.signal.aborted) return child.waitForExit();
-      // Changes that arrive during a shortage must settle too.
-      if (await waitOutShortage(keys.name, exitController.signal)) changeTracker.record();
+      await changeTracker.waitForChange(signal, splayMs);
+      if (signal.aborted) return child.waitForExit();
+      const hasWaited =
+        (await waitOutShortage(keys.name, signal)) ||
+        (await program.waitUntilReady(new Environment(keys.layers, keys.keepsCase).variables, {
+          signal,
+          isOutdated: () => changeTracker.hasSettledChanges,
+        }));
+      // Changes that arrive during a wait must settle too.
+      if (hasWaited) changeTracker.record();
       else next = latestVariables(keys, invocation.childArgv) ?? variables;
     }
     if (!invocation.flags.quiet) {
@@ -213,6 +230,8 @@ async function runWithRestarts(
     if (await stopChildAndCheckShutdown(child)) return child.status;
     // Include changes made while the child was stopping, if they have settled. Otherwise they cause another restart.
     variables = (changeTracker.hasSettledChanges && latestVariables(keys, invocation.childArgv)) || next;
+    // A deployment may have begun while the child was stopping.
+    await program.waitUntilReady(variables);
   }
 }
 
@@ -257,17 +276,15 @@ function changedNames(before: Variables, current: Variables): string[] {
  */
 async function stopChildAndCheckShutdown(child: ChildCommand): Promise<boolean> {
   let gotSignal = false;
-  const onSignal = () => {
+  const stopHandling = handleSignals(STOP_SIGNALS, () => {
     gotSignal = true;
-  };
-  const stopSignals = signalsWhere(({ isStop }) => isStop);
-  for (const name of stopSignals) process.on(name, onSignal);
+  });
   await child.terminate(STOP_TIMEOUT_MS);
   // An unkillable process never reports an exit status, so limit the wait.
   const timerController = new AbortController();
   const status = await Promise.race([child.status, sleep(EXIT_STATUS_TIMEOUT_MS, timerController.signal)]);
   timerController.abort();
-  for (const name of stopSignals) process.off(name, onSignal);
+  stopHandling();
   return gotSignal || child.hasLostTerminal || status === exitCodeForSignal('SIGHUP');
 }
 
