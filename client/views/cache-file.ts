@@ -67,7 +67,7 @@ interface Owner {
 interface Content {
   readonly owner: Owner;
   readonly view: SavedView;
-  /** The outputs of `render --retry` whose hook has failed. Processes may share the file, so each writer keeps them. */
+  /** The outputs of `render --watch` whose hook has failed. Processes may share the file, so each writer keeps them. */
   readonly dueOutputs?: readonly string[];
 }
 

@@ -27,7 +27,7 @@ import { printProperties } from '../../formats/properties-printer.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { policiesOf } from '../../review/policies.ts';
 import { shapeOfPrefix } from '../../review/schemas.ts';
-import type { Format, Renderer, RendererOptions, Rendering } from './renderer.ts';
+import type { Format, Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 
 type Schemas = NonNullable<ReaderNotes['schemas']>;
 
@@ -48,6 +48,7 @@ class EmptyLayersError extends Error {}
 
 export class DocumentRenderer implements Renderer {
   readonly hasTargets = true;
+  readonly files = [];
   readonly #prefixes: readonly string[];
   readonly #view: View;
   readonly #options: DocumentOptions;
@@ -80,15 +81,17 @@ export class DocumentRenderer implements Renderer {
     return { content: print(), findings, decryptedKeys, saveCache: () => saveCache({ schemas }) };
   }
 
-  reportError(error: unknown): number {
+  describeError(error: unknown): Problem {
     const isMissing = error instanceof EmptyLayersError || hasCode(error, 'KEY_NOT_FOUND');
     if (!(isMissing || error instanceof DocumentError)) throw error;
     const path =
       error instanceof DocumentError && error.path !== undefined ? `${quoteIfNeeded(error.path)} ` : '';
-    printError(
-      `render ${this.#prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ')}: ${path}${error.message}`,
-    );
-    return isMissing ? 1 : 2;
+    const subject = this.#prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
+    return {
+      message: `render ${subject}: ${path}${error.message}`,
+      status: isMissing ? 1 : 2,
+      needsRepair: false,
+    };
   }
 
   /** The schemas that concern the layers. An outage must not change the types, so the last known ones are used then. */

@@ -1,13 +1,16 @@
 import { resolve } from 'node:path';
 import type { CacheFile } from '../../../client/views/cache-file.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
-import { exitCodeForSignal, signalsWhere } from '../../program/signals.ts';
+import { exitCodeForSignal, STOP_SIGNALS } from '../../program/signals.ts';
+import { Backoff } from './backoff.ts';
 
-const STOPPED_STATUSES = signalsWhere(({ isStop }) => isStop).map(exitCodeForSignal);
+const STOPPED_STATUSES = STOP_SIGNALS.map(exitCodeForSignal);
+/** It is long, since a hook may restart a service each time before it fails. */
+const MAX_PAUSE_MS = 60_000;
 
 /**
- * Remembers that the `--then` of `render --retry` has failed. After a restart the output is current, so only a note in
- * the cache file can tell that its reader has not loaded it.
+ * The `--then` of `render --watch`, which stays due after a failure. After a restart the output is current, so only a
+ * note in the cache file can tell that its reader has not loaded it.
  *
  * A hook may itself restart `render`, and must not do so for ever. So the note is removed before the hook runs at the
  * start, and a hook that fails while `render` is stopping leaves none. Nor does one that a stop signal has ended: a
@@ -17,16 +20,25 @@ export class DueHook {
   readonly #name: string;
   readonly #path: string;
   readonly #cacheFile: CacheFile | undefined;
+  readonly #runCommand: () => Promise<number>;
+  readonly #backoff = new Backoff(MAX_PAUSE_MS);
   #isDue = false;
 
-  constructor(out: string, cacheFile: CacheFile | undefined) {
+  /** `runCommand` resolves with the exit status. */
+  constructor(out: string, cacheFile: CacheFile | undefined, runCommand: () => Promise<number>) {
     this.#name = quoteIfNeeded(out);
     this.#path = resolve(out);
     this.#cacheFile = cacheFile;
+    this.#runCommand = runCommand;
   }
 
   get isDue(): boolean {
     return this.#isDue;
+  }
+
+  /** The time until it must run again; infinite unless it is due. */
+  get remainingMs(): number {
+    return this.#isDue && !this.#backoff.hasFailed ? 0 : this.#backoff.remainingMs;
   }
 
   /** Takes over the note of an earlier process. The hook must run next. */
@@ -37,10 +49,14 @@ export class DueHook {
     printError(`render: running --then for ${this.#name}, because it failed before this start`);
   }
 
-  recordRun({ status, isStopping }: { readonly status: number; readonly isStopping: boolean }): void {
+  async run(stopSignal: AbortSignal): Promise<void> {
+    const status = await this.#runCommand();
     const hasSucceeded = status === 0;
-    const changesNote = hasSucceeded ? this.#isDue : !isStopping && !STOPPED_STATUSES.includes(status);
+    const changesNote = hasSucceeded
+      ? this.#isDue
+      : !stopSignal.aborted && !STOPPED_STATUSES.includes(status);
     this.#isDue = !hasSucceeded;
+    this.#backoff.record({ hasFailed: this.#isDue });
     if (changesNote) this.#cacheFile?.setHookDue(this.#path, this.#isDue);
   }
 

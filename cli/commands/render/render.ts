@@ -1,31 +1,21 @@
 import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
-import { currentPlatform } from '../../../client/connection/platform.ts';
-import { withAnySignal } from '../../../client/connection/signals.ts';
 import { parseLayers } from '../../../client/views/layer-names.ts';
-import type { View } from '../../../client/views/view.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
 import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { runHook } from '../../program/child-command.ts';
-import { clientCommand, runUntilStopped, whenAborted } from '../../program/command-context.ts';
+import { clientCommand, runUntilStopped } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { printError, printLogLine, quoteIfNeeded, write } from '../../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
-import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { DueHook } from './due-hook.ts';
-import { FORMATS, type Format, type Renderer, type Rendering } from './renderer.ts';
+import { RenderLoop } from './render-loop.ts';
+import { FORMATS, type Format, type Renderer, type Rendering, type WriteOutcome } from './renderer.ts';
 import { ServiceLists } from './service-lists.ts';
 import { TemplateRenderer } from './template-renderer.ts';
-
-/** Changes that follow each other within this time cause one rendering. */
-const DEBOUNCE_MS = 50;
-
-/** With `--retry`, the pause after a failed check or hook doubles from the first value up to the second. */
-const FIRST_RETRY_DELAY_MS = 1_000;
-const MAX_RETRY_DELAY_MS = 8_000;
 
 const RENDER_FLAGS = {
   format: {
@@ -36,7 +26,7 @@ const RENDER_FLAGS = {
   out: { type: 'string', value: 'FILE', about: 'the file to write' },
   watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
   ...SETTLE_FLAG,
-  retry: { type: 'boolean', about: 'repeat a failed --check or --then until it succeeds' },
+  retry: { type: 'boolean', about: 'has no effect' },
   'keep-last': { type: 'boolean', about: 'keep the last instances of a service that has lost all of them' },
   bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
   check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },
@@ -52,7 +42,7 @@ export const render = clientCommand({
   staysConnected: true,
   about: 'writes a file from layers of keys, or from a template',
   usage:
-    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME] [--retry] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
+    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints a rendered template, or the merged document of some prefixes. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
 be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. That file is hidden, and has the directory and extension of FILE.
@@ -60,8 +50,10 @@ Go's globs match hidden files, so Prometheus may load it before the check reject
 --then runs a shell command after FILE has changed. Either command gets a warning after 30 s, but is never killed. With --watch,
 raftline runs until Ctrl-C and renders again whenever keys that it reads have changed. With --settle, a move or import
 that takes several revisions counts as one change. All keys of one rendering are from the same revision.
-A --check or --then that has failed runs again at the next change. With --retry, it also runs again after 1, 2 and 4 s, and then every 8 s.
-A --then that is still failing when raftline stops is then noted in the --cache-file, and runs at the next start with --retry.
+
+With --watch, whatever has failed is tried again after a pause that doubles from 1 s: up to a minute for --then, and up to 8 s for
+--check, the template and FILE. A --then that is still failing when raftline stops is noted in the --cache-file, and runs at the next
+start. At the start, a broken template, a FILE that cannot be written or a secret that cannot be decrypted ends raftline with status 2.
 
 With --format yaml, json or properties, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides that of
 an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
@@ -105,10 +97,8 @@ permission is still an error.
     if (out === undefined && (watch || check !== undefined || then !== undefined))
       throw new UsageError('render: --watch, --check and --then require --out');
     const { args, flags } = invocation;
-    for (const name of ['settle', 'retry', 'keep-last'] as const)
+    for (const name of ['settle', 'keep-last'] as const)
       if (!watch && flags[name] !== undefined) throw new UsageError(`render: --${name} requires --watch`);
-    if (flags.retry && check === undefined && then === undefined)
-      throw new UsageError('render: --retry requires --check or --then');
     const format = renderedFormatOf(invocation);
     const template = format === undefined ? args[0] : undefined;
     const cacheFile = flags['cache-file'];
@@ -142,18 +132,12 @@ permission is still an error.
           })
         : new documents.DocumentRenderer(prefixes, view, { ...options, format, client: context.client });
     return runUntilStopped(context, async stopSignal => {
-      if (!watch) return renderOnce(renderer, invocation, report);
-      const dueHook = flags.retry && then !== undefined ? new DueHook(out ?? '', view.cacheFile) : undefined;
-      try {
-        return await renderOnChanges(
-          renderer,
-          { view, changeTracker, subject, report, dueHook },
-          invocation,
-          stopSignal,
-        );
-      } finally {
-        dueHook?.warnIfForgotten();
-      }
+      if (!watch || out === undefined) return renderOnce(renderer, invocation, report);
+      const hook =
+        then === undefined ? undefined : new DueHook(out, view.cacheFile, () => runThen(invocation));
+      const write = (rendering: Rendering) => writeOutput(rendering, invocation, report);
+      const loop = new RenderLoop({ renderer, view, changeTracker, subject, out, hook, write }, stopSignal);
+      return loop.run().finally(() => hook?.warnIfForgotten());
     });
   },
 });
@@ -178,87 +162,21 @@ function renderedFormatOf({ args, flags }: RenderInvocation): Format | undefined
   return format;
 }
 
-interface WatchedKeys {
-  readonly view: View;
-  readonly changeTracker: ChangeTracker;
-  /** Names the template or the layers in messages. */
-  readonly subject: string;
-  readonly report: FindingPrinter;
-  /** Defined if a failed `--then` is repeated. */
-  readonly dueHook: DueHook | undefined;
-}
-
 async function renderOnce(
   renderer: Renderer,
   invocation: RenderInvocation,
   report: FindingPrinter,
 ): Promise<number> {
+  let rendering: Rendering;
   try {
-    const { status, isReplaced } = await writeOutput(await renderer.render(), invocation, report);
-    return isReplaced ? await runThen(invocation) : status;
+    rendering = await renderer.render();
   } catch (error) {
-    return renderer.reportError(error);
+    const { message, status } = renderer.describeError(error);
+    printError(message);
+    return status;
   }
-}
-
-/**
- * Renders after each change until the signal is aborted, unless there is nothing to watch. Errors are not fatal, because
- * the next change may fix them.
- */
-async function renderOnChanges(
-  renderer: Renderer,
-  { view, changeTracker, subject, report, dueHook }: WatchedKeys,
-  invocation: RenderInvocation,
-  stopSignal: AbortSignal,
-): Promise<number> {
-  const { retry, out = '' } = invocation.flags;
-  let failures = 0;
-  for (let isFirst = true; !stopSignal.aborted; isFirst = false) {
-    let outcome: WriteOutcome | undefined;
-    try {
-      // Use a new signal for each rendering, so that `stopSignal` does not retain a listener and the rendered content.
-      const rendering = await withAnySignal([stopSignal], signal =>
-        Promise.race([renderer.render(), whenAborted(signal)]),
-      );
-      if (rendering === undefined) break;
-      outcome = await writeOutput(rendering, invocation, report);
-    } catch (error) {
-      renderer.reportError(error);
-    }
-    if (isFirst && !stopSignal.aborted) dueHook?.resume();
-    if (dueHook?.isDue || outcome?.isReplaced) {
-      const status = await runThen(invocation);
-      dueHook?.recordRun({ status, isStopping: stopSignal.aborted });
-    }
-    const mustRetry = retry === true && (dueHook?.isDue === true || (outcome?.status ?? 0) !== 0);
-    if (failures > 0 && !mustRetry && outcome !== undefined)
-      printError(`render: ${quoteIfNeeded(out)} is up to date again`);
-    failures = mustRetry ? failures + 1 : 0;
-    if (view.failure === undefined && !renderer.hasTargets && !mustRetry) break;
-    if (isFirst) warnWhenStale(view, `render ${subject}`);
-    if (view.failure === undefined) await waitForChangeOrRetry(changeTracker, failures, stopSignal);
-    if (view.failure !== undefined) throw view.failure;
-  }
-  return 0;
-}
-
-/** A retry counts as a change, so that it too waits for the keys to settle. */
-async function waitForChangeOrRetry(
-  changeTracker: ChangeTracker,
-  failures: number,
-  stopSignal: AbortSignal,
-): Promise<void> {
-  const delayMs = Math.min(FIRST_RETRY_DELAY_MS * 2 ** (failures - 1), MAX_RETRY_DELAY_MS);
-  const timer =
-    failures > 0 ? currentPlatform().clock.after(delayMs, () => changeTracker.record()) : undefined;
-  await changeTracker.waitForChange(stopSignal, DEBOUNCE_MS);
-  timer?.stop();
-}
-
-interface WriteOutcome {
-  /** The exit status of `--check`; 0 if it did not run. */
-  readonly status: number;
-  readonly isReplaced: boolean;
+  const { status, isReplaced } = await writeOutput(rendering, invocation, report);
+  return isReplaced ? runThen(invocation) : status;
 }
 
 /** Writes the result to standard output, or to the file if `--check` accepts it. */
@@ -285,7 +203,7 @@ async function writeOutput(
   });
   if (atomicFile === undefined) {
     saveCache();
-    if (!watch) await printOutcome(invocation, `${name} is unchanged`);
+    if (!watch) printOutcome(invocation, `${name} is unchanged`);
     return { status: 0, isReplaced: false };
   }
   if (check !== undefined) {
@@ -300,12 +218,12 @@ async function writeOutput(
   atomicFile.commit();
   if (isNew) report(findReadableFile(out, decryptedKeys));
   saveCache();
-  await printOutcome(invocation, `${name} is written`);
+  printOutcome(invocation, `${name} is written`);
   return { status: 0, isReplaced: true };
 }
 
-async function printOutcome({ flags }: RenderInvocation, message: string): Promise<void> {
-  if (!flags.json && !flags.quiet) await printLogLine(message);
+function printOutcome({ flags }: RenderInvocation, message: string): void {
+  if (!flags.json && !flags.quiet) printLogLine(message);
 }
 
 /** Runs `--then`, if there is one, and resolves with its exit status. */

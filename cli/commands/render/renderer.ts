@@ -14,6 +14,21 @@ export interface Rendering {
   readonly saveCache: () => void;
 }
 
+/** Why there is no rendering, or why it could not be written. */
+export interface Problem {
+  readonly message: string;
+  /** 1 if a key is missing, and otherwise 2. */
+  readonly status: 1 | 2;
+  /** A file or an identity is at fault, and not a key. At the start, that ends `--watch` too. */
+  readonly needsRepair: boolean;
+}
+
+export interface WriteOutcome {
+  /** Not 0 if the file was left outdated, as by a failed `--check`. */
+  readonly status: number;
+  readonly isReplaced: boolean;
+}
+
 export interface RendererOptions {
   readonly isQuiet: boolean;
   /** Called just before the keys are read. Earlier changes need no further rendering. */
@@ -23,8 +38,10 @@ export interface RendererOptions {
 export interface Renderer {
   /** Whether it reads any keys, so that `--watch` has something to wait for. */
   readonly hasTargets: boolean;
+  /** The template and the included files that the last rendering has read. */
+  readonly files: readonly string[];
   /** Renders from the keys of one revision. */
   render(): Promise<Rendering>;
-  /** Prints an error that a later change may fix, and returns the exit status. Throws all other errors. */
-  reportError(error: unknown): number;
+  /** Describes an error of `render` that may pass. Throws all other errors. */
+  describeError(error: unknown): Problem;
 }

@@ -10,23 +10,26 @@ import type { Finding } from '../../../src/config/findings.ts';
 import { findingsOfKey, layerOf, READERS, read } from '../../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
+import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
 import { createLiquid, renderLiquid } from './liquid.ts';
-import type { Renderer, RendererOptions, Rendering } from './renderer.ts';
+import type { Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 import type { ServiceLists } from './service-lists.ts';
 
-/** Prints the error of a template or of a missing key, and returns the exit status. Throws all other errors. */
-function reportTemplateError(error: unknown, path: string): number {
+/** Describes the error of a template or of a missing key. Throws all other errors. */
+function describeTemplateError(error: unknown, path: string, hasReadKeys: boolean): Problem {
   const { name, message, originalError } = error as Error & { originalError?: unknown };
-  // The template, or a file that it includes, is not text.
-  const readError = error instanceof RaftlineError ? error : originalError;
-  if (readError instanceof RaftlineError && readError.code === 'BAD_REQUEST') {
-    printError(`render: ${readError.message}`);
-    return 2;
+  if (isSystemError(error)) {
+    const reason = describeSystemError(error, 'it');
+    return { message: `render ${quoteIfNeeded(path)}: ${reason}`, status: 2, needsRepair: true };
   }
+  // The template or a file that it includes is not text, or a secret cannot be decrypted.
+  const readError = error instanceof RaftlineError ? error : originalError;
+  if (readError instanceof RaftlineError && readError.code === 'BAD_REQUEST')
+    return { message: `render: ${readError.message}`, status: 2, needsRepair: true };
   if (!/^(Parse|Render|Tokenization|UndefinedVariable|Assertion)Error$/.test(name)) throw error;
   // LiquidJS appends the position to its messages, and has no codes for its errors.
   const [, text = message, file = path, line, column] =
@@ -34,8 +37,18 @@ function reportTemplateError(error: unknown, path: string): number {
   const location =
     line === undefined ? quoteIfNeeded(path) : `${quoteIfNeeded(file)}, line ${line}, column ${column}`;
   const [, hint = ''] = HINTS.find(([pattern]) => pattern.test(text)) ?? [];
-  printError(`render ${location}: ${text}${hint}`);
-  return originalError instanceof MissingKeyError ? 1 : 2;
+  // Any other error may come from a value, as when a list is empty, or JSON lacks a member.
+  const isFileAtFault = /^(Parse|Tokenization)Error$/.test(name) || isFileError(originalError);
+  return {
+    message: `render ${location}: ${text}${hint}`,
+    status: originalError instanceof MissingKeyError ? 1 : 2,
+    needsRepair: isFileAtFault || !hasReadKeys,
+  };
+}
+
+/** The error of LiquidJS for a missing include has only a code. */
+function isFileError(error: unknown): boolean {
+  return isSystemError(error) || (error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT';
 }
 
 /** What to add to the messages of LiquidJS that do not name their cause. */
@@ -76,12 +89,13 @@ export class TemplateRenderer implements Renderer {
   /** The registered instances of each service that the current pass has read. */
   #instances = new Map<string, readonly Instance[]>();
   #hasWarnedOfDataUrls = false;
+  readonly #files = new Set<string>();
 
   constructor(path: string, view: View, options: TemplateOptions) {
     this.#options = options;
     this.#path = path;
     this.#view = view;
-    this.#engine = createLiquid(dirname(path), readTemplate);
+    this.#engine = createLiquid(dirname(path), file => this.#readFile(file));
     this.#engine.registerFilter('key', (key: unknown, ...fallback: unknown[]) =>
       this.#keyFilter(String(key), fallback),
     );
@@ -91,6 +105,10 @@ export class TemplateRenderer implements Renderer {
 
   get hasTargets(): boolean {
     return this.#keptTargets.length > 0;
+  }
+
+  get files(): string[] {
+    return [...this.#files];
   }
 
   /** Renders the template from the keys of one revision. After a success, the view has only the keys that it has read. */
@@ -138,8 +156,8 @@ export class TemplateRenderer implements Renderer {
     }
   }
 
-  reportError(error: unknown): number {
-    return reportTemplateError(error, this.#path);
+  describeError(error: unknown): Problem {
+    return describeTemplateError(error, this.#path, this.hasTargets);
   }
 
   /** Warns only once, so that `--watch` does not repeat the warning at every change. */
@@ -155,7 +173,13 @@ export class TemplateRenderer implements Renderer {
 
   /** Reads the template each time, since it may have been edited. */
   #parse(): Template[] {
-    return this.#engine.parse(readTemplate(this.#path), this.#path);
+    this.#files.clear();
+    return this.#engine.parse(this.#readFile(this.#path), this.#path);
+  }
+
+  #readFile(path: string): string {
+    this.#files.add(path);
+    return decodeTextFile(readSmallFile(path), quoteIfNeeded(path));
   }
 
   /** The entries in the order of their keys; undefined while they are loading. */
@@ -204,8 +228,4 @@ function replaceWithBytes(text: string, dataUrls: ReadonlySet<string>): Buffer {
         : [part],
     );
   return Buffer.concat(parts.map(part => Buffer.from(part)));
-}
-
-function readTemplate(path: string): string {
-  return decodeTextFile(readSmallFile(path), quoteIfNeeded(path));
 }

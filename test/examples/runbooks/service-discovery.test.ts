@@ -219,7 +219,7 @@ long.describe('the guide to service discovery', function () {
     cluster.write('server.js', SERVER);
     cluster.write('package.json', '{}');
     writeScript('raftline', `exec "${process.execPath}" "${PROGRAM}" "$@"`);
-    // What the unit of Debian's package does. Until haproxy runs, it fails, and `--retry` repeats it.
+    // What the unit of Debian's package does. Until haproxy runs, it fails, and `render` repeats it.
     writeScript('systemctl', 'test "$*" = "reload haproxy" && kill -USR2 "$(cat haproxy.pid)"');
     await Promise.all(IDS.map(id => startInstance(id)));
     expect(await cluster.run('backup', cluster.path('backup'))).to.include({ status: 0 });

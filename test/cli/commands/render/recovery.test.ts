@@ -28,29 +28,58 @@ describe(
         await cluster.client().set('/size', '1');
       });
 
-      for (const flag of ['--check', '--then']) {
-        slow.it(`--retry repeats ${flag} with back-off until it succeeds`, async () => {
-          const program = render(TEMPLATE, '--retry', flag, hook());
-          await advance(25_000);
-          expect(read('runs'), 'runs after 0, 1, 3, 7, 15 and 23 s').to.have.length(6);
+      for (const [flag, seconds] of [
+        ['--check', [0, 1, 3, 7, 15, 23, 31]],
+        ['--then', [0, 1, 3, 7, 15, 31, 63, 123, 183]],
+      ] as const)
+        slow.it(`${flag} runs after ${seconds.join(', ')} s, until it succeeds`, async () => {
+          const program = render(TEMPLATE, flag, hook());
+          const runSeconds: number[] = [];
+          await advance(800);
+          for (let second = 0; runSeconds.length < seconds.length && second < 200; second += 1) {
+            if (read('runs').length > runSeconds.length) runSeconds.push(second);
+            await advance(1_000);
+          }
+          expect(runSeconds).to.deep.equal(seconds);
           rmSync(cluster.path('broken'));
-          await advance(30_000);
-          expect({ runs: read('runs').length, out: read('out') }).to.deep.equal({ runs: 7, out: '1' });
+          await advance(200_000);
+          expect({ runs: read('runs').length, out: read('out') }).to.deep.equal({
+            runs: seconds.length + 1,
+            out: '1',
+          });
           expect(program.errors).to.match(/out is up to date again\n$/);
         });
 
-        slow.it(`without --retry, ${flag} runs again only after a change`, async () => {
-          render(TEMPLATE, flag, hook());
-          await advance(20_000);
-          expect(read('runs')).to.equal('x');
-          await cluster.client().set('/size', '2');
-          await advance(20_000);
-          expect(read('runs')).to.equal('xx');
-        });
-      }
+      slow.it('during its pause, --then runs only for a new file', async () => {
+        render(TEMPLATE, '--then', hook());
+        await advance(32_000);
+        cluster.write('runs', '');
+        await cluster.client().set('/size', '1');
+        await advance(1_000);
+        expect(read('runs'), 'runs after a change that leaves the file as it is').to.equal('');
+        await cluster.client().set('/size', '2');
+        await advance(1_000);
+        expect(read('runs')).to.equal('x');
+      });
 
-      slow.it('--retry runs --then for the written file although a later rendering fails', async () => {
-        render(TEMPLATE, '--retry', '--then', `${hook()} && cp out loaded`);
+      slow.it('a failing --then does not slow down the retries of --check', async () => {
+        render(TEMPLATE, '--then', hook(), '--check', `test ! -e ${cluster.path('invalid')}`);
+        await advance(64_000);
+        cluster.write('invalid', '');
+        await cluster.client().set('/size', '2');
+        await advance(500);
+        rmSync(cluster.path('invalid'));
+        await advance(1_000);
+        expect(read('out')).to.equal('2');
+      });
+
+      it('--retry is accepted, also without a hook or --watch', async () => {
+        const { status } = await cluster.run('render', cluster.write('t.liquid', TEMPLATE), '--retry');
+        expect(status).to.equal(0);
+      });
+
+      slow.it('--then runs for the written file although a later rendering fails', async () => {
+        render(TEMPLATE, '--then', `${hook()} && cp out loaded`);
         await advance(500);
         await cluster.client().remove('/size');
         await advance(500);
@@ -59,8 +88,8 @@ describe(
         expect(read('loaded')).to.equal('1');
       });
 
-      slow.it('--retry also repeats the hook of a template that reads no keys, and then exits', async () => {
-        const program = render('text', '--retry', '--then', hook());
+      slow.it('the hook of a template that reads no keys is repeated too, before render exits', async () => {
+        const program = render('text', '--then', hook());
         await advance(500);
         rmSync(cluster.path('broken'));
         expect(await program.exit).to.include({ status: 0 });
@@ -68,7 +97,7 @@ describe(
       });
 
       describe('when render restarts after its hook has failed', () => {
-        const cached = (then = hook()) => ['--retry', '--cache-file', cluster.path('cache'), '--then', then];
+        const cached = (then = hook()) => ['--cache-file', cluster.path('cache'), '--then', then];
 
         /** Starts the command, and stops it before its first retry. Resolves with the runs of its hook. */
         async function countRuns(
@@ -121,7 +150,7 @@ describe(
           await cluster.client().set('/other', 'a newer revision');
           const other = [...cached(), '--out', cluster.write('other', '1')];
           expect(await countRuns(other), 'with another output').to.equal(0);
-          expect(await countRuns(cached().slice(1)), 'without --retry').to.equal(0);
+          expect(await countRuns(cached().slice(0, 2)), 'without --then').to.equal(0);
           expect(await countRuns(cached())).to.equal(1);
         });
 
@@ -151,8 +180,8 @@ describe(
             return program.errors;
           };
           const warning = '--then is still due';
-          expect(await errorsOf(['--retry', '--then', hook()])).to.include(warning);
-          expect(await errorsOf(['--retry', '--then', 'true'])).not.to.include(warning);
+          expect(await errorsOf(['--then', hook()])).to.include(warning);
+          expect(await errorsOf(['--then', 'true'])).not.to.include(warning);
           expect(await errorsOf(cached())).not.to.include(warning);
         });
       });
@@ -233,8 +262,6 @@ describe(
     });
 
     for (const [flags, message] of [
-      [['t.liquid', '--retry', '--then=true'], '--retry requires --watch'],
-      [['t.liquid', '--watch', '--retry'], '--retry requires --check or --then'],
       [['t.liquid', '--keep-last'], '--keep-last requires --watch'],
       [['/app/', '--watch', '--keep-last'], '--keep-last requires a template'],
     ] as const)
