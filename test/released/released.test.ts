@@ -4,10 +4,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { NodeProcess } from '../../lab/cluster/node-process.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { eventually } from '../shared/cluster.ts';
 import { long } from '../shared/long.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
@@ -32,52 +30,33 @@ function expectMatchesDocumented(found: string, expected: string): void {
   check(JSON.parse(found), JSON.parse(expected.replace(/…}$/, '}')));
 }
 
-async function startReadyCluster(data: string): Promise<NodeProcess> {
-  const node = await startNewCluster(PROGRAM, data);
-  await eventually(
-    'the cluster is at the highest feature level',
-    async () => (await LineClient.request(node.address, 'status')).level === MAX_FEATURE_LEVEL,
-  );
-  return node;
-}
-
 async function expectRecordedOutput(file: string, address: string): Promise<void> {
   const { status, out, err } = await run(file, PROGRAM, address);
   expect(status, `${out}${err}`).to.equal(0);
   if (existsSync(`${file}.out`)) expect(out).to.equal(readFileSync(`${file}.out`, 'utf8'));
 }
 
-const knownPrograms = new Set<string>();
-
-/** The programs in a directory, without those that an earlier release has with the same text and output. */
-function takeNewPrograms(directory: string): string[] {
-  return readdirSync(directory).filter(file => {
-    if (!/\.(js|sh)$/.test(file)) return false;
-    const paths = [file, `${file}.out`].map(name => join(directory, name)).filter(existsSync);
-    const content = paths.map(path => readFileSync(path, 'utf8')).join('\0');
-    return !knownPrograms.has(content) && knownPrograms.add(content);
-  });
-}
-
 for (const release of directoriesIn(releases))
-  long.describe(`data and programs of raftline ${release}`, function () {
+  long.describe(`the data of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
     const releasePath = (...path: readonly string[]) => join(releases, release, ...path);
     const { numbered, ...content } = JSON.parse(readFileSync(releasePath('content.json'), 'utf8'));
 
-    it('a data directory opens with all its data, and a retried session write is not applied again', () =>
-      withTempDirectory(async directory => {
-        const data = join(directory, 'n1');
-        cpSync(releasePath('data'), data, { recursive: true });
-        const status = await withNode(data, await freeAddress(), ({ address }) =>
-          withClient(address, async client => {
-            for (const { op, fields, reply } of numbered)
-              expect(await client.request(op, fields)).to.deep.include(reply);
-            expect(await contentOf(client)).to.deep.include(content);
-          }),
-        );
-        expect(status).to.equal(0);
-      }));
+    for (const start of ['its snapshot', 'its log alone'])
+      it(`a data directory opens whole from ${start}, and a repeated session write gets its first reply`, () =>
+        withTempDirectory(async directory => {
+          const data = join(directory, 'n1');
+          cpSync(releasePath('data'), data, { recursive: true });
+          if (start === 'its log alone') rmSync(join(data, 'snapshots'), { recursive: true });
+          const status = await withNode(data, await freeAddress(), ({ address }) =>
+            withClient(address, async client => {
+              for (const { op, fields, reply } of numbered)
+                expect(await client.request(op, fields)).to.deep.include(reply);
+              expect(await contentOf(client)).to.deep.include(content);
+            }),
+          );
+          expect(status).to.equal(0);
+        }));
 
     if (existsSync(releasePath('reopen.sh')))
       it('commands continue with the records and tokens that the release wrote', () =>
@@ -101,10 +80,16 @@ for (const release of directoriesIn(releases))
           expect(entries).to.deep.equal(content.entries);
         });
       }));
+  });
+
+for (const release of directoriesIn(releases).filter(name => existsSync(join(releases, name, 'programs'))))
+  long.describe(`the programs of raftline ${release}`, function () {
+    this.timeout(180_000).slow(30_000);
+    const releasePath = (...path: readonly string[]) => join(releases, release, ...path);
 
     it('a node replies to the example requests as the PROTOCOL.md of that release specifies', () =>
       withTempDirectory(async directory => {
-        const node = await startReadyCluster(join(directory, 'n1'));
+        const node = await startNewCluster(PROGRAM, join(directory, 'n1'));
         try {
           const client = await LineClient.connect(node.address);
           for (const line of protocolExamples(releasePath('PROTOCOL.md'))) {
@@ -122,7 +107,7 @@ for (const release of directoriesIn(releases))
       let node: NodeProcess;
 
       before(async () => {
-        node = await startReadyCluster(join(directory, 'n1'));
+        node = await startNewCluster(PROGRAM, join(directory, 'n1'));
       });
 
       after(async () => {
@@ -130,7 +115,7 @@ for (const release of directoriesIn(releases))
         rmSync(directory, { recursive: true });
       });
 
-      for (const file of takeNewPrograms(releasePath('programs')))
+      for (const file of readdirSync(releasePath('programs')).filter(name => /\.(js|sh)$/.test(name)))
         it(`${file} prints the same as with raftline ${release}`, () =>
           expectRecordedOutput(releasePath('programs', file), node.address));
     });

@@ -16,15 +16,10 @@ import { TestCluster } from '../shared/test-cluster.ts';
 import { type Build, buildRelease } from './build-release.ts';
 import { expectSharedRecords } from './shared-records.ts';
 
-const LAYERS = 'layers:\n  /app/: { file: app.yaml }\n';
-/** A release has a `manifest` if it has `apply`. */
+const MANIFEST = 'name: shop\nlayers:\n  /app/: { file: app.yaml }\n';
 const RELEASES = [
-  { version: '0.13.0', commit: '6a1d4ee9', tier: long, manifest: `name: shop\n${LAYERS}` },
-  { version: '0.12.0', commit: 'cfaccbca', tier: full, manifest: `name: shop\n${LAYERS}` },
-  { version: '0.11.0', commit: '146a93e0', tier: full, manifest: `name: shop\n${LAYERS}` },
-  { version: '0.10.0', commit: 'ec68e823', tier: full, manifest: `name: shop\n${LAYERS}` },
-  { version: '0.9.0', commit: 'e1c7f40b', tier: full, manifest: LAYERS },
-  { version: '0.8.0', commit: 'c98a3e17', tier: full },
+  { version: '0.14.0', commit: '833eea85', tier: long },
+  { version: '0.13.0', commit: '6a1d4ee9', tier: full },
 ];
 const CURRENT: Build = { program: PROGRAM, connect };
 /** Speed is not the subject, and the machine may be busy. */
@@ -83,7 +78,7 @@ async function startApplication(client: Client, name: string) {
   };
 }
 
-for (const { version, commit, tier, manifest } of RELEASES)
+for (const { version, commit, tier } of RELEASES)
   tier.describe(`a cluster of raftline ${version} with TLS and users`, function () {
     this.timeout(600_000);
     const nodes: NodeProcess[] = [];
@@ -150,12 +145,11 @@ for (const { version, commit, tier, manifest } of RELEASES)
       await admin.close();
     }
 
-    if (manifest !== undefined)
-      describe('its CLI', () => {
-        const cluster = TestCluster.forEachTest({ nodes: 1 });
-        it('shares the records of apply with the current one', () =>
-          expectSharedRecords(cluster, released.program, manifest));
-      });
+    describe('its CLI', () => {
+      const cluster = TestCluster.forEachTest({ nodes: 1 });
+      it('shares the records of apply with the current one', () =>
+        expectSharedRecords(cluster, released.program, MANIFEST));
+    });
 
     for (const [transport, scheme] of Object.entries({ lines: 'raftlines', grpc: 'grpcs' }))
       it(`clients of both versions notice no rolling upgrade and no way back, over ${transport}`, async () => {
