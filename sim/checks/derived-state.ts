@@ -112,7 +112,6 @@ function totalsOf(store: Store) {
       keys,
       leases.keysOf(id, keys + 1),
     ]),
-    'whether there are implicit leases': leases.hasImplicitLeases,
     'the quota usage': Array.from({ length: access.lastId + 1 }, (_, user) => quotaUsage.forUser(user)),
   };
 }

@@ -1,8 +1,7 @@
 import type { Position } from '../../src/raft/log.ts';
 import type { Command } from '../../src/state/command-levels.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
-import type { Request, RequestOf } from '../../src/wire/ops.ts';
+import type { Request } from '../../src/wire/ops.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { EXTENSION_AHEAD_MS, type Model } from '../model/model.ts';
@@ -48,11 +47,8 @@ export class LeaseExpiryChecker implements CommandObserver {
 
   /** Called when a request reaches a node. A renewal may take effect without an entry. */
   onRequest(request: Request): void {
-    // Below this level, a rejected request that is in flight when a lease is closed counts as a renewal.
-    const mayRenew =
-      this.#model.level < FEATURE_LEVEL.conditionalClosing ? ['renew', 'grant', 'revoke'] : ['renew'];
-    if (!mayRenew.includes(request.op)) return;
-    const { lease: onlyId, leases: ids = [onlyId as LeaseId] } = request as RequestOf<'renew'>;
+    if (request.op !== 'renew') return;
+    const { lease: onlyId, leases: ids = [onlyId as LeaseId] } = request;
     for (const id of ids) {
       const lease = this.#model.leases.get(id);
       if (lease !== undefined) this.#restart(lease);

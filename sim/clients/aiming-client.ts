@@ -1,6 +1,5 @@
 import type { Entry } from '../../src/raft/log.ts';
 import { OWNER_LOGIN } from '../../src/state/access.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { weighted } from '../generator/key-operations.ts';
 import { type GeneratorOptions, RequestGenerator } from '../generator/requests.ts';
@@ -47,13 +46,8 @@ export class AimingClient implements ActivityListener {
     if (options.racesRules) this.attempts.repeat(RACE_INTERVAL_MS * MS, () => this.#startRace());
   }
 
-  /** Undefined until the feature level has all the rules. */
-  get #availableRaces(): RuleRaces | undefined {
-    return this.#context.model.level >= FEATURE_LEVEL.encryptedValues ? this.#races : undefined;
-  }
-
   #startRace(): void {
-    const races = this.#availableRaces;
+    const races = this.#races;
     if (races === undefined || this.attempts.size >= MAX_PENDING_REQUESTS) return;
     const setup = races.missingSetup();
     if (setup !== undefined) {
@@ -72,7 +66,7 @@ export class AimingClient implements ActivityListener {
 
   onProposed({ command }: Entry, leader: SimNode): void {
     this.#leader = leader;
-    const races = this.#availableRaces;
+    const races = this.#races;
     if (races === undefined) return;
     const { op = '' } = (command ?? {}) as { readonly op?: string };
     if (ACCESS_CHANGES.includes(op) && this.#takeShot('access change')) {
@@ -92,7 +86,7 @@ export class AimingClient implements ActivityListener {
   #requestDuring(activity: Activity): Request {
     const { rng, model } = this.#context;
     const generator = this.#generator;
-    const races = this.#availableRaces;
+    const races = this.#races;
     if (races !== undefined && (activity === 'validation' || activity === 'start of a term'))
       return weighted<Request>(rng, [
         [activity === 'validation' ? 4 : 1, () => races.policyChange()],

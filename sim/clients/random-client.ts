@@ -1,6 +1,4 @@
 import { OWNER_LOGIN } from '../../src/state/access.ts';
-import { requiredFeatureLevel } from '../../src/state/command-levels.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { Request, WriteRequest } from '../../src/wire/ops.ts';
 import { DOCUMENT_PREFIX, DocumentOperations } from '../generator/documents.ts';
 import { type GeneratorOptions, RequestGenerator } from '../generator/requests.ts';
@@ -81,8 +79,7 @@ export class RandomClient {
     if (session.lastSeq === 0 || rng.chance(0.97)) session.lastSeq += 1;
     const sessionWrite = { ...write, session: session.id, seq: session.lastSeq };
     const writeWithAck = { ...sessionWrite, answered: session.lastSeq - rng.between(1, 8) };
-    const { timeout: _timeout, ...logged } = writeWithAck;
-    const mayAcknowledge = writeWithAck.answered > 0 && requiredFeatureLevel(logged) <= this.#model.level;
+    const mayAcknowledge = writeWithAck.answered > 0;
     this.#send(mayAcknowledge && rng.chance(0.3) ? writeWithAck : sessionWrite, login, MAX_ATTEMPTS);
   }
 
@@ -99,10 +96,8 @@ export class RandomClient {
   /** Sometimes a write for rules that random keys would rarely meet. */
   #aimedWrite(): WriteRequest | undefined {
     const { rng } = this.#world;
-    const { level } = this.#model;
-    if (rng.chance(this.#documentShare) && level >= FEATURE_LEVEL.standardSchemas)
-      return this.#documentWrite();
-    if (rng.chance(this.#secretShare) && level >= FEATURE_LEVEL.encryptedValues) return this.#secrets.write();
+    if (rng.chance(this.#documentShare)) return this.#documentWrite();
+    if (rng.chance(this.#secretShare)) return this.#secrets.write();
     return undefined;
   }
 

@@ -49,7 +49,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     replace: 'if (isDue && isInFlight(state, open.awaited)) continue; if (isDue && this.#findOpen',
     caughtBy: {
       file: 'test/src/replica/leases/renewals.test.js',
-      title: 'does not wait for a request that will be rejected, at feature level 10',
+      title: 'does not wait for a request that will be rejected',
     },
   },
   {
@@ -76,8 +76,8 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a sensitive value that its schema rejects is logged',
     file: 'src/replica/writes/withheld-values.js',
-    find: 'if (level < FEATURE_LEVEL.withheldValues)',
-    replace: 'if (true)',
+    find: 'const { policies, sessions } = store;',
+    replace: 'const { policies, sessions } = store; return found;',
     caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 2 },
   },
   {

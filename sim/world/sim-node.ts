@@ -110,8 +110,6 @@ export class SimNode implements LinkEnd {
   readonly disk: SimDisk;
   /** The version of the production code that the node runs from its next start. */
   build = CURRENT_BUILD;
-  /** If set, the node takes its peers for versions with this feature level. */
-  peerLevel: number | undefined;
   readonly heap: SimHeap;
   durable: DurableLog;
   lostDisk: DurableLog | undefined;
@@ -345,10 +343,7 @@ export class SimNode implements LinkEnd {
   ): { outcome: Outcome; session?: PeerSession } {
     const process = this.process;
     if (process === undefined) throw new Error(`${this.id} is down`);
-    const accepted = process.node.accept(
-      { ...handshake, level: this.peerLevel ?? handshake.level },
-      connection,
-    );
+    const accepted = process.node.accept(handshake, connection);
     if (accepted.session !== undefined) process.sessions.set(String(handshake.from), accepted.session);
     return accepted;
   }

@@ -1,7 +1,6 @@
 import { MAX_VOTE_FILE_BYTES } from '../../src/disk/journal.ts';
 import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
 import { DEFAULT_COMPACTION_LIMITS } from '../../src/replica/snapshots/compaction.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { ALLOWANCES } from '../checks/allowances.ts';
@@ -20,7 +19,7 @@ import { MajorityPhase } from './majority-phase.ts';
 import { Operator, type OperatorAction } from './operator.ts';
 import { checkPreferredLeader, choosePriorities } from './priorities.ts';
 import { chooseTuning, type Tuning } from './tuning.ts';
-import { EarlierLevel, RollingUpgrades } from './upgrades.ts';
+import { RollingUpgrades } from './upgrades.ts';
 import { World } from './world.ts';
 
 /** The length of the fault phase, and the time limit for the recovery afterwards. */
@@ -159,7 +158,7 @@ function play(
     isQuiet && world.rng.chance(0.4) ? CLOCK_FAULTS : undefined,
   );
   const operator = rng.chance(0.5) ? new Operator(world, rng.fork()) : undefined;
-  const upgrades = chooseUpgrades(world, rng, duration);
+  const upgrades = chooseUpgrades(world, rng);
   if (rng.chance(0.5)) world.addWatchOpener(RANDOM_CLIENT_PREFIX);
   if (watchers === 1) world.addResumingWatcher();
   world.runUntil(() => world.callbacks >= MAX_FAULT_PHASE_CALLBACKS, duration);
@@ -196,14 +195,8 @@ function play(
   };
 }
 
-function chooseUpgrades(
-  world: World,
-  rng: Rng,
-  durationMs: number,
-): RollingUpgrades | EarlierLevel | undefined {
-  if (rng.chance(0.3)) return new RollingUpgrades(world, rng.fork());
-  if (!rng.chance(0.4)) return undefined;
-  return new EarlierLevel(world, rng.between(2, MAX_FEATURE_LEVEL - 1), rng.below(durationMs));
+function chooseUpgrades(world: World, rng: Rng): RollingUpgrades | undefined {
+  return rng.chance(0.3) ? new RollingUpgrades(world, rng.fork()) : undefined;
 }
 
 function addWriters(world: World, rng: Rng): void {

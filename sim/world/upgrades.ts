@@ -44,43 +44,6 @@ export class RollingUpgrades {
   }
 }
 
-/**
- * Keeps a cluster at an earlier feature level for a while, as members of an earlier version would. All its features then
- * run at that level, and through the upgrade.
- */
-export class EarlierLevel {
-  readonly #world: World;
-  readonly #level: number;
-  #isOver = false;
-
-  constructor(world: World, level: number, durationMs: number) {
-    this.#world = world;
-    this.#level = level;
-    world.beforeStart = node => {
-      node.peerLevel = level;
-    };
-    world.timeline.after(durationMs * MS, () => this.#end());
-  }
-
-  /**
-   * A leader without peers may have raised the level by itself, and then rejects earlier versions. Otherwise the
-   * recovery needs no upgrade, whose reconnects would hide a link that is stuck.
-   */
-  finishUpgrade(): void {
-    if (this.#world.ledger.model.level > this.#level) this.#end();
-  }
-
-  #end(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    const world = this.#world;
-    world.report('the nodes support all feature levels');
-    world.beforeStart = () => {};
-    for (const node of world.nodes) node.peerLevel = undefined;
-    for (const path of world.machines.paths) path.breakConnection();
-  }
-}
-
 /** Rewrites a `set` of `/a` to the next version's `put`. Session writes are left alone, because they may be retries. */
 function useNewOperation(request: Request): Request {
   const isNew = request.op === 'set' && request.key === '/a' && request.session === undefined;

@@ -51,9 +51,9 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
   const { state } = loaded;
   rebaseForNewCluster(state, loaded.head.configuration.origin, aboveRev);
   const nodeListId = deriveClusterId(nodes);
-  // Another `aboveRev` or an earlier version of raftline may restore to a different revision. Including the revision in
-  // the id ensures that such a member is rejected by the others.
-  const idInput = `${loaded.hash} ${state.rev} ${nodeListId}`;
+  // Another `aboveRev` or an earlier version of raftline may restore to a different revision or level. Including both
+  // in the id ensures that such a member is rejected by the others.
+  const idInput = `${loaded.hash} ${state.rev} ${state.level} ${nodeListId}`;
   const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
   const { ancestor, firstMissing } = findExistingAncestor(target.path);
   const owner = statSync(ancestor);

@@ -35,8 +35,8 @@ export interface RaftService extends Service {
 export interface Tokens {
   /** How long a token stays valid after its last use. */
   readonly ttlMs: number;
-  /** Resolves with undefined if the login is no longer valid. `password` is the one that was just used for it. */
-  issue(login: number, password: string): Promise<string | Failure | undefined>;
+  /** Resolves with undefined if the login is no longer valid. */
+  issue(login: number): Promise<string | Failure | undefined>;
   /** Extends the lifetime of a token that `authenticate` has accepted. Returns false if it has expired since. */
   extend(token: string): boolean;
 }

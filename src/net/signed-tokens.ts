@@ -1,6 +1,5 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Store } from '../state/store.ts';
-import { decodeLegacyToken } from './legacy-token.ts';
 import { TokenExtensions } from './token-extensions.ts';
 
 /** As in etcd. */
@@ -16,9 +15,8 @@ interface Claims {
   readonly expiresAt: number;
 }
 
-/** A key of the form `CREATED.RANDOM`. Its date tells all nodes, across restarts, when legacy tokens expire. */
-export function generateTokenKey(now: number): string {
-  return `${Math.ceil(now)}.${randomBytes(KEY_BYTES).toString('base64url')}`;
+export function generateTokenKey(): string {
+  return randomBytes(KEY_BYTES).toString('base64url');
 }
 
 /**
@@ -52,7 +50,7 @@ export class SignedTokens {
 
   /** Returns the login of a valid token, and extends the token. */
   use(state: TokenState, token: string, now: number): number | undefined {
-    const claims = this.#extended(token, now) ?? verify(state, token) ?? this.#adoptLegacyToken(state, token);
+    const claims = this.#extended(token, now) ?? verify(state, token);
     if (claims === undefined || (this.#enforcesExpiry && claims.expiresAt <= now)) return undefined;
     if (state.access.nameOf(claims.login) === undefined) return undefined;
     this.#extensions.extend(token, now);
@@ -63,16 +61,6 @@ export class SignedTokens {
   #extended(token: string, now: number): Claims | undefined {
     const expiresAt = this.#extensions.expiryOf(token) ?? now;
     return expiresAt > now ? { login: Number.parseInt(token, 10), expiresAt } : undefined;
-  }
-
-  /**
-   * A legacy token has no expiry of its own, so it counts as issued when the signing key was created. A key from 0.5.0
-   * has no creation date, so under it such a token has already expired.
-   */
-  #adoptLegacyToken({ access, tokenKey = '' }: TokenState, token: string): Claims | undefined {
-    if (decodeLegacyToken(access, token) === undefined) return undefined;
-    const [, createdAt = 0] = /^(\d+)\./.exec(tokenKey) ?? [];
-    return { login: Number.parseInt(token, 10), expiresAt: Number(createdAt) + this.ttlMs };
   }
 }
 

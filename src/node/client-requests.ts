@@ -4,7 +4,6 @@ import { nodeDnsName } from '../files/certificate-names.ts';
 import { Account, type Ledger } from '../memory/ledger.ts';
 import { jsonTextBytes, valueBytes } from '../memory/sizes.ts';
 import { listClients } from '../net/client-list.ts';
-import type { Credentials } from '../net/legacy-token.ts';
 import { PasswordVerifier } from '../net/logins.ts';
 import type { RaftService } from '../net/raft-service.ts';
 import { RateLimiter } from '../net/request-rates.ts';
@@ -25,7 +24,6 @@ import { encryptedPrefixes } from '../state/queries.ts';
 import { estimateReplyBytes } from '../state/reply-size.ts';
 import { Store } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { LIMITS } from '../wire/limits.ts';
 import { formatNotices } from '../wire/notice.ts';
 import { OPS, type Request, type RequestOf } from '../wire/ops.ts';
@@ -81,7 +79,7 @@ function identityOf(responder: Responder): Identity | undefined {
   return clientOriginOf(responder)?.identity;
 }
 
-function basicCredentials(authorization: string): Credentials {
+function basicCredentials(authorization: string): { user: string; password: string } {
   const [, encoded = ''] = /^Basic +(\S+)$/i.exec(authorization) ?? [];
   const [name = '', ...password] = Buffer.from(encoded, 'base64').toString().split(':');
   // Truncated, since the name stays in memory for a while. No valid name is longer.
@@ -271,12 +269,8 @@ export class ClientRequests implements RaftService {
       : (this.#node.replica?.requests ?? this.#noClusterHandler);
   }
 
-  /**
-   * The name in a client's certificate, for the audit log, if no user has that name. Omitted below the feature level
-   * that supports it.
-   */
+  /** The name in a client's certificate, for the audit log, if no user has that name. */
   #certificateName(identity: Identity, login: number | undefined): string | undefined {
-    if (this.store.level < FEATURE_LEVEL.auditLog) return undefined;
     if (identity.node !== undefined) return nodeDnsName(identity.node);
     return login === undefined ? identity.user?.slice(0, LIMITS.name) : undefined;
   }
@@ -349,13 +343,13 @@ export class ClientRequests implements RaftService {
 
   async authenticate(authorization: string, address: string, isRepeat = false): Promise<Identity | Failure> {
     const [, token] = /^Bearer +(\S+)$/i.exec(authorization) ?? [];
-    const credentials =
-      token === undefined ? basicCredentials(authorization) : await this.tokens.resolve(token);
-    if (typeof credentials === 'number') return { login: credentials };
-    if ('code' in credentials) return this.store.access.isOn ? credentials : {};
-    const { user, password } = credentials;
-    // A legacy token is not throttled: forging one needs the password hash, which allows offline guessing.
-    const login = await this.#verifyPassword(user, password, address, isRepeat || token !== undefined);
+    if (token !== undefined) {
+      const login = await this.tokens.resolve(token);
+      if (typeof login === 'number') return { login };
+      return this.store.access.isOn ? login : {};
+    }
+    const { user, password } = basicCredentials(authorization);
+    const login = await this.#verifyPassword(user, password, address, isRepeat);
     if (typeof login === 'number') return { login };
     // Without access control a wrong password is ignored, as in the line protocol.
     if (!this.store.access.isOn) return {};

@@ -121,11 +121,7 @@ export async function initialisePeers(
     status.ok && typeof status.instance === 'string' ? [[node.id, status.instance] as const] : [],
   );
   const instances = { ...Object.fromEntries(reported), ...knownInstances };
-  const send = async (node: NodeAddress): Promise<Outcome> => {
-    const reply = await query(node, { ...initRequest, instances });
-    // Versions up to 0.3.0 reject `instances`, so retry without that field. Such nodes learn the ids from handshakes.
-    return !reply.ok && reply.error.code === 'BAD_REQUEST' ? query(node, initRequest) : reply;
-  };
+  const send = (node: NodeAddress): Promise<Outcome> => query(node, { ...initRequest, instances });
   // In parallel, since distant nodes would take too long one after the other.
   const replies = await Promise.all(
     reachable.map(async ({ node }) => ({ node, reply: await send(node).catch(outcomeOfError) })),

@@ -25,6 +25,7 @@ import {
   parseAddress,
 } from '../wire/address.ts';
 import { rejectRequest } from '../wire/errors.ts';
+import { MIN_SERVING_LEVEL } from '../wire/feature-levels.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { OPS, type RequestOf } from '../wire/ops.ts';
 import { failed, type Outcome } from '../wire/reply.ts';
@@ -373,7 +374,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
 
   /** Pins the stored feature level, unless it is already the highest, which leaves nothing to roll back to. */
   #holdLevelAtStartup(): void {
-    const level = Math.max(this.#stored.level ?? 1, this.replica?.store.level ?? 1);
+    const level = Math.max(MIN_SERVING_LEVEL, this.#stored.level ?? 0, this.replica?.store.level ?? 0);
     if (level < MAX_FEATURE_LEVEL) this.#metadata.saveHold({ level, since: this.#options.clock.date() });
   }
 
@@ -403,7 +404,7 @@ export class RaftNode implements ServedNode, PeerAcceptor {
   #joinCluster(recovered: RecoveredState, storedCluster: string | null): void {
     const { id, stage, journal, dial, codec, clock, leaderPriority: priority = 0 } = this.#options;
     const replica = new Replica({
-      newTokenKey: () => generateTokenKey(clock.date()),
+      newTokenKey: generateTokenKey,
       ...this.#options,
       recovered,
       store: journal.state,
@@ -415,7 +416,6 @@ export class RaftNode implements ServedNode, PeerAcceptor {
       directoryIdOf: peer => this.#metadata.directoryIds.get(peer),
       levelOf: peer => peers.featureLevelOf(peer),
       priorityOf: node => (node === id ? priority : peers.priorityOf(node)),
-      takesManyLeases: peer => peers.takesManyLeases(peer),
       isAbsent: peer => this.#metadata.isAbsent(peer),
       isDirectoryDeleted: () => journal.deletionDetector?.isDeleted === true,
       holds: {

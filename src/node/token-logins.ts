@@ -1,15 +1,8 @@
-import {
-  type Credentials,
-  createLegacyToken,
-  decodeLegacyToken,
-  isLegacyToken,
-} from '../net/legacy-token.ts';
 import type { Tokens } from '../net/raft-service.ts';
 import { SignedTokens } from '../net/signed-tokens.ts';
 import { type Clock, sleep } from '../ports/clock.ts';
 import type { Store } from '../state/store.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { DEFAULT_REQUEST_TIMEOUT_MS } from '../wire/limits.ts';
 
 const KEY_POLL_INTERVAL_MS = 10;
@@ -26,7 +19,7 @@ interface TokenHost {
   readonly clock: Clock;
 }
 
-/** Issues and checks the kind of auth token that the cluster's feature level calls for. */
+/** Issues and checks auth tokens, and waits for the key that signs them if this node lacks it. */
 export class TokenLogins implements Tokens {
   readonly #host: TokenHost;
   readonly #signedTokens: SignedTokens;
@@ -40,41 +33,35 @@ export class TokenLogins implements Tokens {
     return this.#signedTokens.ttlMs;
   }
 
-  async issue(login: number, password: string): Promise<string | Failure | undefined> {
+  async issue(login: number): Promise<string | Failure | undefined> {
     const { clock } = this.#host;
     // Wait for the signing key, which the leader proposes just after access control is enabled.
     for (const deadline = clock.now() + DEFAULT_REQUEST_TIMEOUT_MS; clock.now() < deadline; ) {
       const store = this.#host.store();
       if (store === undefined) return undefined;
-      if (store.level < FEATURE_LEVEL.signedTokens) return createLegacyToken(store.access, login, password);
       if (store.tokenKey !== undefined) return this.#signedTokens.issue(store, login, clock.date());
       await sleep(clock, KEY_POLL_INTERVAL_MS);
     }
     return failure('NO_LEADER', 'no leader has created the key that signs tokens yet; try again');
   }
 
-  /** The login of a signed token, or the credentials in a legacy token, which the caller must verify. */
-  use(token: string): number | Credentials | undefined {
+  /** Returns the login of a valid token, and extends the token. */
+  use(token: string): number | undefined {
     const store = this.#host.store();
-    if (store === undefined) return undefined;
-    if (isLegacyToken(token)) return this.extend(token) ? decodeLegacyToken(store.access, token) : undefined;
-    return this.#signedTokens.use(store, token, this.#host.clock.date());
+    return store && this.#signedTokens.use(store, token, this.#host.clock.date());
   }
 
   extend(token: string): boolean {
-    const store = this.#host.store();
-    // Until the cluster has a signing key, all tokens are legacy tokens, and they do not expire.
-    if (store?.tokenKey === undefined) return store !== undefined;
-    return this.#signedTokens.use(store, token, this.#host.clock.date()) !== undefined;
+    return this.use(token) !== undefined;
   }
 
   /** Like `use`, but catches up with the leader first if the token's login or key may not have replicated here yet. */
-  async resolve(token: string): Promise<number | Credentials | Failure> {
+  async resolve(token: string): Promise<number | Failure> {
     const result = this.use(token);
     if (result !== undefined) return result;
     const store = this.#host.store();
-    const lacksKey = store?.tokenKey === undefined && !isLegacyToken(token);
-    // Both kinds of token start with their login id.
+    const lacksKey = store?.tokenKey === undefined;
+    // A token starts with its login id.
     const login = Number.parseInt(token, 10);
     const mayLag = login > (store?.access.lastId ?? 0) || (login > 0 && lacksKey);
     return (mayLag ? await this.#host.catchUp() : undefined) ?? this.use(token) ?? INVALID_TOKEN;

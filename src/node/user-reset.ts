@@ -6,7 +6,6 @@ import type { Clock, Timer } from '../ports/clock.ts';
 import { emitEvent } from '../ports/events.ts';
 import { ownResponder } from '../ports/requests.ts';
 import { OWNER_LOGIN } from '../state/access.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { type Outcome, outcomeOfError } from '../wire/reply.ts';
 import { checkRequest } from '../wire/request.ts';
 import type { RaftNode } from './raft-node.ts';
@@ -55,9 +54,8 @@ export function resetUser(node: RaftNode, clock: Clock, dataDirectory: string): 
     };
     try {
       const request = checkRequest(JSON.parse(text), node.stage);
-      // The audit log attributes the write to this node, if the feature level supports that.
-      const level = node.replica?.store.level ?? 0;
-      const author = level < FEATURE_LEVEL.auditLog ? undefined : nodeDnsName(id);
+      // The audit log attributes the write to this node.
+      const author = nodeDnsName(id);
       const deadline = clock.now() + ATTEMPT_TIMEOUT_MS;
       node.requests.execute(
         request,

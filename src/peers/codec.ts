@@ -20,7 +20,7 @@ export const MESSAGE_FIELDS: {
     readonly numbers: string[];
     readonly flags?: string[];
     readonly strings?: string[];
-    /** Fields that older versions omit, with their types. */
+    /** Optional fields, with their types. */
     readonly optional?: Readonly<Record<string, 'number' | 'string' | 'boolean'>>;
   };
 } = {

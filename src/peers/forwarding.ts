@@ -224,7 +224,7 @@ export class RequestForwarder {
         return;
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
-    // `term` is 0 before stage 4, for requests other than writes, and if the sender runs an earlier version.
+    // `term` is 0 before stage 4, and for requests other than writes.
     const responder: Responder = {
       deadline: this.#clock.now() + timeoutMs,
       origin: {

@@ -5,6 +5,7 @@ import { type LevelHold, parseLevelHold } from '../state/command-levels.ts';
 import { isNodeId, type NodeAddress, parseAddress } from '../wire/address.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { excerpt } from '../wire/text.ts';
+import { VERSION } from '../wire/version.ts';
 
 /** The first message on a peer connection. It identifies the caller (the dialling node), its target and the cluster. */
 export interface Handshake {
@@ -13,16 +14,16 @@ export interface Handshake {
   readonly cluster: string;
   readonly from: string;
   readonly to: string;
-  /** The highest feature level that the caller supports; 1 if absent. */
+  /** The highest feature level that the caller supports. */
   readonly level?: number | undefined;
   /** From stage 8: the feature level to which an operator has pinned the cluster, and since when (see `LevelHold`). */
   readonly held?: number | undefined;
   readonly since?: number | undefined;
   /** The caller's `--leader-priority`; 0 if absent. */
   readonly priority?: number;
-  /** As the leader, the caller can inherit any number of open leases (see `Renewals`). Absent before 0.13.0. */
+  /** Only 0.13.0 and 0.14.0 read this. Without it, they would renew most leases of a large fleet through the log. */
   readonly manyLeases?: true;
-  /** A random id that changes when the caller restarts. The reply has that of the called node. Absent before 0.13.0. */
+  /** A random id that changes when the caller restarts. The reply has that of the called node. */
   readonly incarnation?: string;
   /** Set on the caller's second connection, which carries only control traffic (see `Link`). */
   readonly control?: true;
@@ -216,6 +217,15 @@ export function storeAnnouncedHold({ held: level, since }: RawFields, { membersh
   if (hold !== undefined) membershipView?.storeHold(hold);
 }
 
+/** Rejects a node before 0.13.0, which is the first version with an `incarnation` in its greeting and its welcome. */
+export function versionMismatch(node: unknown, { incarnation }: RawFields): Failure | undefined {
+  if (incarnation !== undefined) return undefined;
+  const problem = `${quoted(node)} runs a version of raftline before 0.13.0, which cannot be in a cluster with ${VERSION}`;
+  return mismatch(
+    `${problem}: upgrade all nodes to 0.14.0 first, or stop all nodes and start them with ${VERSION}`,
+  );
+}
+
 /** Rejects a caller that is too old to apply the entries that the cluster's log may contain. */
 export function featureLevelMismatch(handshake: RawFields, level: number): Failure | undefined {
   const callerLevel = featureLevelOf(handshake);
@@ -226,7 +236,7 @@ export function featureLevelMismatch(handshake: RawFields, level: number): Failu
 
 /**
  * Explains why a member with a new data directory must not continue, and how it can rejoin. The `--nodes` of a sole
- * founder lists no member to rejoin through. The CLI of 0.5.0 and earlier recognises the first words.
+ * founder lists no member to rejoin through.
  */
 export function lostDataMessage(id: string, isSoleFounder = false): string {
   const problem = `${id} has lost its data, and must not vote`;

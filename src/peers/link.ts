@@ -8,7 +8,7 @@ import type { Frame } from '../ports/transport.ts';
 import type { NodeAddress } from '../wire/address.ts';
 import { PEER_CONNECT_TIMEOUT_MS } from '../wire/limits.ts';
 import { AddressRotation, type BreakCode } from './dialling.ts';
-import { controlHandshake, type Handshake } from './handshake.ts';
+import { controlHandshake, type Handshake, versionMismatch } from './handshake.ts';
 import { Outbox, type WriteBatch } from './outbox.ts';
 import type { Dial, LinkEvents, LinkFailure, PeerLink } from './peers.ts';
 
@@ -108,7 +108,7 @@ export function dialWith<Encoded>(connector: Connector<Encoded>, options: LinkOp
  * The outbound connection to one peer. It starts with a handshake, and reconnects with backoff whenever it breaks.
  * The wire format is left to the transport: `OutgoingLines` or `OutgoingCall`.
  *
- * On a slow connection, a heartbeat would queue behind megabytes of entries in the kernel. So if the peer supports it,
+ * On a slow connection, a heartbeat would queue behind megabytes of entries in the kernel. So from stage 4 on,
  * a second link carries the control traffic, such as heartbeats and votes. When either breaks, both reconnect.
  */
 class Link<Encoded> implements PeerLink {
@@ -128,7 +128,6 @@ class Link<Encoded> implements PeerLink {
   /** From the peer's last handshake reply. */
   #peerIncarnation: unknown;
   failure: LinkFailure | undefined;
-  acceptsPasswords = false;
   /** Whether `send` queues frames while the link is down: in the first attempt, and after the peer dials this node. */
   #queuesWhileConnecting = true;
   #isClosed = false;
@@ -240,7 +239,7 @@ class Link<Encoded> implements PeerLink {
             return;
           }
           if (next !== undefined) connection?.sendHandshake(next);
-          else if (connection !== undefined) this.#onAccepted(connection.finishHandshake(reply), reply);
+          else if (connection !== undefined) this.#onWelcome(connection, reply);
         }),
         onRejected: this.#ifCurrentAttempt(({ reason, error }) => {
           if (error.retry !== true && !this.#isPlaintext)
@@ -274,6 +273,19 @@ class Link<Encoded> implements PeerLink {
     this.#events.onRejected?.({ message: `${id} at ${address} is not trusted: ${reason}` });
   }
 
+  /** Over gRPC, a peer whose own greeting is rejected could still vote, by replying on this connection. */
+  #onWelcome(connection: OpenConnection<Encoded>, welcome: RawFields): void {
+    // The welcome of a control connection never has an incarnation.
+    const mismatch = this.#handshake.control ? undefined : versionMismatch(this.#route.peer.id, welcome);
+    if (mismatch === undefined) {
+      this.#onAccepted(connection.finishHandshake(welcome), welcome);
+      return;
+    }
+    this.#backoff.onRejected(`is refused: ${mismatch.message}`);
+    this.#onBroken(mismatch.message, 'rejected');
+    this.#events.onRejected?.(mismatch);
+  }
+
   #onAccepted(write: WriteBatch<Encoded>, welcome: RawFields): void {
     this.#connectTimer?.stop();
     log('up: %s at %s', this.#route.peer.id, this.#route.peer.address);
@@ -282,7 +294,6 @@ class Link<Encoded> implements PeerLink {
     this.#backoff.onSuccess();
     this.#outbox.open(write);
     this.#peerIncarnation = welcome.incarnation;
-    this.acceptsPasswords = welcome.passwords === true;
     if (welcome.control === true) this.#openControlLink();
     this.#events.onUp();
   }
@@ -297,7 +308,6 @@ class Link<Encoded> implements PeerLink {
 
   #destroyConnection(): void {
     this.#attemptId += 1;
-    this.acceptsPasswords = false;
     this.#connectTimer?.stop();
     this.#connection?.destroy();
     this.#connection = undefined;

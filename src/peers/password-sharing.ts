@@ -10,8 +10,7 @@ const ENTRIES_PER_FRAME = 250;
 /** The part of a `PeerLink` that decides whether and how it carries passwords. */
 export interface PasswordLink {
   readonly isEncrypted?: boolean;
-  /** Whether the link is up, and the peer knows the `passwords` message. Versions before 0.9.0 would disconnect. */
-  readonly acceptsPasswords?: boolean;
+  readonly isUp: boolean;
   send(frame: Frame): boolean;
 }
 
@@ -38,7 +37,7 @@ export class PasswordSharing {
     entries: Iterable<VerifiedPassword> = this.#passwords.current(),
   ): void {
     const mayBeUnsealed = link.isEncrypted || this.#isTrustedHost(parseAddress(address).host);
-    for (const unsent = link.acceptsPasswords ? [...entries] : []; unsent.length > 0; ) {
+    for (const unsent = link.isUp ? [...entries] : []; unsent.length > 0; ) {
       const json = JSON.stringify(unsent.splice(0, ENTRIES_PER_FRAME));
       const content = mayBeUnsealed ? json : this.#secret?.seal(json);
       if (content !== undefined) link.send({ header: { type: 'passwords', content }, lines: [] });

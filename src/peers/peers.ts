@@ -26,6 +26,7 @@ import {
   priorityOf,
   storeAnnouncedHold,
   targetMismatch,
+  versionMismatch,
 } from './handshake.ts';
 import type { PasswordLink, PasswordSharing } from './password-sharing.ts';
 import { StallDetector } from './stall-detector.ts';
@@ -51,7 +52,6 @@ export interface DialFailure extends NodeAddress, LinkFailure {
 
 /** An outbound connection to a peer, which reconnects whenever it breaks. */
 export interface PeerLink extends PasswordLink {
-  readonly isUp: boolean;
   /** Undefined while the link is up, and until an attempt has failed. */
   readonly failure?: LinkFailure | undefined;
   /** Sends a frame. Returns false if it is known to have been dropped. */
@@ -169,16 +169,14 @@ export class Peers<Message> implements Transport<Message> {
   #contacts: Readonly<Record<string, string>> = {};
   /** Why peers reject this node, excluding temporary reasons. */
   readonly #rejections = new Map<string, string>();
-  /** Peers that were rejected for using the other transport, so that each is logged once. */
-  readonly #wrongTransportPeers = new Set<string>();
+  /** Peers that were rejected for their version or transport, so that each is logged once. */
+  readonly #incompatiblePeers = new Set<string>();
   /** The highest feature level that each peer supports, from its last handshake. */
   readonly #featureLevels = new Map<string, number>();
   /** The etcd client URL of each peer, from its last handshake. */
   readonly #etcdUrls = new Map<string, string>();
   /** The leader priority of each peer, from its last handshake. */
   readonly #priorities = new Map<string, number>();
-  /** The peers whose last handshake had `manyLeases`. */
-  readonly #takingManyLeases = new Set<string>();
   /** When each node was removed from the contacts. */
   readonly #removedAt = new Map<string, number>();
 
@@ -251,11 +249,6 @@ export class Peers<Message> implements Transport<Message> {
   /** A peer's last known leader priority, even if it is down. */
   priorityOf(id: string): number {
     return this.#priorities.get(id) ?? 0;
-  }
-
-  /** Whether a peer has announced that it can inherit any number of open leases, even if it is down now. */
-  takesManyLeases(id: string): boolean {
-    return this.#takingManyLeases.has(id);
   }
 
   /** Whether the log may contain entries that the peer's version cannot apply. */
@@ -413,7 +406,7 @@ export class Peers<Message> implements Transport<Message> {
   accept(handshake: RawFields, connection: PeerConnection): HandshakeResult {
     const { id, cluster } = this.#options;
     const { protocol, from, member, instance } = handshake;
-    const mismatch = this.#checkHandshake(handshake) ?? this.#transportMismatch(handshake, connection);
+    const mismatch = this.#checkHandshake(handshake) ?? this.#checkCompatibility(handshake, connection);
     if (mismatch !== undefined || typeof from !== 'string') {
       const rejection = mismatch ?? failure('CLUSTER_MISMATCH', 'handshake has no node id');
       log('rejected a peer: %s', rejection.message);
@@ -432,8 +425,6 @@ export class Peers<Message> implements Transport<Message> {
     }
     storeAnnouncedHold(handshake, this.#localNode);
     this.#priorities.set(from, priorityOf(handshake));
-    if (handshake.manyLeases === true) this.#takingManyLeases.add(from);
-    else this.#takingManyLeases.delete(from);
     const etcd = etcdUrlOf(handshake);
     if (etcd === undefined) this.#etcdUrls.delete(from);
     else this.#etcdUrls.set(from, etcd);
@@ -465,7 +456,7 @@ export class Peers<Message> implements Transport<Message> {
       ...outcome,
       incarnation: this.#incarnation,
       ...(level && { control: true }),
-      ...(passwords && { passwords: true }),
+      ...(passwords && { passwords: true }), // 0.13.0 and 0.14.0 share none without it
     };
     const accepts = () => {
       main.frameCount += 1;
@@ -477,7 +468,7 @@ export class Peers<Message> implements Transport<Message> {
     };
   }
 
-  /** Whether a control message has overtaken frames that are stuck. Versions before 0.7.0 do not send `sent`. */
+  /** Whether a control message has overtaken frames that are stuck. */
   #isAheadOfStall(from: string, main: InboundConnection, { header: { type, sent } }: ReceivedFrame): boolean {
     const { clock } = this.#options;
     if (clock === undefined) return false;
@@ -506,15 +497,19 @@ export class Peers<Message> implements Transport<Message> {
     );
   }
 
-  /** Rejects a line-transport peer if this node uses gRPC, and logs the mismatch once. The peer logs it too. */
-  #transportMismatch({ from }: RawFields, connection: PeerConnection): Failure | undefined {
+  /** Rejects a peer that is too old, or uses lines while this node uses gRPC, and logs that once. The peer logs it too. */
+  #checkCompatibility(handshake: RawFields, connection: PeerConnection): Failure | undefined {
+    const { from } = handshake;
     if (typeof from !== 'string') return undefined;
-    const wasReported = this.#wrongTransportPeers.delete(from);
-    if (connection.hasWrongTransport !== true) return undefined;
-    this.#wrongTransportPeers.add(from);
-    const message = `${from} uses the line transport, but ${this.#options.id} uses gRPC: start both with the same --transport`;
-    if (!wasReported) emitEvent({ event: 'attention', level: 'warn', message, node: this.#options.id });
-    return failure('CLUSTER_MISMATCH', message);
+    const { id } = this.#options;
+    const wasReported = this.#incompatiblePeers.delete(from);
+    const mismatch =
+      versionMismatch(from, handshake) ??
+      (connection.hasWrongTransport ? wrongTransport(from, id) : undefined);
+    if (mismatch === undefined) return undefined;
+    this.#incompatiblePeers.add(from);
+    if (!wasReported) emitEvent({ event: 'attention', level: 'warn', message: mismatch.message, node: id });
+    return mismatch;
   }
 
   #directoryIdOf(id: string): string | undefined {
@@ -586,6 +581,11 @@ function disconnect(inbound: InboundConnection | undefined): void {
 
 function describeStall(peer: string, id: string): string {
   return `small messages from ${peer} reach ${id}, but its log entries or forwarded writes do not, so ${id} counts it as unreachable: check whether the network from ${peer} drops large packets (MTU)`;
+}
+
+function wrongTransport(from: string, id: string): Failure {
+  const message = `${from} uses the line transport, but ${id} uses gRPC: start both with the same --transport`;
+  return failure('CLUSTER_MISMATCH', message);
 }
 
 function noMainConnection(from: string): Failure {

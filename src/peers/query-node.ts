@@ -104,7 +104,7 @@ export async function queryStatus(
   if (status.ok || status.error.code !== 'UNAUTHENTICATED' || member === undefined) return status;
   const handshake = { op: 'peer', protocol: 1, cluster: member.cluster, from: member.id, asks: true };
   const identity = await queryNode(node, handshake, Math.max(1, deadline - clock.now()), options);
-  // Nodes of other clusters, and versions before 0.8.0, accept the handshake without identifying themselves.
+  // Nodes of other clusters accept the handshake without identifying themselves.
   return identity.ok && identity.instance !== undefined ? identity : status;
 }
 

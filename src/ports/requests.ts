@@ -34,11 +34,8 @@ export interface HealthMetrics {
   readonly heap: { readonly used: number; readonly free: number; readonly limit: number };
   /** Whether the disk or memory is full, so that writes which add data are rejected. */
   readonly isFull: boolean;
-  /**
-   * When the last backup completed, in milliseconds since the epoch; 0 if never. Undefined below the feature level
-   * that records it.
-   */
-  readonly backedUp: number | undefined;
+  /** When the last backup completed, in milliseconds since the epoch; 0 if never. */
+  readonly backedUp: number;
 }
 
 /**
@@ -56,7 +53,7 @@ export interface Pipeline {
   readonly rev: number;
 }
 
-/** A follower names no pipelines below `FEATURE_LEVEL.forwardedPipelines`, so its write may belong to any of them. */
+/** A follower of 0.14.0 names no pipeline until it has applied the cluster's first upgrade, so its write may belong to any. */
 export const UNKNOWN_PIPELINE = -1;
 
 /** Receives the outcome of a request. Only the first outcome counts. */

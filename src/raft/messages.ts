@@ -55,7 +55,7 @@ export interface Heartbeat extends MessageBase {
 export interface HeartbeatResponse extends MessageBase {
   readonly type: 'heartbeat-answer';
   readonly round: number;
-  /** Set while the follower's memory is full. Earlier versions never send it. */
+  /** Set while the follower's memory is full. */
   readonly full?: boolean;
 }
 

@@ -90,7 +90,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     leaderTimeout / 2,
     context.ledger.heap.capacityBytes,
   );
-  const writes = new Writes(context, { forwarding, time, featureLevel, renewals, reads });
+  const writes = new Writes(context, { forwarding, time, featureLevel, renewals });
   const failedLogins = new FailedLoginReports(context);
   const leaderEntries = new LeaderEntries(context, time, featureLevel, failedLogins, renewals, newTokenKey);
   const applier = new Applier(context, { time, renewals, watches, writes, forwarding }, onApplied);
@@ -98,14 +98,15 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   function onApplied(entry: Entry): void {
     if (entry.index === consistency.awaitedIndex) consistency.captureHash();
     compaction.onApplied(entry);
-    if (isCommand(entry.command)) return;
+    const { command } = entry;
+    if (command === null || (isCommand(command) && command.op === 'upgrade')) {
+      // The level rises before the origin is chosen, so a client that knows its cluster also sees that level.
+      leaderEntries.propose();
+      scheduleReadyCycle(); // writes have been waiting for this entry
+    }
     // A no-op or a configuration may unblock the next phase of a membership change. A removed leader must reply now,
     // since it may be stopped at any moment.
-    advanceMembership();
-    if (entry.command !== null) return;
-    // Raise a new cluster's feature level first, so that its first writes get timestamps.
-    leaderEntries.propose();
-    scheduleReadyCycle(); // writes have been waiting for the no-op
+    if (!isCommand(command)) advanceMembership();
   }
 
   // ---- Snapshots ----

@@ -43,8 +43,6 @@ export interface ReplicaContext {
   readonly levelOf: (node: string) => number | undefined;
   /** The leader priority of this node or a peer; 0 if it is not known. */
   readonly priorityOf: (node: string) => number;
-  /** Whether a peer has announced that it can inherit any number of open leases. */
-  readonly takesManyLeases: (node: string) => boolean;
   /** Whether a node is a founding member that was unreachable during `init --force`, and has not connected since. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
   /** Whether the data directory was deleted or replaced, which writes to its open files do not reveal. */

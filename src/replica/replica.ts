@@ -44,7 +44,6 @@ export interface ReplicaOptions extends ComponentOptions {
   readonly history?: HistoryBounds | undefined;
   readonly levelOf?: ReplicaContext['levelOf'];
   readonly priorityOf?: ReplicaContext['priorityOf'];
-  readonly takesManyLeases?: ReplicaContext['takesManyLeases'];
   readonly isAbsent?: ReplicaContext['isAbsent'];
   readonly isDirectoryDeleted?: ReplicaContext['isDirectoryDeleted'];
   readonly holds?: LevelHoldStore;
@@ -113,7 +112,6 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
       hasHeartbeats: stage.number >= FIRST_STAGE_WITH_HEARTBEATS,
       levelOf: options.levelOf ?? (() => undefined),
       priorityOf: options.priorityOf ?? (() => 0),
-      takesManyLeases: options.takesManyLeases ?? (() => false),
       isAbsent,
       isDirectoryDeleted: options.isDirectoryDeleted,
       holds: options.holds ?? NO_HOLDS,

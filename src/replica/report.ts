@@ -1,7 +1,6 @@
 import type { Client, HealthMetrics } from '../ports/requests.ts';
 import type { LevelHold } from '../state/command-levels.ts';
 import type { Notice } from '../wire/notice.ts';
-import { OPS } from '../wire/ops.ts';
 import { type AllFields, EMPTY_LOG, type LogStatus, type MemberStatus, type Status } from '../wire/status.ts';
 import { leaderOf } from './cluster/leadership.ts';
 import type { Components } from './components.ts';
@@ -71,13 +70,13 @@ export class ReplicaReport {
 
   get healthMetrics(): HealthMetrics {
     const { state, store, storage, transport, memory, ledger } = this.#context;
-    const { lastBackupAt, level } = store;
+    const { lastBackupAt } = store;
     const peers = Object.keys(state.configuration.nodes).filter(member => member !== state.id);
     return {
       connected: peers.map(member => [member, transport.isUp(member)]),
       heap: { used: memory.usedBytes, free: memory.freeBytes, limit: ledger.heap.capacityBytes },
       isFull: storage.isFull || this.fullMemoryCause !== undefined,
-      backedUp: lastBackupAt ?? (level < OPS['note-backup'].level ? undefined : 0),
+      backedUp: lastBackupAt ?? 0,
     };
   }
 

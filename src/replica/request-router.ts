@@ -190,10 +190,6 @@ export class RequestRouter {
       else proceed();
     } else if (request.forward === false) responder.reply(failed(notLeader(leader)));
     else if (leader === null) responder.reply(failed(noLeader(core)));
-    else {
-      const denial = request.op === 'hold-level' ? level.checkReleaseSupport(leader.id) : undefined;
-      if (denial === undefined) forwarding.forward(request, responder, leader);
-      else responder.reply(failed(denial));
-    }
+    else forwarding.forward(request, responder, leader);
   }
 }

@@ -1,9 +1,8 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import { binaryOverhang, isWithinPrefix, type KeyRange, type KeyTarget, rangeOf } from '../kv/key-range.ts';
 import { OBJECT_BYTES, stringBytes, valueBytes, WORD_BYTES } from '../memory/sizes.ts';
-import { hasPrefix, isBinaryKey } from '../wire/binary-key.ts';
+import { hasPrefix } from '../wire/binary-key.ts';
 import { type Failure, failure } from '../wire/errors.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { RoleLimits } from '../wire/fields.ts';
 import { type Condition, KEY_OPS, type TxnBranches } from '../wire/key-ops.ts';
 import { MAX_ROLES, MAX_USERS } from '../wire/limits.ts';
@@ -150,18 +149,6 @@ export class Access {
     // Until the first user is created, the hash must match that of older versions.
     if (this.#lastId > 0) combined.toggle(hashOfNumbers(this.#lastId, Number(this.#isOn)));
     return combined;
-  }
-
-  /** The lowest feature level that can represent these users and roles. */
-  get minFeatureLevel(): number {
-    const { level, optional } = OPS['set-role'];
-    for (const [, { read, write }] of this.roles())
-      if (read.some(isBinaryKey) || write.some(isBinaryKey)) return FEATURE_LEVEL.binaryKeys;
-    for (const [, { backup, limits }] of this.roles()) {
-      if (backup) return optional.backup.level;
-      if (limits !== undefined) return optional.limits.level;
-    }
-    return this.#lastId > 0 || this.hasRoles ? level : 1;
   }
 
   get hasRoles(): boolean {

@@ -199,7 +199,6 @@ interface SessionWrite {
 function admitWrite(store: Store, command: WriteCommand): SessionWrite | Outcome | undefined {
   const { session: id, seq, answered = 0 } = command;
   const { sessions, access } = store;
-  if ('large' in command) store.mayHaveLargeValues = true;
   const denial = access.isOn ? authorizeWrite(store, command) : undefined;
   if (denial?.code === 'UNAUTHENTICATED' || id === undefined || seq === undefined)
     return denial && failed(denial);

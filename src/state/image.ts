@@ -3,7 +3,6 @@ import { entryBytes, OBJECT_BYTES, stringBytes, valueBytes } from '../memory/siz
 import { isNonNegativeInteger } from '../raft/log.ts';
 import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
-import { isLargeValue } from '../wire/fields.ts';
 import type { Outcome } from '../wire/reply.ts';
 import type { AccessPermissions, User } from './access.ts';
 import { AccessLog } from './access-log.ts';
@@ -106,12 +105,6 @@ function entryToTuple({ value, create, mod, version, lease }: Entry): unknown[] 
   return lease === undefined ? [value, create, mod, version] : [value, create, mod, version, lease];
 }
 
-/**
- * The last feature level that added a kind of record, or changed one or its hash. Any version that supports it can
- * verify an image of a later level, although it cannot run a node on it.
- */
-export const LEVEL_OF_RECORD_FORMAT = FEATURE_LEVEL.policies;
-
 export function featureLevelOfImage(firstRecord: unknown): number {
   return (firstRecord as Partial<ImageHeader> | undefined)?.level ?? 1;
 }
@@ -207,7 +200,6 @@ export class ImageReader {
         this.#strings.find(value),
       );
     const entry = parseEntry(record, length);
-    this.#store.mayHaveLargeValues ||= isLargeValue(entry.value);
     this.#store.noteValueSize(entry.value);
     return entry;
   }
@@ -306,7 +298,6 @@ export class ImageReader {
     const lastEvent = this.#revision?.at(-1);
     if (name === 'set') {
       const [key, entry] = this.#parseSetRecord(content);
-      if (entry.lease !== undefined) this.#store.leases.recordId(entry.lease);
       this.#addEvent(key, entry);
     } else if (name === 'removed' && typeof content === 'string') {
       this.#store.restoreRemovedKey(content);
@@ -315,7 +306,6 @@ export class ImageReader {
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: this.#previousEntry });
     } else if (name === 'prev' && Array.isArray(content) && lastEvent !== undefined) {
       const prev = this.#entryOf([lastEvent.key, ...content]);
-      if (prev.lease !== undefined) this.#store.leases.recordId(prev.lease);
       this.#revision?.splice(-1, 1, { ...lastEvent, prev: reuseIfEqual(this.#previousEntry, prev) });
     } else throw new Error('unknown record type');
   }
@@ -430,7 +420,7 @@ function parseHeader(record: unknown): ImageHeader {
   const counts = { rev, keys, time, leases, sessions, level };
   if (typeof hash !== 'string' || !Object.values(counts).every(isNonNegativeInteger))
     throw new Error('malformed header record');
-  // The first line of a backup may state a lower level (see `LEVEL_OF_RECORD_FORMAT`).
+  // The first line of a backup of 0.14.0 or earlier may state a lower level.
   if (Number(level) > MAX_FEATURE_LEVEL)
     throw new FutureFormatError(
       `it has feature level ${level}, but this version supports ${MAX_FEATURE_LEVEL}`,

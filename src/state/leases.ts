@@ -1,7 +1,7 @@
 import { BTree, type Tree } from '../kv/b-tree.ts';
 import type { KeyOrder } from '../kv/key-order.ts';
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
-import { type LeaseId, levelOfLeaseId } from '../wire/fields.ts';
+import type { LeaseId } from '../wire/fields.ts';
 import { compareLeases } from '../wire/lease-order.ts';
 import { Deadlines } from './deadlines.ts';
 import { combineHashes, Digest, type Hash, hashOfNumbers, hashOfText } from './digest.ts';
@@ -49,8 +49,6 @@ export class Leases {
    * generated ids when a write fails, and must spare these.
    */
   readonly #skippedIds = new Set<LeaseId>();
-  #idLevel: number;
-  #implicitCount: number;
   /** The implicit leases that lost their last key during the current write, even if only temporarily. */
   readonly #vacatedIds: LeaseId[] = [];
 
@@ -64,8 +62,6 @@ export class Leases {
     this.#deadlines = new Deadlines<LeaseId>(source === undefined ? undefined : source.#deadlines);
     this.digest = new Digest(source?.digest);
     this.#lastId = source === undefined ? 0 : source.#lastId;
-    this.#idLevel = source === undefined ? 1 : source.#idLevel;
-    this.#implicitCount = source === undefined ? 0 : source.#implicitCount;
   }
 
   /** The number of keys that have a lease. */
@@ -85,19 +81,6 @@ export class Leases {
   /** When the first lease is due, in milliseconds of cluster time. */
   get nextExpiry(): number | undefined {
     return this.#deadlines.next;
-  }
-
-  /** The feature level needed for all lease ids so far. Deleted leases count, since the history may have their ids. */
-  get idLevel(): number {
-    return this.#idLevel;
-  }
-
-  get hasImplicitLeases(): boolean {
-    return this.#implicitCount > 0;
-  }
-
-  recordId(id: LeaseId): void {
-    this.#idLevel = Math.max(this.#idLevel, levelOfLeaseId(id));
   }
 
   get(id: LeaseId): Lease | undefined {
@@ -127,8 +110,7 @@ export class Leases {
   }
 
   #adjustLeaseCount({ user, isImplicit }: Lease, delta: 1 | -1): void {
-    if (isImplicit) this.#implicitCount += delta;
-    else if (user !== undefined) this.#quotaUsage.add(user, 'leases', delta);
+    if (!isImplicit && user !== undefined) this.#quotaUsage.add(user, 'leases', delta);
   }
 
   #nextId(): number {
@@ -234,7 +216,6 @@ export class Leases {
   }
 
   #put(lease: Lease): Lease {
-    this.recordId(lease.id);
     this.#leases.set(lease.id, lease);
     this.#deadlines.add(lease.deadline, lease.id);
     this.digest.toggle(hashOf(lease));

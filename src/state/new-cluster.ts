@@ -1,3 +1,4 @@
+import { MIN_SERVING_LEVEL } from '../wire/feature-levels.ts';
 import { NEW_CLUSTER_OFFSET } from '../wire/limits.ts';
 import { Sessions } from './sessions.ts';
 import type { Store } from './store.ts';
@@ -17,6 +18,7 @@ export const MAX_ABOVE_REV = 8_000 * NEW_CLUSTER_OFFSET;
 export function rebaseForNewCluster(store: Store, oldOrigin?: string, aboveRev = 0): void {
   const offset = offsetAbove(store.rev, aboveRev);
   if (oldOrigin !== undefined) store.ancestors = [...store.ancestors, oldOrigin];
+  store.raiseFeatureLevel(MIN_SERVING_LEVEL);
   store.tokenKey = undefined;
   store.restoreRev(store.rev + offset, store.time);
   store.versions.rebase(offset);

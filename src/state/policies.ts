@@ -1,7 +1,6 @@
 import { rootKeyOf } from '../document/paths.ts';
 import { OBJECT_BYTES } from '../memory/sizes.ts';
 import { withEncryption } from '../schema/policy-schemas.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -48,16 +47,6 @@ export class Policies {
   /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
-  }
-
-  /** The feature level that a cluster needs to enforce these policies. */
-  get minFeatureLevel(): number {
-    if (this.all().some(({ recipients, pinned }) => recipients ?? pinned))
-      return FEATURE_LEVEL.encryptedValues;
-    if (this.all().some(({ keepLeased }) => keepLeased !== undefined)) return FEATURE_LEVEL.keptLeasedKeys;
-    if (this.all().some(({ partial }) => partial)) return FEATURE_LEVEL.partialDocuments;
-    if ([...this.withSchemas()].some(({ isStandard }) => isStandard)) return FEATURE_LEVEL.standardSchemas;
-    return this.size > 0 ? FEATURE_LEVEL.policies : 1;
   }
 
   get(prefix: string): Policy | undefined {

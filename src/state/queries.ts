@@ -3,7 +3,6 @@ import { get } from '../kv/replies.ts';
 import { unlessNoRoom } from '../memory/load-guard.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
 import { failure } from '../wire/errors.ts';
-import { FEATURE_LEVEL } from '../wire/feature-levels.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
@@ -197,7 +196,7 @@ function listPolicies(
     .all()
     .flatMap(policy => (isListed(policy.prefix) ? [[policy.prefix, policy] as const] : []));
   const [policies, next] = pageByName(listed, query, (_, policy) => {
-    const described = describePolicy(policy, store.level);
+    const described = describePolicy(policy);
     return query.omitSchemas ? withoutSchema(described) : described;
   });
   const { rights, recipientsRev = rights.at(-1)?.rev ?? store.rev } = store.accessLog;
@@ -206,8 +205,8 @@ function listPolicies(
 }
 
 /** A policy as it is listed. `legacySchema` marks a schema that was set before the cluster had standard schemas. */
-function describePolicy({ isStandard, ...policy }: Policy, level: number): ListedPolicy {
-  const isLegacy = policy.schema !== undefined && !isStandard && level >= FEATURE_LEVEL.standardSchemas;
+function describePolicy({ isStandard, ...policy }: Policy): ListedPolicy {
+  const isLegacy = policy.schema !== undefined && !isStandard;
   return isLegacy ? { ...policy, legacySchema: true } : policy;
 }
 

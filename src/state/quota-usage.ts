@@ -31,12 +31,6 @@ export class QuotaUsage {
     return this.#usageByUser;
   }
 
-  /** Whether any key has an owner. */
-  get hasKeys(): boolean {
-    for (const { keys } of this.#usageByUser.values()) if (keys > 0) return true;
-    return false;
-  }
-
   /** Returns the live counters: copy them to keep the current values. */
   forUser(user: number | undefined): UserUsage {
     return (user === undefined ? undefined : this.#usageByUser.get(user)) ?? NO_USAGE;

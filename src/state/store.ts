@@ -9,7 +9,7 @@ import { Access } from './access.ts';
 import { AccessLog } from './access-log.ts';
 import { countKeys } from './count-keys.ts';
 import { DeletionSummary } from './deletion-summary.ts';
-import { Digest, type Hash, hashOf, hashOfNumbers, isFastHashLength } from './digest.ts';
+import { Digest, type Hash, hashOf, hashOfNumbers } from './digest.ts';
 import {
   DEFAULT_HISTORY,
   eventBytes,
@@ -96,8 +96,6 @@ export class Store {
    * changes it, and it is not hashed, because older versions drop it.
    */
   ancestors: readonly string[] = [];
-  /** Whether a key or the history may hold a value above `LIMITS.value`. Only backups depend on it. */
-  mayHaveLargeValues = false;
   /**
    * The secret that signs auth tokens. Backups omit it, so it is not hashed. A successor cluster gets its own, since it
    * may give a login id to another user.
@@ -109,8 +107,6 @@ export class Store {
   #parts = {
     keys: new Keyspace<HashedEntry>(),
     digest: new Digest(),
-    /** Whether any key has ever been hashed with the fast hash. */
-    hasFastHashedKeys: false,
     /** The memory of all keys and their entries. */
     keyBytes: 0,
     /** How many keys keep versions under `countedPolicies`. `removalBytes` recounts them if the policies changed. */
@@ -259,26 +255,10 @@ export class Store {
     return Math.max(this.fastHashAfterRev, this.accessLog.rights.at(-1)?.rev ?? 0);
   }
 
-  /**
-   * Drops the token key and the summary of deletions, and lowers the feature level as far as the content allows, so that
-   * older versions can restore a backup. A running cluster never lowers its level. Retained session results need no
-   * level: older versions can hash them in any form, and a restore closes all sessions.
-   */
-  downgradeForBackup(): void {
+  /** Drops what a backup omits: the token key, and the summary of deletions. */
+  prepareBackup(): void {
     this.tokenKey = undefined;
     this.deletions.forgetThrough(this.rev);
-    const requiredLevels = [
-      this.access.minFeatureLevel,
-      this.policies.minFeatureLevel,
-      this.quotaUsage.hasKeys ? FEATURE_LEVEL.keyOwners : 1,
-      this.leases.idLevel,
-      this.leases.hasImplicitLeases ? FEATURE_LEVEL.implicitLeases : 1,
-      this.mayHaveLargeValues ? FEATURE_LEVEL.largeValues : 1,
-      this.#keys.order.hasBinaryKeys ? FEATURE_LEVEL.binaryKeys : 1,
-      this.#parts.hasFastHashedKeys ? FEATURE_LEVEL.fastHash : 1,
-    ];
-    this.level = Math.min(this.level, Math.max(...requiredLevels));
-    if (!this.usesFastHash) this.fastHashAfterRev = Number.POSITIVE_INFINITY;
   }
 
   get(key: string): Entry | undefined {
@@ -389,7 +369,6 @@ export class Store {
   #hashEntry(key: string, entry: Entry, owner: number): HashedEntry {
     this.noteValueSize(entry.value);
     const useFastHash = entry.mod > this.fastHashAfterRev;
-    if (useFastHash && isFastHashLength(entry.value)) this.#parts.hasFastHashedKeys = true;
     const { high, low } = hashOf(key, entry, owner, useFastHash);
     return { entry, high, low, owner };
   }

@@ -1,4 +1,10 @@
 /**
+ * Every cluster serves at this feature level or above. Only the state machine knows the lower ones, since it replays the
+ * logs and loads the snapshots that were stored at them.
+ */
+export const MIN_SERVING_LEVEL = 10;
+
+/**
  * The feature level from which each behaviour of a cluster applies. The cluster's level is the highest one that every
  * member supports, so old and new nodes apply the same log in the same way during a rolling upgrade.
  *
@@ -15,12 +21,8 @@ export const FEATURE_LEVEL = {
   auditLog: 4,
   /** One `time` command expires a bounded number of leases and keys. */
   batchedExpiry: 4,
-  /** Nodes support `hold-level`. */
-  holdLevel: 4,
   /** Each key belongs to the user who wrote it last, and counts against that user's quota. */
   keyOwners: 4,
-  /** `list` can order keys by their create revision. */
-  listByAge: 4,
   /** A client acknowledges replies with `answered`, and its session drops them. */
   sessionAck: 4,
   /** A lease id above 2^53 is a string. */
@@ -55,10 +57,6 @@ export const FEATURE_LEVEL = {
   standardSchemas: 9,
   /** `keepVersions` skips a key that has had a lease in every version (see `state/kept-versions.ts`). */
   unkeptLeasedKeys: 9,
-  /** A follower forwards a lease renewal ahead of the other requests that it has queued for the leader. */
-  overtakingRenewals: 9,
-  /** A forwarded write names its pipeline. Over gRPC, version 0.5.0 rejects a message with an unknown field. */
-  forwardedPipelines: 9,
   /** A `txn` with `dryRun` is checked like any other, and then rolled back. */
   dryRuns: 9,
   /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */

@@ -63,7 +63,7 @@ export interface Status {
   readonly removed?: boolean;
   /** Set while the node has no cluster, because it has lost its data: it has no vote until it has joined again. */
   readonly lost?: boolean;
-  /** The problems that need an operator, such as a full disk. Missing if there are none, and at an older node. */
+  /** The problems that need an operator, such as a full disk. Missing if there are none. */
   readonly notices?: readonly Notice[];
   /** The messages of `notices` on one line. */
   readonly notice?: string;

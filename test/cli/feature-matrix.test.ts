@@ -13,8 +13,7 @@ import {
   logIn,
   PASSWORD,
   startFromBackup,
-  startHeldAt,
-  waitForLatestLevel,
+  startFromOldState,
 } from '../shared/features.ts';
 import { long, slow } from '../shared/long.ts';
 import { Program, runInProcess } from '../shared/program.ts';
@@ -471,18 +470,6 @@ function restoredCluster(): Feature {
   };
 }
 
-function heldUpgrade(release: string, outcomes: NonNullable<Feature['outcomes']>): Feature {
-  return {
-    setUp: () => startHeldAt(cluster, release),
-    outcomes: {
-      'hold-level on': [0, 'is held'],
-      ...outcomesOf(/^(rollback|promote|policy set)/, [1, 'hold-level off']),
-      ...outcomesOf(/^apply/, [2, 'requires raftline 0.7.0']),
-      ...outcomes,
-    },
-  };
-}
-
 const FEATURES: Readonly<Record<string, Feature>> = {
   'a user with one prefix': auth,
   'exhausted quotas': quotas(),
@@ -498,11 +485,6 @@ const FEATURES: Readonly<Record<string, Feature>> = {
     },
   },
   'a restored cluster': restoredCluster(),
-  'a held upgrade from 0.2.0': heldUpgrade('0.2.0', {
-    ...outcomesOf(/^add |--max-keys/, [1, 'hold-level off']),
-    'export {p} --at now': [1, 'has no timestamp'],
-  }),
-  'a held upgrade from 0.3.0': heldUpgrade('0.3.0', {}),
 };
 
 function prefixOf(lineIndex: number): string {
@@ -614,11 +596,11 @@ describe(
       long.it(
         'after an upgrade, export --at fails for a time before timestamps were recorded, and works for a later time',
         async () => {
-          // The backup of an empty store has the lowest feature level.
-          admin = await backUpAndRestore(cluster, { holdsLevel: true });
-          await seed(admin, '/kept/', 'before the upgrade');
-          await admin.request('hold-level', { on: false });
-          await waitForLatestLevel(admin);
+          admin = await startFromOldState(cluster, 3, {
+            op: 'set',
+            key: '/kept/a',
+            value: 'before the upgrade',
+          });
           await admin.set('/kept/a', 'after the upgrade');
           const unknown = await cluster.run('export', '/kept/', '--at', '1h');
           expect(unknown).to.include({ status: 1, out: '' });

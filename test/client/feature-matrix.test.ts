@@ -3,7 +3,7 @@ import type { Change, Client, ClientError, Entry } from '../../client/client.ts'
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { eventually } from '../shared/cluster.ts';
-import { backUpAndRestore, clientAs, logIn, startHeldAt } from '../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn } from '../shared/features.ts';
 import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
@@ -163,13 +163,6 @@ function asUser(role: Readonly<Record<string, unknown>>, namespace?: string): No
   };
 }
 
-function heldUpgrade(release: string): Feature {
-  return {
-    setUp: cluster => startHeldAt(cluster, release),
-    errors: { 'add with a window': 'CHANGE_IN_PROGRESS' },
-  };
-}
-
 const errorsFor = (code: string, ...names: RecipeName[]) =>
   Object.fromEntries(names.map(name => [name, code]));
 
@@ -213,8 +206,6 @@ const FEATURES: Readonly<Record<string, Feature>> = {
     afterSeeding: backUpAndRestore,
     revisionOffset: NEW_CLUSTER_OFFSET,
   },
-  'a held upgrade from 0.2.0': heldUpgrade('0.2.0'),
-  'a held upgrade from 0.3.0': heldUpgrade('0.3.0'),
 };
 
 describe(

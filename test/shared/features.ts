@@ -1,21 +1,29 @@
+import { writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Client } from '../../client/client.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { SnapshotSource } from '../../src/disk/snapshot-format.ts';
+import { initialConfiguration } from '../../src/raft/configuration.ts';
+import { serializeStore } from '../../src/state/image.ts';
+import { Store } from '../../src/state/store.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
-import { eventually } from './cluster.ts';
+import { write } from '../src/state/stores.ts';
 import { cheapHash } from './passwords.ts';
 import { runInProcess } from './program.ts';
 import type { TestCluster } from './test-cluster.ts';
 import type { TestNodeOptions } from './test-node.ts';
 
 /*
- * Gives a cluster of one node, n1, a feature to combine others with: access control, a restore, or a held feature level.
+ * Gives a cluster of one node, n1, a feature to combine others with: access control, a restore, or old data.
  * Each function resolves with a client that has all permissions.
  */
 
-const RELEASED = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 export const PASSWORD = 'battery staple';
+
+/** The path of a file that a release has written. */
+export function recordingOf(release: string, name: string): string {
+  return fileURLToPath(new URL(`../../../test/released/${release}/${name}`, import.meta.url));
+}
 
 export function clientAs(cluster: TestCluster, user: string): Client {
   return cluster.client(cluster.ids, { user, password: PASSWORD });
@@ -56,7 +64,6 @@ export async function startFromBackup(
   await node.start(options);
   const admin = cluster.client();
   await admin.get('/');
-  if (!options.holdsLevel) await waitForLatestLevel(admin);
   return admin;
 }
 
@@ -67,20 +74,29 @@ export async function backUpAndRestore(cluster: TestCluster, options?: TestNodeO
   return startFromBackup(cluster, backup, options);
 }
 
-/** Starts n1 from the backup of a release, and holds its feature level. */
-export async function startHeldAt(
+/** Starts n1 from the backup of a cluster that has applied these commands at an old feature level. */
+export function startFromOldState(
   cluster: TestCluster,
-  release: string,
-  options: TestNodeOptions = {},
+  level: number,
+  ...commands: object[]
 ): Promise<Client> {
-  const admin = await startFromBackup(cluster, `${RELEASED}${release}/backup.ndjson`, {
-    ...options,
-    holdsLevel: true,
-  });
-  expect((await admin.status()).level).to.be.below(MAX_FEATURE_LEVEL);
-  return admin;
+  const store = write(new Store(), { op: 'upgrade', level, version: 'test' }, ...commands);
+  const position = { index: 1, term: 1 };
+  const header = {
+    ...position,
+    base: position,
+    configuration: initialConfiguration([{ id: 'n1', address: 'n1:1' }]),
+  };
+  const source = new SnapshotSource(header, serializeStore(store, true));
+  const backup = cluster.path('old.ndjson');
+  writeFileSync(
+    backup,
+    source.readBytes(() => false),
+  );
+  return startFromBackup(cluster, backup);
 }
 
-export function waitForLatestLevel(client: Client): Promise<void> {
-  return eventually('the level is raised', async () => (await client.status()).level === MAX_FEATURE_LEVEL);
+/** Starts n1 with a schema that was set at feature level 8, before the standard meaning of JSON Schema applied. */
+export function startWithLegacySchema(cluster: TestCluster, prefix: string, schema: object): Promise<Client> {
+  return startFromOldState(cluster, 8, { op: 'set-policy', prefix, schema: JSON.stringify(schema) });
 }

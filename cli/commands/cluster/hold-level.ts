@@ -10,7 +10,7 @@ import {
   sendRequest,
   targetsOf,
 } from '../../program/command-context.ts';
-import { type Invocation, UsageError } from '../../program/command-spec.ts';
+import type { Invocation } from '../../program/command-spec.ts';
 import { print, printError } from '../../program/output.ts';
 
 export const holdLevel = commandGroup(
@@ -44,8 +44,8 @@ async function setLevelHold(isOn: boolean, invocation: Invocation, context: Comm
 }
 
 /**
- * A node that has not been upgraded does not know the operation, or says that there is nothing to hold, because the
- * cluster is at the highest level of its own version. Then the other nodes are asked.
+ * A node that has not been upgraded says that there is nothing to hold, because the cluster is
+ * at the highest level of its own version. Then the other nodes are asked.
  */
 async function sendToUpgradedNode(
   isOn: boolean,
@@ -55,7 +55,7 @@ async function sendToUpgradedNode(
   try {
     const reply = await sendRequest({ ...context, isJson: false }, 'hold-level', { on: isOn }).catch(
       async (error: unknown) => {
-        if (!isRejectionOfOlderNode(error)) throw error;
+        if (!hasCode(error, 'BAD_REQUEST')) throw error;
         return (await sendToOtherNodes(isOn, invocation, context)) ?? Promise.reject(error);
       },
     );
@@ -63,14 +63,8 @@ async function sendToUpgradedNode(
     return reply;
   } catch (error) {
     if (context.isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
-    if (!hasCode(error, 'UNKNOWN_OP')) throw error;
-    const message = `${context.client.address} runs an earlier version`;
-    throw new UsageError(`hold-level: ${message}: send this to an upgraded node (--address)`);
+    throw error;
   }
-}
-
-function isRejectionOfOlderNode(error: unknown): boolean {
-  return hasCode(error, 'UNKNOWN_OP') || hasCode(error, 'BAD_REQUEST');
 }
 
 /** Resolves with the reply of the first node that accepts the request, or with undefined if none does. */
@@ -89,7 +83,7 @@ async function sendToOtherNodes(
       return await sendRequest({ ...context, client, isJson: false }, 'hold-level', { on: isOn });
     } catch (error) {
       if (error instanceof ClientError && error.line === undefined) unreachable.push(address);
-      else if (!isRejectionOfOlderNode(error)) throw error;
+      else if (!hasCode(error, 'BAD_REQUEST')) throw error;
     }
   }
   if (unreachable.length > 0)

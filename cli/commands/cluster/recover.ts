@@ -198,7 +198,7 @@ async function recoverDirectory(
   const { peers, removed, outvoted, lost, soleFounder, fencedBy, absent, recovering, ...carriedOver } =
     identity;
   const { list = cluster, left: previousCluster = list, ...retainedFields } = carriedOver;
-  const newIdentity = { ...retainedFields, left: previousCluster, cluster: newClusterId };
+  const newIdentity = { ...retainedFields, left: previousCluster, cluster: newClusterId, level: store.level };
   const corruptSegment = recovering?.corruptSegment ?? (loss && basename(loss.location.path));
   // The next steps erase the evidence of corruption. If they are interrupted, the `recovering` marker keeps the node
   // from starting, and makes the next run repeat them.

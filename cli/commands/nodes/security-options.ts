@@ -91,14 +91,8 @@ function rejectUnprotectedListener(address: string, hasPeers: boolean): never {
   const hint = hasPeers
     ? 'make certificates with raftline certs, or give all nodes the same --secret-file'
     : 'make a certificate with raftline certs';
-  // Without --insecure, an upgraded node with a secret would reject older nodes, which cannot authenticate.
-  const upgradeHint = hasPeers
-    ? '. To upgrade a running cluster that has neither, start each node with --secret-file and --insecure first (CHANGELOG.md, "Upgrading from 0.1.0")'
-    : '';
   const message = `other machines can reach ${address}, ${risk}`;
-  rejectOption(
-    `${message}: ${hint}; or start it with --insecure, if you trust everyone who can reach it${upgradeHint}`,
-  );
+  rejectOption(`${message}: ${hint}; or start it with --insecure, if you trust everyone who can reach it`);
 }
 
 /** Describes the risk of `--insecure` at this address, as a phrase to log after the node's name. */

@@ -2,7 +2,7 @@ import { SerialQueue } from '../../net/serial-queue.ts';
 import type { AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { LIMITS } from '../../wire/limits.ts';
-import { OPS, type RequestOf } from '../../wire/ops.ts';
+import type { RequestOf } from '../../wire/ops.ts';
 import type { UserStatus as User } from '../../wire/replies.ts';
 import { type Call, catchUp, type EtcdNode, type UnaryMethod, withNodeIdentity } from './call.ts';
 import { decodeKey } from './entries.ts';
@@ -84,15 +84,13 @@ export function createAuthService(node: EtcdNode): AuthService {
 
   /**
    * Serialises this node's writes to users and roles, since each is a read-modify-write. The handler adds `guard` to its
-   * write, which then fails if another node has written since the read, and the handler runs again. Low feature levels
-   * have no such guard, so there the last write wins.
+   * write, which then fails if another node has written since the read, and the handler runs again.
    */
   function serialized<Request>(
     handler: (request: Request, call: Call, guard: RevisionGuard) => Promise<WithHeader>,
   ): UnaryMethod<Request, WithHeader> {
     const attempt = async (request: Request, call: Call): Promise<WithHeader> => {
-      const supportsGuard = (node.status.level ?? 1) >= OPS['set-role'].optional.seen.level;
-      const guard = supportsGuard ? { seen: (await node.send({ op: 'roles', limit: 1 }, call)).rev } : {};
+      const guard = { seen: (await node.send({ op: 'roles', limit: 1 }, call)).rev };
       try {
         return await handler(request, call, guard);
       } catch (error) {
@@ -176,7 +174,7 @@ export function createAuthService(node: EtcdNode): AuthService {
       if ('code' in loginResult && loginResult.code !== 'UNAUTHENTICATED')
         throw errorFromFailure(loginResult);
       const login = 'code' in loginResult ? undefined : loginResult.login;
-      const token = login === undefined ? undefined : await service.tokens.issue(login, password);
+      const token = login === undefined ? undefined : await service.tokens.issue(login);
       if (token === undefined) throw authError('wrongPassword');
       if (typeof token !== 'string') throw errorFromFailure(token);
       return { header: node.header(rev), token };

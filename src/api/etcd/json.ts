@@ -14,7 +14,6 @@ import { ETCD_RULES } from './call-rules.ts';
 import type { MessageType } from './codec.ts';
 import type { Endpoint } from './endpoints.ts';
 import { crossOriginError, EtcdError, errorFromFailure, etcdErrorOf } from './errors.ts';
-import { heldLevelProblem } from './held-level.ts';
 import { messageFromJson, messageToJson, stringifyInSteps } from './json-messages.ts';
 import { isLargeReply, stepsOf } from './large-replies.ts';
 import { ETCD_VERSION } from './maintenance.ts';
@@ -100,14 +99,13 @@ export class JsonServer {
   }
 
   get #ownProblem(): string | undefined {
-    const { status } = this.#node;
-    return ownProblemIn(status) ?? heldLevelProblem(status);
+    return ownProblemIn(this.#node.status);
   }
 
   get #knownProblem(): string | undefined {
     const { status } = this.#node;
     if (status.leader === null) return 'this node knows no leader';
-    return problemIn(status) ?? heldLevelProblem(status);
+    return problemIn(status);
   }
 }
 

@@ -30,7 +30,6 @@ import type {
   TxnResponse,
   WithHeader,
 } from './schema.ts';
-import { sendWithTextFallback } from './text-fallback.ts';
 import { isReadOnly, isSerializable, type ResultOfRange, toTxnOp, txnResponse } from './transactions.ts';
 
 const RANGE_TOO_LARGE_MESSAGE = 'the range exceeds the maximum response size: read it in pages, with a limit';
@@ -65,7 +64,7 @@ export function createKvService(node: EtcdNode) {
       return [reply, (range, result) => requireRevision(node, range, result)];
     }
     if (pastRangesOf(request).length > 0) return writeWithPastRanges(node, request, call);
-    return [await sendWithTextFallback(node, txn, call)];
+    return [await node.send(txn, call)];
   }
 
   return {
@@ -90,7 +89,7 @@ export function createKvService(node: EtcdNode) {
 
     async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
       const remove = toRemoveOp(request);
-      const reply = await whenAdmitted(call, remove, () => sendWithTextFallback(node, remove, call));
+      const reply = await whenAdmitted(call, remove, () => node.send(remove, call));
       return deleteResponse(node.header(reply.rev), reply, new EntryConverter());
     },
 

@@ -37,11 +37,7 @@ export class LeaseIds {
       try {
         return await send({ op: 'grant', ttl, lease: this.#next() });
       } catch (error) {
-        const code = failureCodeOf(error);
-        // The feature level is too low for a `grant` with an id, so the store picks one. That is safe, since etcd
-        // clients cannot renew any lease at such a level.
-        if (code === 'CHANGE_IN_PROGRESS') return send({ op: 'grant', ttl });
-        if (code !== 'LEASE_EXISTS') throw error;
+        if (failureCodeOf(error) !== 'LEASE_EXISTS') throw error;
         // A client has chosen this id, and possibly the following ones.
         this.#lastId = undefined;
       }

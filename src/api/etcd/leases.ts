@@ -1,5 +1,4 @@
 import { hasForbiddenKeys } from '../../state/lease-permissions.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { LIMITS, MAX_LEASE_TTL_SECONDS, MIN_ETCD_TTL_SECONDS } from '../../wire/limits.ts';
 import {
   type Call,
@@ -45,9 +44,8 @@ export function createLeaseService(node: EtcdNode): LeaseService {
     service.store.access.checkPermission(loginOf(call), { op: 'get', key }) === undefined;
 
   /**
-   * As in etcd, renewing or revoking a lease needs write permission for all its keys. The state machine enforces that
-   * from `FEATURE_LEVEL.leasePermissions` on. This check covers lower levels, and gives etcd's error where the state
-   * machine reports a missing lease. It uses this node's state, so it catches up with the leader first.
+   * As in etcd, renewing or revoking a lease needs write permission for all its keys. The state machine enforces that,
+   * but reports a missing lease, so this check gives etcd's error. It uses this node's state, so it catches up with the leader first.
    */
   async function requireWritableKeys(lease: Int64, call: Call): Promise<void> {
     await catchUp(node);
@@ -59,21 +57,12 @@ export function createLeaseService(node: EtcdNode): LeaseService {
    */
   async function renew(lease: Int64, call: Call): Promise<Renewal> {
     if (isForbidden(lease, call)) await requireWritableKeys(lease, call);
-    if (Number(lease) <= 0 && !(await mayExist(lease)))
-      return { rev: (await node.send({ op: 'ping' }, call)).rev, ttl: 0 };
+    if (lease === 0) return { rev: (await node.send({ op: 'ping' }, call)).rev, ttl: 0 };
     const { rev, ttls } = await node.send({ op: 'renew', leases: [lease] }, call);
     const ttl = ttls?.[0] ?? 0;
     // With `leases`, a lease without permission gets a TTL of 0, which the client would mistake for an expiry.
     if (ttl === 0 && service.isAccessControlOn) await requireWritableKeys(lease, call);
     return { rev, ttl };
-  }
-
-  /** For an id below 1. No lease has id 0, and negative ids need `FEATURE_LEVEL.etcdLeaseRanges`. */
-  async function mayExist(lease: Int64): Promise<boolean> {
-    const allowsNegativeIds = () => (node.status.level ?? 1) >= FEATURE_LEVEL.etcdLeaseRanges;
-    if (lease === 0) return false;
-    if (!allowsNegativeIds()) await service.catchUp();
-    return allowsNegativeIds();
   }
 
   return {

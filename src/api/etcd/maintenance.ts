@@ -1,6 +1,5 @@
 import type { Call, EtcdNode, StreamingMethod, UnaryMethod } from './call.ts';
 import { EtcdError, unimplemented, unimplementedMethod } from './errors.ts';
-import { heldLevelProblem } from './held-level.ts';
 import { numericIdOf } from './requests.ts';
 import type { Empty, Int64, WithHeader } from './schema.ts';
 
@@ -45,9 +44,7 @@ export function createMaintenanceService(node: EtcdNode): MaintenanceService {
     Status: async (_request, call) => {
       const status = await fetchStatus(call);
       const { rev, bytes = 0, leader, term, commit, applied, members, notice } = status;
-      const errors = [leader === null && 'etcdserver: no leader', notice, heldLevelProblem(status)].filter(
-        Boolean,
-      ) as string[];
+      const errors = [leader === null && 'etcdserver: no leader', notice].filter(Boolean) as string[];
       // `etcdctl endpoint status` divides by the size.
       const dbSize = Math.max(1, bytes);
       return {
@@ -70,13 +67,8 @@ export function createMaintenanceService(node: EtcdNode): MaintenanceService {
         const hint = 'the NOSPACE alarm clears automatically once space is freed';
         throw unimplemented('activating or deactivating alarms', hint);
       }
-      const status = await fetchStatus(call);
-      const { rev, node: id } = status;
+      const { rev, node: id } = await fetchStatus(call);
       const isFull = node.server.service.healthMetrics?.isFull === true;
-      // `etcdctl endpoint health` lists the alarms. No alarm type describes a pinned feature level, so that is reported
-      // as an error.
-      const problem = heldLevelProblem(status);
-      if (problem !== undefined && !isFull) throw new EtcdError('FAILED_PRECONDITION', problem);
       const alarms = isFull ? [{ memberID: numericIdOf(id), alarm: ALARM_NOSPACE }] : [];
       return { header: node.header(rev), alarms };
     },

@@ -15,7 +15,6 @@ import { type QueryReply, toQuery, toRangeOp } from './key-ops.ts';
 import { clampToStoreRange } from './ranges.ts';
 import { readTxn } from './reads.ts';
 import type { RangeRequest, TxnRequest } from './schema.ts';
-import { sendWithTextFallback } from './text-fallback.ts';
 import { type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
 
 /**
@@ -89,7 +88,7 @@ export async function writeWithPastRanges(
       return revisionErrorOf(node, range, outcome) === undefined ? NO_OP : abortOp;
     });
     try {
-      const reply = await sendWithTextFallback(node, txn, call);
+      const reply = await node.send(txn, call);
       return [reply, (range, result) => (outcomes.get(range) ?? result) as QueryReply];
     } catch (error) {
       if (failureCodeOf(error) !== 'CONFLICT') throw error;

@@ -8,7 +8,7 @@ import {
   type UpgradeCommand,
 } from '../../state/command-levels.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
+import { MIN_SERVING_LEVEL } from '../../wire/feature-levels.ts';
 import { type Notice, notice } from '../../wire/notice.ts';
 import type { RequestOf, WriteRequest } from '../../wire/ops.ts';
 import { failed } from '../../wire/reply.ts';
@@ -23,20 +23,24 @@ type Context = Pick<ReplicaContext, 'store' | 'state' | 'levelOf' | 'isAbsent' |
  * rolling upgrade every version must be able to apply every entry, so the leader rejects commands that some member
  * does not support. Once all members support a higher level, the leader raises it with a log entry.
  *
- * After that, earlier versions cannot open the data, so an operator can hold the level to keep a rollback possible.
+ * Every member supports `MIN_SERVING_LEVEL`, so a leader raises the level that far at once, and writes wait for it.
+ *
+ * After an upgrade, earlier versions cannot open the data, so an operator can hold the level to keep a rollback possible.
  * The hold cannot be a log entry, which earlier versions would not understand. Instead, each node stores it in its
  * data directory and announces it in its handshake. A leader raises the level only after a handshake with every
  * member, so it knows of the hold if any member does. The entry that raises the level releases the hold everywhere.
  */
 export class ClusterFeatureLevel {
   readonly #context: Context;
+  readonly #minLevel: number;
   /** The last upgrade that this node proposed. */
   #lastProposedUpgrade = { level: 0, term: 0 };
   /** The `hold-level off` requests that are waiting for the level to rise. */
   #releaseRequests: Responder[] = [];
 
-  constructor(context: Context) {
+  constructor(context: Context, minLevel = MIN_SERVING_LEVEL) {
     this.#context = context;
+    this.#minLevel = minLevel;
   }
 
   /**
@@ -53,7 +57,7 @@ export class ClusterFeatureLevel {
   get hold(): LevelHold | undefined {
     const { store, holds } = this.#context;
     const hold = holds.latest();
-    return hold !== undefined && hold.level >= store.level ? hold : undefined;
+    return hold !== undefined && hold.level >= Math.max(store.level, this.#minLevel) ? hold : undefined;
   }
 
   /**
@@ -62,9 +66,10 @@ export class ClusterFeatureLevel {
    */
   proposeUpgrade(): UpgradeCommand | undefined {
     const { store, state } = this.#context;
-    if (this.hold !== undefined && this.#releaseRequests.length === 0) return undefined;
-    let level = MAX_FEATURE_LEVEL;
-    while (level > store.level && this.#membersBelow(level).length > 0) level -= 1;
+    const isHeld = this.hold !== undefined && this.#releaseRequests.length === 0;
+    const floor = Math.max(store.level, this.#minLevel);
+    let level = isHeld ? floor : MAX_FEATURE_LEVEL;
+    while (level > floor && this.#membersBelow(level).length > 0) level -= 1;
     if (level <= store.level) return undefined;
     this.#lastProposedUpgrade = { level, term: state.term };
     return { op: 'upgrade', level, version: VERSION };
@@ -102,16 +107,14 @@ export class ClusterFeatureLevel {
 
   /** Rejects a write that the leader does not support because it runs an earlier version. */
   checkLeaderSupport(leader: string, request: WriteRequest): Failure | undefined {
-    const { levelOf, store } = this.#context;
-    // An earlier version rejects an unknown field, but would close the connection because of an oversized message.
-    const leaderLevel = levelOf(leader) ?? ('large' in request ? store.level : MAX_FEATURE_LEVEL);
+    const leaderLevel = this.#context.levelOf(leader) ?? MAX_FEATURE_LEVEL;
     if (leaderLevel >= MAX_FEATURE_LEVEL || levelNeededBy(request) <= leaderLevel) return undefined;
     return this.rejectionFor(request);
   }
 
   /**
-   * Holds the level at this node and, unless the request was forwarded, at all peers that support holds, including
-   * the leader. Nodes that are upgraded later learn of it in their first handshake.
+   * Holds the level at this node and, unless the request was forwarded, at the leader and all connected peers.
+   * The others learn of it in their next handshake.
    */
   holdEverywhere(
     { forward }: Pick<RequestOf<'hold-level'>, 'forward'>,
@@ -120,6 +123,10 @@ export class ClusterFeatureLevel {
   ): void {
     const { store, state, holds, levelOf } = this.#context;
     const { id: selfId, role, term, configuration } = state;
+    if (store.level < this.#minLevel) {
+      responder.reply(failed(tooLowToHold(store.level)));
+      return;
+    }
     const isUpgradeInFlight =
       role === 'leader' &&
       term === this.#lastProposedUpgrade.term &&
@@ -144,7 +151,7 @@ export class ClusterFeatureLevel {
       return;
     }
     const peers = Object.entries(configuration.nodes).filter(
-      ([id]) => id !== selfId && this.#supportsHolds(id),
+      ([id]) => id !== selfId && this.#mustConfirmHold(id),
     );
     const unconfirmed = new Set(peers.map(([id]) => id));
     const finish = () => {
@@ -152,7 +159,7 @@ export class ClusterFeatureLevel {
       reads.confirm(responder, () => {
         if (this.hold !== undefined) this.#replyWithLevel(responder);
         else if (store.level >= MAX_FEATURE_LEVEL) responder.reply(failed(alreadyUpgraded(store.level)));
-        // The level has just risen past the hold, as in a new cluster with older members. Hold the new level instead.
+        // The level has just risen past the hold. Hold the new level instead.
         else this.holdEverywhere({}, responder, { reads, forwarding });
       });
     };
@@ -172,19 +179,10 @@ export class ClusterFeatureLevel {
     if (peers.length === 0) finish();
   }
 
-  /**
-   * Whether a node supports `hold-level`. If its version is unknown, assume so for the leader and connected nodes: they
-   * would otherwise learn of the hold only at the next handshake, possibly after raising the level.
-   */
-  #supportsHolds(id: string): boolean {
+  /** The leader and connected nodes would learn of a hold only at the next handshake, possibly after raising the level. */
+  #mustConfirmHold(id: string): boolean {
     const { state, levelOf, transport } = this.#context;
-    const assumedLevel = id === state.leader || transport.isUp(id) ? FEATURE_LEVEL.holdLevel : 0;
-    return (levelOf(id) ?? assumedLevel) >= FEATURE_LEVEL.holdLevel;
-  }
-
-  /** Rejects `hold-level off` if the leader runs a version that does not support it. */
-  checkReleaseSupport(leader: string): Failure | undefined {
-    return this.#supportsHolds(leader) ? undefined : this.#releaseRejection([leader]);
+    return id === state.leader || transport.isUp(id) || levelOf(id) !== undefined;
   }
 
   #releaseRejection(nodes: readonly string[]): Failure {
@@ -230,6 +228,11 @@ export class ClusterFeatureLevel {
     const message = `${subject} of raftline than ${state.id}, and the cluster stays at feature level ${store.level} until every member is upgraded`;
     return [notice('outdated-members', message)];
   }
+}
+
+function tooLowToHold(level: number): Failure {
+  const message = `the cluster is at feature level ${level}, but the first leader of this version raises it to ${MIN_SERVING_LEVEL}`;
+  return failure('CHANGE_IN_PROGRESS', `${message}; it can be held only from then on`);
 }
 
 function alreadyUpgraded(level: number): Failure {

@@ -64,7 +64,6 @@ export class Health {
     this.#applyWaitedMs = isApplyWaiting && !this.#isLoadingSnapshot ? this.#applyWaitedMs + elapsedMs : 0;
     this.#lastApplied = state.lastApplied;
     // Disregard the leader's report if a disk stall explains it. The report outlasts the stall briefly.
-    // A leader before 0.9.0 also reports a node that is loading a snapshot.
     const isReportedStuck = this.isReportedStuck && !this.#diskTimer.isStalled && !this.#isLoadingSnapshot;
     this.#reportedStuckMs = isReportedStuck ? this.#reportedStuckMs + elapsedMs : 0;
     if (state.role === 'leader') this.#sampleAsLeader(elapsedMs);

@@ -145,25 +145,13 @@ export class MembershipChanges {
     const timeout = Math.min(STATUS_TIMEOUT_MS, Math.max(1, remainingMs / 2));
     const onStatus = (status: Outcome): void => {
       this.#replyOnError(responder, () => {
-        const next = this.#isRetryWithoutStatus(node, status)
-          ? this.#configuration
-          : this.#withNode(node, this.#validateJoiningNode(node, status));
+        const next = this.#withNode(node, this.#validateJoiningNode(node, status));
         // Another change may have started meanwhile, or this node may no longer lead.
         this.#assertChangeAllowed();
         this.#startChange(next, false, received);
       });
     };
     this.#admission.queryStatus(node, timeout, onStatus, this.#admission.cluster);
-  }
-
-  /**
-   * With access control on, a member before version 0.8.0 does not identify itself to a leader without peer credentials.
-   * A retry of the request that added it changes nothing, and a member that responds to heartbeats is the right node.
-   */
-  #isRetryWithoutStatus({ id, address }: NodeAddress, status: Outcome): boolean {
-    const isRefused = !status.ok && status.error.code === 'UNAUTHENTICATED';
-    const member = this.#status.members.find(other => other.id === id);
-    return isRefused && member?.address === address && member.active === true;
   }
 
   /** Returns the configuration with a new learner, or with an existing member's new address. */
@@ -182,7 +170,7 @@ export class MembershipChanges {
     const { cluster, directoryIdOf } = this.#admission;
     if (!status.ok) {
       if (status.error.code === 'NODE_UNREACHABLE') throw new RaftlineError(status.error);
-      // The node enforces access control, and belongs to another cluster or runs an earlier version.
+      // The node enforces access control, and belongs to another cluster.
       if (status.error.code === 'UNAUTHENTICATED') {
         const hint =
           'start every node with the same --secret-file, or turn access control off for this change';

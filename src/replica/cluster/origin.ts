@@ -40,7 +40,7 @@ export class ClusterOrigin {
     const { configuration, role, commitIndex, termStartIndex, transfer } = core.state;
     if (configuration.origin !== undefined || role !== 'leader' || commitIndex < termStartIndex) return;
     if (membership.changeBlocker !== undefined || transfer !== undefined) return;
-    // A leader of an earlier version may have dropped the origin. Reuse the previous one, since other nodes know it.
+    // In a stored log, a leader of 0.1.0 may have dropped the origin. Reuse the previous one, since other nodes know it.
     const origin = this.#latestOrigin ?? this.#randomHex + this.#randomHex;
     membership.proposeChange(configurationOf({ ...configuration, origin }), false);
     scheduleReadyCycle();

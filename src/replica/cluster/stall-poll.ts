@@ -108,7 +108,7 @@ export class StallPoll {
     return true;
   }
 
-  /** Answers only if this node agrees. A version before 0.11.0 sees an ordinary PreVote, and its answer does not count. */
+  /** Answers only if this node agrees. */
   #onPoll(from: string, request: ExtendedRequestVote): void {
     const { state, core, transport } = this.#context;
     const { term, awaits } = request;

@@ -2,7 +2,6 @@ import type { ExtendedReadIndexResponse, ExtendedVote } from '../../peers/heartb
 import type { Timing } from '../../raft/core.ts';
 import type { ReadIndexResponse, RequestVoteResponse } from '../../raft/messages.ts';
 import { TIMESTAMP_RESOLUTION_MS } from '../../state/store.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { electionTimeoutOf } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 
@@ -105,7 +104,7 @@ export class ClusterTime {
     if (!this.#knowsLater(term, clusterTime)) this.#adopt({ term, time: clusterTime });
   }
 
-  /** Called for each heartbeat of the current term. It has no time if nothing can expire, or before version 0.7.0. */
+  /** Called for each heartbeat of the current term. It has no time if nothing can expire. */
   onHeartbeat(term: number, time: number | undefined): void {
     this.#recordService();
     // A heartbeat that the network has delayed may be older than an entry.
@@ -249,8 +248,7 @@ export class ClusterTime {
 
   /** The timestamp for the next entry; undefined if a recent one is precise enough. Call only while `canPropose`. */
   timeOfDay(clusterTime: number): TimeOfDay | undefined {
-    const { store, clock } = this.#context;
-    if (store.level < FEATURE_LEVEL.auditLog) return undefined;
+    const { clock } = this.#context;
     const logged = this.#loggedInTerm;
     const epoch = clock.date() - clusterTime;
     const isEpochCurrent = logged.epoch !== undefined && Math.abs(epoch - logged.epoch) <= MAX_EPOCH_DRIFT_MS;
@@ -293,13 +291,10 @@ export class ClusterTime {
   }
 
   #intervalMs(now: number, openLeases: number): number {
-    const { leases, level } = this.#context.store;
+    const { leases } = this.#context.store;
     const { nextExpiry } = leases;
     if (nextExpiry === undefined) return SESSION_TIME_ENTRY_INTERVAL_MS;
-    // Earlier versions report the time that a lease has left as of the last time entry.
-    const needsPrecision =
-      nextExpiry - now < SOON_MS || this.#mayHaveLostTime || level < FEATURE_LEVEL.unloggedRenewals;
-    if (needsPrecision) return SHORT_TIME_ENTRY_INTERVAL_MS;
+    if (nextExpiry - now < SOON_MS || this.#mayHaveLostTime) return SHORT_TIME_ENTRY_INTERVAL_MS;
     return leases.size > openLeases ? LEASE_TIME_ENTRY_INTERVAL_MS : SESSION_TIME_ENTRY_INTERVAL_MS;
   }
 }

@@ -1,7 +1,6 @@
 import type { Timer } from '../../ports/clock.ts';
 import { clientOriginOf, ownResponder, type Pipeline } from '../../ports/requests.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { LeaseId } from '../../wire/fields.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import type { ReplyOf } from '../../wire/replies.ts';
@@ -80,15 +79,14 @@ export class RenewalBatcher {
   }
 
   #hold({ request, responder, until }: Renewal, connection: object, isUnordered: boolean): void {
-    const { store, clock, scheduleReadyCycle } = this.#context;
+    const { clock, scheduleReadyCycle } = this.#context;
     const now = clock.now();
     const replied = this.#noteArrival(connection, now);
     const ids = request.lease === undefined ? (request.leases ?? []) : [request.lease];
     let leaseLeftMs = Number.POSITIVE_INFINITY;
     for (const id of ids) leaseLeftMs = Math.min(leaseLeftMs, this.#renewals.timeLeftMs(id));
-    // From this level on, every lease id is valid. A lease that seems to be gone goes alone, to get its own error.
-    const mayShare =
-      isUnordered && ids.length === 1 && leaseLeftMs > 0 && store.level >= FEATURE_LEVEL.unloggedRenewals;
+    // A lease that seems to be gone goes alone, to get its own error.
+    const mayShare = isUnordered && ids.length === 1 && leaseLeftMs > 0;
     const { deadline, origin, login, certificateName } = responder;
     const reply = (outcome: Outcome): void => {
       replied.time = clock.now();

@@ -8,7 +8,6 @@ import { leaseNotFound } from '../../state/lease-writes.ts';
 import { type Lease, loggedRenewalOf } from '../../state/leases.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { failure } from '../../wire/errors.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { LeaseId } from '../../wire/fields.ts';
 import type { RequestOf } from '../../wire/ops.ts';
 import { renderOutcome } from '../../wire/rejection-messages.ts';
@@ -27,10 +26,7 @@ const AHEAD_MS = 2 * RENEWAL_WINDOW_MS;
 const EXTENSION_MS = 3 * RENEWAL_WINDOW_MS;
 /** When a lease's next renewal is this late, the leader logs its true deadline ("closes" it, see `Renewals`). */
 const MISSED_RENEWAL_MS = 1_000;
-/**
- * This many leases may be open however full the memory is. No more may be while a member has not announced `manyLeases`,
- * since as the leader it would close them all in one entry.
- */
+/** This many leases may be open however full the memory is. */
 const MIN_OPEN_LEASES = 1_024;
 /** An entry of a lease that has ended only takes up space, so the open leases are searched for those this rarely. */
 const MIN_PRUNING_INTERVAL_MS = 1_000;
@@ -52,7 +48,7 @@ interface OpenLease {
 
 type RenewCommand = Extract<Command, { op: 'renew' }>;
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'ledger' | 'takesManyLeases'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'memory' | 'ledger'>;
 
 /**
  * Keeps most lease renewals out of the log, where each would cost every node an fsync.
@@ -178,7 +174,7 @@ export class Renewals {
    * its reply in the replicated state. One in a pipeline may not overtake an unapplied entry of any other kind.
    */
   #maySkipLog({ session }: RequestOf<'renew'>, { origin }: Responder, index: number): boolean {
-    if (session !== undefined || this.#context.store.level < FEATURE_LEVEL.unloggedRenewals) return false;
+    if (session !== undefined) return false;
     const isOrdered =
       origin.is === 'peer' ? origin.isOrdered : origin.is === 'client' && origin.pipeline !== undefined;
     return !isOrdered || this.#followsOnlyRenewals(index);
@@ -245,11 +241,8 @@ export class Renewals {
 
   /** The open leases use only memory that the data leaves free. Above this count, none is opened or extended. */
   get #maxOpenCount(): number {
-    const { state, memory, ledger, takesManyLeases } = this.#context;
-    const isAnnounced = Object.keys(state.configuration.nodes).every(
-      id => id === state.id || takesManyLeases(id),
-    );
-    const bytes = isAnnounced ? Math.min(ledger.accounts.renewals.maxBytes, memory.freeBytes / 2) : 0;
+    const { memory, ledger } = this.#context;
+    const bytes = Math.min(ledger.accounts.renewals.maxBytes, memory.freeBytes / 2);
     return Math.min(THRESHOLDS.openLeases, Math.max(MIN_OPEN_LEASES, bytes / OBJECT_BYTES.openLease));
   }
 
@@ -304,8 +297,7 @@ export class Renewals {
       if (due.length === THRESHOLDS.leasesPerMessage) break;
       const isDue = open.term !== state.term || now >= open.closesAt;
       this.#expectClosing(isDue ? 0 : open.closesAt);
-      if (isDue && this.#findOpen(store.leases.get(id)) !== undefined)
-        due.push(this.#closingOf(id, open, now));
+      if (isDue && this.#findOpen(store.leases.get(id)) !== undefined) due.push(this.#closingOf(id, open));
       else if (isDue) this.#open.delete(id);
     }
     this.#hasClosingBacklog = due.length === THRESHOLDS.leasesPerMessage;
@@ -318,15 +310,13 @@ export class Renewals {
 
   /**
    * An unapplied entry may renew or replace the lease, and the closing must not undo that. Nor can it wait until there
-   * is no such entry, since requests that will be rejected may never stop. So it is conditional, or at a feature level
-   * without conditions counts those entries as a renewal.
+   * is no such entry, since requests that will be rejected may never stop. So it is conditional.
    */
-  #closingOf(id: LeaseId, open: OpenLease, now: number): LastRenewal {
-    const { store, state } = this.#context;
+  #closingOf(id: LeaseId, open: OpenLease): LastRenewal {
+    const { state } = this.#context;
     const { term, loggedRenewal, awaited } = open;
     const renewedAt = term === state.term ? open.renewedAt : this.#elected.at;
-    if (!isInFlight(this.#context.state, awaited)) return [id, renewedAt];
-    return store.level >= FEATURE_LEVEL.conditionalClosing ? [id, renewedAt, loggedRenewal] : [id, now];
+    return isInFlight(state, awaited) ? [id, renewedAt, loggedRenewal] : [id, renewedAt];
   }
 
   /** A reconnected peer may have missed in-memory renewals. Closing all open leases writes them to the log. */

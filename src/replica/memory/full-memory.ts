@@ -21,7 +21,7 @@ const MEMORY_CONSUMERS = {
   leases: ['leases', 'revoke some'],
   sessions: [
     'results retained by client sessions',
-    'upgrade clients older than 0.3.0, which never acknowledge results, give sessions a shorter ttl',
+    'let clients acknowledge results with "answered", give sessions a shorter ttl',
   ],
   access: ['users and roles', 'remove some'],
   watchers: ['open watches', 'cancel some, spread them over more nodes'],

@@ -2,7 +2,6 @@ import type { StoreReaders } from '../../memory/store-readers.ts';
 import { clientOriginOf, Notification, type Responder } from '../../ports/requests.ts';
 import type { SnapshotStream } from '../../ports/storage.ts';
 import { FrozenStore } from '../../state/frozen-store.ts';
-import { LEVEL_OF_RECORD_FORMAT } from '../../state/image.ts';
 import type { Work } from '../../state/work.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
@@ -28,10 +27,7 @@ export interface Backup {
   readonly hash: string;
 }
 
-/**
- * Streams the current state to the client. The backup is downgraded to the lowest feature level that its content
- * allows, so that earlier versions can restore it. The hash in the reply is that of the live store.
- */
+/** Streams the current state to the client. */
 export function streamBackup(
   context: Context & Pick<ReplicaContext, 'state' | 'store' | 'storage' | 'memory'>,
   responder: Responder,
@@ -48,11 +44,8 @@ export function streamBackup(
   const frozen = new FrozenStore(store);
   const { copy } = frozen;
   const reply = { rev: copy.rev, applied: index, hash: copy.hash };
-  copy.downgradeForBackup();
-  // `raftline backup` rejects a format above its own level, but needs only to read the records. An earlier version that
-  // restores them keeps the level of the state, and then refuses to start a node on it.
-  const format = Math.min(copy.level, LEVEL_OF_RECORD_FORMAT);
-  const text = storage.snapshots.openStream({ ...header, format }, frozen.records(true));
+  copy.prepareBackup();
+  const text = storage.snapshots.openStream(header, frozen.records(true));
   const source = new Source(frozen, text, memory.readers);
   sendBackup({ text: source, ...reply }, responder, context, source);
 }

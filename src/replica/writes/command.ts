@@ -3,7 +3,6 @@ import { type Command, loginField } from '../../state/command-levels.ts';
 import { needsTime } from '../../state/commands.ts';
 import { mayHaveLargeResult } from '../../state/result-budget.ts';
 import type { Store } from '../../state/store.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import type { PendingWrite } from './pending-write.ts';
 
@@ -13,25 +12,24 @@ export function commandOf(write: PendingWrite, store: Store, clusterTime: number
   const { login, certificateName, origin } = responder;
   // Fields are assigned, since V8 would create a new hidden class for each `{ ...command, at }`.
   const command = withoutRoutingFields(request);
-  // Once users exist, the feature level guarantees that every member supports the login field.
-  if (login !== undefined && store.access.lastId > 0) command[loginField(request.op)] = login;
-  if (certificateName !== undefined && store.level >= FEATURE_LEVEL.auditLog) command.who = certificateName;
+  if (login !== undefined && logsLogins(store)) command[loginField(request.op)] = login;
+  if (certificateName !== undefined) command.who = certificateName;
   // The leader needs no ticket to find its own request, so the field then only lifts the limit on the result.
-  if (allowsLargeResult(write, store)) command.ticket = origin.is === 'peer' ? origin.ticket : '';
+  if (allowsLargeResult(write)) command.ticket = origin.is === 'peer' ? origin.ticket : '';
   if (needsTime(request)) command.at = clusterTime;
   return command as unknown as Command;
 }
 
-/** Changes whenever `commandOf` may give a request other fields, apart from the time. That is rare. */
-export function commandFormatOf({ level, access }: Store): string {
-  return `level ${level}, ${access.lastId > 0 ? 'with' : 'without'} logins`;
+/** Whether commands carry logins. Apart from the time, only this changes the fields that `commandOf` gives a request. */
+export function logsLogins({ access }: Store): boolean {
+  return access.lastId > 0;
 }
 
-/** Whether the client's protocol and the feature level allow results above `LIMITS.line`. False in a session. */
-export function allowsLargeResult({ request, responder: { origin } }: PendingWrite, store: Store): boolean {
+/** Whether the client's protocol allows results above `LIMITS.line`. False in a session. */
+export function allowsLargeResult({ request, responder: { origin } }: PendingWrite): boolean {
   if (origin.is === 'node' || request.session !== undefined) return false;
   const isRequested = (origin.is === 'peer' ? origin.ticket : origin.maxReplyBytes) !== undefined;
-  return isRequested && store.level >= FEATURE_LEVEL.largeResults && mayHaveLargeResult(request);
+  return isRequested && mayHaveLargeResult(request);
 }
 
 /** A loop is faster than a rest pattern, which calls into V8's runtime. */

@@ -119,7 +119,7 @@ function* comparesPlainText(
 
 function mustBeEncrypted(key: string, plainKey: string): Failure {
   const member = plainKey === key ? '' : ` at ${excerpt(plainKey.slice(key.length))}`;
-  const message = `${excerpt(key, 200)}${member} must be encrypted; nothing was written. Write it with raftline 0.7.0 or later, or send an ASCII-armoured age file for the recipients of its policy`;
+  const message = `${excerpt(key, 200)}${member} must be encrypted; nothing was written. Write it with the raftline command or library, or send an ASCII-armoured age file for the recipients of its policy`;
   return failure('BAD_REQUEST', message, { field: 'value', key, rule: 'encrypt' });
 }
 

@@ -1,6 +1,5 @@
 import type { FailedLogins } from '../../state/access-log.ts';
 import type { FailedLoginsCommand } from '../../state/command-levels.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { ReplicaContext } from '../context.ts';
 
 /** Rate-limits reports, so that password guessing cannot flood the log. */
@@ -13,11 +12,11 @@ const MAX_USERS_PER_REPORT = 64;
  * appends them to the log. Delivery is best effort: a report is lost if a node or a connection fails.
  */
 export class FailedLoginReports {
-  readonly #context: Pick<ReplicaContext, 'store' | 'clock'>;
+  readonly #context: Pick<ReplicaContext, 'clock'>;
   readonly #failuresByUser = new Map<string, { count: number; address: string }>();
   #reportedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(context: Pick<ReplicaContext, 'store' | 'clock'>) {
+  constructor(context: Pick<ReplicaContext, 'clock'>) {
     this.#context = context;
   }
 
@@ -30,8 +29,7 @@ export class FailedLoginReports {
 
   /** Undefined if there is nothing to report, or the last report was too recent. */
   #takeReport(): FailedLogins | undefined {
-    if (this.#failuresByUser.size === 0 || this.#context.store.level < FEATURE_LEVEL.auditLog)
-      return undefined;
+    if (this.#failuresByUser.size === 0) return undefined;
     const now = this.#context.clock.now();
     if (now - this.#reportedAt < REPORT_INTERVAL_MS) return undefined;
     this.#reportedAt = now;

@@ -1,7 +1,6 @@
 import { getOwn } from '../../collections/get-own.ts';
 import type { RequestForwarder } from '../../peers/forwarding.ts';
 import { clientOriginOf, type Pipeline, type Responder } from '../../ports/requests.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
@@ -132,7 +131,7 @@ export class WriteForwarder {
   }
 
   forward(write: WriteInLane, leader: string): void {
-    const { store, state, levelOf } = this.#context;
+    const { state } = this.#context;
     const { request, responder } = write;
     const { configuration, term } = state;
     const rejection = this.#featureLevel.checkLeaderSupport(leader, request);
@@ -143,7 +142,7 @@ export class WriteForwarder {
     const to = { id: leader, address: getOwn(configuration.nodes, leader) ?? 'an unknown address' };
     // An urgent write must not wait behind large ones on the main connection, so it or a copy of it goes ahead.
     let overtakes = false;
-    if (write.lane.isUrgent && (levelOf(leader) ?? 0) >= FEATURE_LEVEL.overtakingRenewals) {
+    if (write.lane.isUrgent) {
       const earlier = this.#queueOf(responder);
       overtakes = earlier === undefined || earlier.inFlight === 0 || earlier.isOvertaking;
       if (!overtakes) {
@@ -156,8 +155,8 @@ export class WriteForwarder {
     this.#forwarding.forward(request, attempt, to, {
       term,
       overtakes,
-      pipeline: store.level >= FEATURE_LEVEL.forwardedPipelines ? (queue?.number ?? 0) : undefined,
-      takesLargeResult: allowsLargeResult(write, store),
+      pipeline: queue?.number ?? 0,
+      takesLargeResult: allowsLargeResult(write),
     });
   }
 

@@ -23,8 +23,6 @@ export type Verdict =
   /** The write and all later ones stay queued. */
   | { readonly type: 'wait' }
   | { readonly type: 'reject'; readonly failure: Failure }
-  /** A final rejection that is right only at the present feature level, which a deposed leader may not know. */
-  | { readonly type: 'reject at this level'; readonly failure: Failure }
   /** The outcome is known, and the write must not enter the log. */
   | { readonly type: 'reply'; readonly outcome: Outcome }
   /** The gate replies itself, and the write needs no log entry. */

@@ -6,7 +6,6 @@ import type {
   TokenKeyCommand,
 } from '../../state/command-levels.ts';
 import { THRESHOLDS } from '../../tuning/thresholds.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import type { ClusterFeatureLevel } from '../cluster/cluster-level.ts';
 import { isInFlight, NO_ENTRY } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
@@ -66,8 +65,8 @@ export class LeaderEntries {
   }
 
   #tokenKeyCommand(): TokenKeyCommand | undefined {
-    const { access, level, tokenKey } = this.#context.store;
-    const isMissing = access.isOn && tokenKey === undefined && level >= FEATURE_LEVEL.signedTokens;
+    const { access, tokenKey } = this.#context.store;
+    const isMissing = access.isOn && tokenKey === undefined;
     if (!isMissing || this.#newTokenKey === undefined) return undefined;
     const clusterTime = this.#time.now();
     return {
@@ -89,13 +88,11 @@ export class LeaderEntries {
     if (dueTime === undefined && renewed.length === 0) return undefined;
     const clusterTime = dueTime ?? this.#time.now();
     this.#time.onTimeEntryProposed();
-    const expiryLimit =
-      this.#context.store.level < FEATURE_LEVEL.batchedExpiry ? {} : { most: THRESHOLDS.expiriesPerEntry };
     return {
       op: 'time',
       at: clusterTime,
       ...this.#takeTimeOfDay(clusterTime),
-      ...expiryLimit,
+      most: THRESHOLDS.expiriesPerEntry,
       ...(renewed.length > 0 && { renewed }),
     };
   }

@@ -157,7 +157,7 @@ class HeldSequences {
     return this.#hasPipeline(pipelineOf(responder)) || this.#sessions.has(request.session);
   }
 
-  /** A follower's feature level may change between two writes, so an unknown pipeline matches every forwarded one. */
+  /** An unknown pipeline matches every forwarded one. */
   #hasPipeline(pipeline: Pipeline | number | undefined): boolean {
     if (pipeline === UNKNOWN_PIPELINE) return this.#hasForwardedPipeline;
     return this.#pipelines.has(pipeline) || (isForwarded(pipeline) && this.#pipelines.has(UNKNOWN_PIPELINE));

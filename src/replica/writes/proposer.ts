@@ -3,6 +3,7 @@ import { valueBytes } from '../../memory/sizes.ts';
 import type { Responder } from '../../ports/requests.ts';
 import type { Position, Proposal } from '../../raft/log.ts';
 import { type Failure, failure } from '../../wire/errors.ts';
+import { MIN_SERVING_LEVEL } from '../../wire/feature-levels.ts';
 import { LARGE_LIMITS } from '../../wire/limits.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import { failed, type Outcome } from '../../wire/reply.ts';
@@ -10,14 +11,13 @@ import { noQuorum } from '../cluster/leadership.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import type { Renewals } from '../leases/renewals.ts';
-import type { Reads } from '../reads/reads.ts';
 import { commandOf } from './command.ts';
 import { type Batch, checkAll, type Gate } from './gates.ts';
 import type { Lane, WriteInLane } from './lanes.ts';
 import { type LoggedWrite, LoggedWrites } from './logged-writes.ts';
 import { ProposalQueue, type Proposed } from './proposal-queue.ts';
 
-/** The largest write, with room for what the leader adds. Every version since 0.5.0 can replicate this much. */
+/** The largest write, with room for what the leader adds. */
 const MAX_ENTRY_BYTES = LARGE_LIMITS.entry + 32_768;
 
 type Context = Pick<
@@ -39,7 +39,6 @@ export class Proposer {
   readonly logged: LoggedWrites;
   readonly #context: Context;
   readonly #time: ClusterTime;
-  readonly #reads: Reads;
   readonly #renewals: Pick<Renewals, 'onProposed'>;
   /** The gates of all lanes. */
   readonly #gates: readonly Gate[];
@@ -52,12 +51,10 @@ export class Proposer {
     context: Context,
     time: ClusterTime,
     renewals: Pick<Renewals, 'onProposed'>,
-    reads: Reads,
     lanes: readonly Lane[],
   ) {
     this.#context = context;
     this.#time = time;
-    this.#reads = reads;
     this.#renewals = renewals;
     this.#gates = [...new Set(lanes.flatMap(({ gates }) => gates))];
     this.#applyingGates = this.#gates.filter(gate => gate.onApplied !== undefined);
@@ -106,7 +103,8 @@ export class Proposer {
   propose(): void {
     // Until its no-op is applied, a new leader may have a stale cluster time, feature level and user table.
     if (this.#queue.isEmpty || !this.#time.canPropose) return;
-    const { core, state } = this.#context;
+    const { core, state, store } = this.#context;
+    if (store.level < MIN_SERVING_LEVEL) return; // the leader's first entry raises it
     const batch: OpenBatch = {
       clusterTime: this.#time.now(),
       proposals: [],
@@ -133,9 +131,6 @@ export class Proposer {
       case 'reject':
         batch.replies.push([write.responder, failed(verdict.failure)]);
         return 'done';
-      case 'reject at this level':
-        this.#rejectUnlessLevelRose(write.responder, verdict.failure);
-        return 'done';
       case 'reply':
         batch.replies.push([write.responder, verdict.outcome]);
         return 'done';
@@ -144,14 +139,6 @@ export class Proposer {
       default:
         return verdict.type;
     }
-  }
-
-  #rejectUnlessLevelRose(responder: Responder, rejection: Failure): void {
-    const { store } = this.#context;
-    const { level } = store;
-    this.#reads.confirm(responder, () =>
-      responder.reply(failed(store.level === level ? rejection : LEVEL_ROSE)),
-    );
   }
 
   /** Encodes a write as the next entry of the batch. Only then is its final size known, which may still reject it. */
@@ -193,11 +180,6 @@ export class Proposer {
     this.logged.sweep(now);
   }
 }
-
-const LEVEL_ROSE = failure(
-  'CHANGE_IN_PROGRESS',
-  'the feature level of the cluster has just risen; try again',
-);
 
 function entryTooLarge({ op }: WriteRequest): Failure {
   const limit = LARGE_LIMITS.entry;

@@ -6,7 +6,7 @@ import { failure } from '../../wire/errors.ts';
 import type { WriteRequest } from '../../wire/ops.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { Slice } from '../scheduler.ts';
-import { commandFormatOf } from './command.ts';
+import { logsLogins } from './command.ts';
 import { type Batch, DEFER, type Gate, PASS, type Verdict, WAIT } from './gates.ts';
 import { AWAITS_ENTRY, IN_DRY_RUN } from './lookahead.ts';
 import { checkNewSchema } from './new-schema.ts';
@@ -25,7 +25,7 @@ interface Unfinished {
   readonly term: number;
   readonly verdictCount: number;
   /** A dry run must have the fields of the command that is logged, or it may fail where that one succeeds. */
-  readonly commandFormat: string;
+  readonly hasLogins: boolean;
 }
 
 /**
@@ -87,13 +87,13 @@ export class SchemaGate implements Gate {
     const { policies } = store;
     const { term } = state;
     const verdictCount = schemas.reduce((sum, schema) => sum + (this.#verdictCounts.get(schema) ?? 0), 0);
-    const commandFormat = commandFormatOf(store);
+    const hasLogins = logsLogins(store);
     const known = this.#unfinished.get(request);
     const isCurrent =
       known?.policies === policies &&
       known.term === term &&
       known.verdictCount === verdictCount &&
-      known.commandFormat === commandFormat;
+      known.hasLogins === hasLogins;
     // An outdated validation must not keep its copy of the store while the new one makes its own.
     if (known !== undefined && !isCurrent) {
       known.steps.return(DEFER);
@@ -111,7 +111,7 @@ export class SchemaGate implements Gate {
       this.#forget(request);
       return step.value;
     }
-    this.#unfinished.set(request, { steps, policies, term, verdictCount, commandFormat });
+    this.#unfinished.set(request, { steps, policies, term, verdictCount, hasLogins });
     memory.validations.pauseWrite(request);
     // A dry run blocks all later writes, since it might otherwise never catch up with the log.
     if (step.value === AWAITS_ENTRY) return WAIT; // the lookahead schedules the next cycle

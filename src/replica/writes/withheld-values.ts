@@ -7,7 +7,6 @@ import type { Command } from '../../state/command-levels.ts';
 import { isRetryOfCompleteWrite } from '../../state/commands.ts';
 import type { Store } from '../../state/store.ts';
 import { type Findings, withoutValues } from '../../state/violations.ts';
-import { FEATURE_LEVEL } from '../../wire/feature-levels.ts';
 import { isSingleWrite, type KeyOp, operationsOf } from '../../wire/key-ops.ts';
 import { computesValue, type ValueWrite, valueFieldOf, type WriteRequest } from '../../wire/ops.ts';
 
@@ -25,8 +24,7 @@ export function withheldFields(
   found: Findings | undefined,
   command: () => Command,
 ): object | undefined {
-  const { policies, sessions, level } = store;
-  if (level < FEATURE_LEVEL.withheldValues) return found;
+  const { policies, sessions } = store;
   const { session: id = 0, seq = 0 } = write;
   const session = sessions.get(id);
   // Validation may find nothing in the retry of a rejected write, since a retry changes no document.

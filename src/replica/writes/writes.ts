@@ -17,7 +17,6 @@ import type { ReplicaContext } from '../context.ts';
 import type { ClusterTime } from '../leases/cluster-time.ts';
 import { RenewalBatcher } from '../leases/renewal-batcher.ts';
 import type { Renewals } from '../leases/renewals.ts';
-import type { Reads } from '../reads/reads.ts';
 import { EncryptionGate } from './encryption-gate.ts';
 import { WriteForwarder } from './forwarder.ts';
 import { FeatureLevelGate, LastCopyGate, MemoryGate, RenewalGate } from './gates.ts';
@@ -35,7 +34,6 @@ interface Dependencies {
   readonly time: ClusterTime;
   readonly featureLevel: ClusterFeatureLevel;
   readonly renewals: Renewals;
-  readonly reads: Reads;
 }
 
 /**
@@ -54,7 +52,7 @@ export class Writes {
   /** Set when the store reaches a new term, which a pipeline's repeats wait for. */
   #mayHaveRepeats = false;
 
-  constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals, reads }: Dependencies) {
+  constructor(context: ReplicaContext, { forwarding, time, featureLevel, renewals }: Dependencies) {
     this.#context = context;
     const ruleChanges = new RuleChangeGate(context);
     const schemas = new SchemaGate(context, new WriteValidator(context, time, ruleChanges));
@@ -70,7 +68,7 @@ export class Writes {
     // A renewal writes no keys, so no policy concerns it.
     this.#renewalLane = urgentLane([...commonGates, new RenewalGate(renewals)]);
     this.#batcher = new RenewalBatcher(context, renewals, write => this.#enterLane(write));
-    this.#proposer = new Proposer(context, time, renewals, reads, [this.#ordinaryLane, this.#renewalLane]);
+    this.#proposer = new Proposer(context, time, renewals, [this.#ordinaryLane, this.#renewalLane]);
     this.#forwarder = new WriteForwarder(context, forwarding, featureLevel, {
       route: write => this.#route(write),
       awaitingLeader: this.#awaitingLeader,

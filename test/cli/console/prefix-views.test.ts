@@ -4,7 +4,7 @@ import { createBackend } from '../../../cli/console/backend.ts';
 import { policyTextsOf } from '../../../cli/console/policy-texts.ts';
 import { KEPT_VALUE } from '../../../cli/formats/settings.ts';
 import type { Client } from '../../../client/client.ts';
-import { backUpAndRestore, clientAs, logIn, waitForLatestLevel } from '../../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn, startWithLegacySchema } from '../../shared/features.ts';
 import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -488,15 +488,10 @@ long.describe(
     });
 
     it('a schema of version 0.5.0 describes its keys, and keeps its meaning when another setting is saved', async () => {
-      await cluster.client().setPolicy('/legacy/', { keepVersions: 1 });
-      admin = await backUpAndRestore(cluster, { holdsLevel: true });
+      const schema = { properties: { size: { type: 'integer', description: 'Rows' } } };
+      admin = await startWithLegacySchema(cluster, '/legacy/', schema);
       client = admin;
-      await admin.setPolicy('/legacy/', {
-        schema: { properties: { size: { type: 'integer', description: 'Rows' } } },
-      });
       await apply(await planEdit('/legacy/', () => 'size: 5'));
-      await cluster.run('hold-level', 'off');
-      await waitForLatestLevel(admin);
       expect(await call('rules', { key: '/legacy/size' })).to.deep.include({
         descriptions: ['Rows'],
         limits: ['integer'],

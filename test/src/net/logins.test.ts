@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Account } from '../../../src/memory/ledger.ts';
-import { createLegacyToken, decodeLegacyToken } from '../../../src/net/legacy-token.ts';
 import { hashPassword, PasswordVerifier } from '../../../src/net/logins.ts';
 import { PasswordCache } from '../../../src/net/password-cache.ts';
 import { fingerprintOf, VerifiedPasswords } from '../../../src/net/verified-passwords.ts';
@@ -226,41 +225,6 @@ describe(
         await logins.logIn('app', `${guess}`, source);
       }
       expect(events.at(-1)?.message).to.equal('10.0.0.9 has sent 20 wrong passwords for one user');
-    });
-
-    it('a legacy token is valid until the password changes or the user is removed', () => {
-      const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
-      expect(decodeLegacyToken(access, token)).to.deep.equal({ user: 'app', password: 'app' });
-      const changed = access.withChange({ op: 'set-user', user: 'app', hash: cheapHash('app') }, undefined);
-      expect(decodeLegacyToken(changed as Access, token)).to.equal(undefined);
-      const removed = access.withChange({ op: 'remove-user', user: 'app' }, undefined);
-      expect(decodeLegacyToken(removed as Access, token)).to.equal(undefined);
-      expect(createLegacyToken(removed as Access, login ?? 0, 'app')).to.equal(undefined);
-    });
-
-    it('a tampered or malformed legacy token is rejected', () => {
-      const token = createLegacyToken(access, login ?? 0, 'app') ?? '';
-      const other = access.user('other')?.login;
-      const alteredTokens = [token.slice(0, -2), `${token}AA`, token.replace(/^\d+/, String(other))];
-      for (const invalidToken of [
-        ...alteredTokens,
-        token.replace(/^\d+/, '0'),
-        '',
-        '1',
-        '1.',
-        `${login}.AAAA`,
-        'a b',
-      ])
-        expect(decodeLegacyToken(access, invalidToken), invalidToken).to.equal(undefined);
-    });
-
-    it('a legacy token forged without the password is rejected, and token length hides password length', async () => {
-      const forged = decodeLegacyToken(access, createLegacyToken(access, login ?? 0, 'a guess') ?? '');
-      const { user = '', password = '' } = forged ?? {};
-      const logins = createVerifier();
-      expect(await logins.logIn(user, password, '10.0.0.3')).to.include({ code: 'UNAUTHENTICATED' });
-      const lengths = ['a', 'ä'.repeat(31)].map(text => createLegacyToken(access, login ?? 0, text)?.length);
-      expect(lengths[0]).to.equal(lengths[1]);
     });
   }),
 );

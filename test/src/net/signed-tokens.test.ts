@@ -1,5 +1,4 @@
 import { expect } from 'chai';
-import { createLegacyToken } from '../../../src/net/legacy-token.ts';
 import { generateTokenKey, SignedTokens } from '../../../src/net/signed-tokens.ts';
 import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
@@ -10,29 +9,16 @@ import { storeAfter, write } from '../state/stores.ts';
 const TTL_MS = 1_000;
 
 describe('signed tokens', () => {
-  const newKey = () => ({ op: 'token-key', key: generateTokenKey(0), at: 0 });
+  const newKey = () => ({ op: 'token-key', key: generateTokenKey(), at: 0 });
   const setUser = (user: string) => ({ op: 'set-user', user, hash: cheapHash('secret') });
   const store = storeAfter(setUser('ann'), setUser('bob'), newKey());
   const [login = 0, otherLogin] = ['ann', 'bob'].map(user => store.access.user(user)?.login);
   const newNode = () => new SignedTokens(TTL_MS);
   const token = newNode().issue(store, login, 0) ?? '';
-  const legacyToken = createLegacyToken(store.access, login, 'secret') ?? '';
-
-  it('a legacy token counts as issued when the key was created', () => {
-    const node = newNode();
-    for (const now of [900, 1_800]) expect(node.use(reload(store), legacyToken, now)).to.equal(login);
-    expect(newNode().use(store, legacyToken, TTL_MS)).to.equal(undefined);
-  });
-
-  it('a key without a date revives no legacy token', () => {
-    const undated = storeAfter(setUser('ann'), { ...newKey(), key: '9999999999999999999-of-0_5_0' });
-    const earlier = createLegacyToken(undated.access, login, 'secret') ?? '';
-    expect(newNode().use(undated, earlier, TTL_MS)).to.equal(undefined);
-  });
 
   it('with a TTL of 0 no token expires, until the node gets a TTL again or the password changes', () => {
     const [node, year] = [new SignedTokens(0), 31_536_000_000];
-    const tokens = [token, legacyToken, node.issue(store, login, 0) ?? ''];
+    const tokens = [token, node.issue(store, login, 0) ?? ''];
     const changed = write(new Store(store), setUser('ann'));
     for (const each of tokens) {
       expect(node.use(store, each, year)).to.equal(login);
@@ -79,14 +65,13 @@ describe('signed tokens', () => {
       `${login}.${TTL_MS}.${'ä'.repeat(43)}`,
       token.slice(0, -1),
       '',
-      `${legacyToken.slice(0, -4)}AAAA`,
     ])
       expect(newNode().use(store, invalid, 0), invalid).to.equal(undefined);
   });
 
   it('neither a backup nor a successor cluster has the key', () => {
     const [backup, successor] = [new Store(store), new Store(store)];
-    backup.downgradeForBackup();
+    backup.prepareBackup();
     rebaseForNewCluster(successor);
     for (const copy of [reload(backup), successor]) {
       expect(copy.tokenKey).to.equal(undefined);

@@ -327,16 +327,15 @@ long.describe(
         expect(error?.message).to.match(/names the user root, but .* --tls-client-auth/);
       });
 
-      it('the audit log gets the name of a certificate that is no user’s, from the feature level that supports it', async () => {
-        const authorOf = async (identity: Identity, level: number = FEATURE_LEVEL.auditLog) => {
-          const node = new ScriptedNode(storeWithUsers(false, level));
+      it('the audit log gets the name of a certificate that is no user’s', async () => {
+        const authorOf = async (identity: Identity) => {
+          const node = new ScriptedNode(storeWithUsers(false));
           await node.send(GET, identity);
           return node.routed[0]?.responder.certificateName;
         };
         expect(await authorOf({ node: 'n2' })).to.equal(nodeDnsName('n2'));
         expect(await authorOf({ user: 'x'.repeat(LIMITS.name + 5) })).to.equal('x'.repeat(LIMITS.name));
         expect(await authorOf({ user: 'ann' })).to.equal(undefined);
-        expect(await authorOf({ user: 'eve' }, FEATURE_LEVEL.auditLog - 1)).to.equal(undefined);
       });
     });
 
@@ -415,9 +414,11 @@ long.describe(
       });
 
       it('wrong passwords delay a new login of their user, but not a token or a header that was just accepted', async () => {
-        const node = new ScriptedNode(storeWithUsers(true, FEATURE_LEVEL.signedTokens - 1));
+        const node = new ScriptedNode(
+          write(storeWithUsers(), { op: 'token-key', key: generateTokenKey(), at: 0 }),
+        );
         const header = basic(`ann:${PASSWORD}`);
-        const token = await node.requests.tokens.issue(node.as('ann').login, PASSWORD);
+        const token = await node.requests.tokens.issue(node.as('ann').login);
         const isDelayed = async (authorization: string, isRepeat?: boolean) => {
           const startedAt = now();
           await node.requests.authenticate(authorization, ADDRESS, isRepeat);
@@ -441,24 +442,21 @@ long.describe(
         });
       });
 
-      for (const level of [FEATURE_LEVEL.signedTokens - 1, FEATURE_LEVEL.signedTokens])
-        it(`a token stands for its user at feature level ${level}`, async () => {
-          const store = storeWithUsers(true, level);
-          if (level >= FEATURE_LEVEL.signedTokens)
-            write(store, { op: 'token-key', key: generateTokenKey(0), at: 0 });
-          const node = new ScriptedNode(store);
-          const { requests } = node;
-          const token = String(await requests.tokens.issue(node.as('ann').login, PASSWORD));
-          expect(await requests.authenticate(`Bearer ${token}`, ADDRESS)).to.deep.equal(node.as('ann'));
-          expect(requests.tokens.extend(token)).to.equal(true);
-          const credentials = [token, { user: 'ann' }, 'forged', { user: 'eve' }];
-          expect(credentials.map(credential => requests.recognizes(credential))).to.deep.equal([
-            true,
-            true,
-            false,
-            false,
-          ]);
-        });
+      it('a token stands for its user', async () => {
+        const store = write(storeWithUsers(), { op: 'token-key', key: generateTokenKey(), at: 0 });
+        const node = new ScriptedNode(store);
+        const { requests } = node;
+        const token = String(await requests.tokens.issue(node.as('ann').login));
+        expect(await requests.authenticate(`Bearer ${token}`, ADDRESS)).to.deep.equal(node.as('ann'));
+        expect(requests.tokens.extend(token)).to.equal(true);
+        const credentials = [token, { user: 'ann' }, 'forged', { user: 'eve' }];
+        expect(credentials.map(credential => requests.recognizes(credential))).to.deep.equal([
+          true,
+          true,
+          false,
+          false,
+        ]);
+      });
     });
 
     it('adapters can ask a member for its state and the size of a reply', () => {

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { startFromBackup, waitForLatestLevel } from '../../shared/features.ts';
+import { startFromBackup } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -62,7 +62,7 @@ describe(
         cpSync(join(RELEASES, release, 'data'), node.directory, { recursive: true });
         const oldest = async () => (await send(node.address, { op: 'changes', prefix: '' })).oldest.rev;
         await node.start();
-        await waitForLatestLevel(cluster.client());
+        await cluster.leader();
         const before = await oldest();
         await write(node.address);
         await send(node.address, { op: 'snapshot' });

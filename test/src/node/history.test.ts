@@ -4,8 +4,6 @@ import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { FailedLoginReports } from '../../../src/replica/writes/failed-logins.ts';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
-import { Store } from '../../../src/state/store.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { withSeed } from '../../../tools/shared/random.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -173,14 +171,11 @@ long.describe('the audit log on a terminal', () => {
 describe('reports of rejected logins', () => {
   it('a flood of rejected logins adds one short log entry per second', () => {
     let time = 0;
-    const store = new Store();
-    const reports = new FailedLoginReports({ store, clock: { now: () => time } as Clock });
+    const reports = new FailedLoginReports({ clock: { now: () => time } as Clock });
     const flood = () => {
       for (let count = 0; count < 100_000; count += 1) reports.add(`user-${count % 1_000}`, 1, '10.0.0.7');
     };
     flood();
-    expect(reports.takeDueCommand(), 'before all nodes know it').to.equal(undefined);
-    store.raiseFeatureLevel(MAX_FEATURE_LEVEL);
     const logins = reports.takeDueCommand()?.logins ?? [];
     expect(logins).to.have.length.within(2, 100);
     expect(logins.reduce((sum, [, count]) => sum + count, 0)).to.equal(100_000);

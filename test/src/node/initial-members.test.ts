@@ -31,6 +31,7 @@ describe(
       to,
       address: nodes.n3,
       member: 1,
+      incarnation: 'first',
       level: MAX_FEATURE_LEVEL,
       ...fields,
     });

@@ -63,6 +63,7 @@ export class ScriptedPeer {
       address: this.address,
       instance: `disk-${this.id}`,
       level: MAX_FEATURE_LEVEL,
+      incarnation: 'first',
     };
     return connection.request({
       op: 'peer',

@@ -6,55 +6,56 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/mutants/variants.ts';
 import { DataDirectory } from '../../../src/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
+import { addEventsListener } from '../../../src/ports/events.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+import { allowWarnings } from '../../shared/warnings.ts';
 import { contents } from '../disk/journal-helpers.ts';
-import { MixedCluster, NEW_REQUEST, OLD_LEVEL } from './mixed-cluster.ts';
 import { ScriptedPeer } from './scripted-peer.ts';
 
 const PUT = { op: 'put', key: '/new', value: 'by a new operation' };
 
 const MEMBERS = ['n1', 'n2', 'n3'];
 
-long.describe(
-  'a cluster with a member of an earlier version',
+describe(
+  'a node of another version',
   simulated(() => {
-    const mixed = new MixedCluster();
-    const { cluster } = mixed;
-    const newNode = new ScriptedPeer('n4');
+    allowWarnings();
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const newNode = new ScriptedPeer('n2');
 
-    it('the feature level rises once the last member is upgraded, and until then the leader names that member', async () => {
-      const leader = await cluster.leader();
-      expect(await mixed.levels()).to.deep.equal([OLD_LEVEL, OLD_LEVEL]);
-      expect((await cluster.status(leader)).notice).to.match(/^n3 runs an earlier version/);
-      const { error } = await cluster.request(leader, NEW_REQUEST);
-      expect(error).to.deep.include({
-        code: 'CHANGE_IN_PROGRESS',
-        definite: true,
-        retry: true,
-        nodes: ['n3'],
-      });
-      await mixed.announce({ level: MAX_FEATURE_LEVEL });
-      for (const id of cluster.ids) expect((await cluster.request(id, NEW_REQUEST)).ok).to.equal(true);
-    });
-
-    it('a member or a new node whose version is too old for the feature level of the cluster is rejected', async () => {
-      await mixed.announce({ level: MAX_FEATURE_LEVEL });
-      newNode.replies.status = { stage: 8, level: OLD_LEVEL };
+    it('a new node whose version is too old for the feature level of the cluster is rejected', async () => {
       const add = () =>
-        cluster.request('n1', { op: 'add-learner', node: { id: 'n4', address: newNode.address } });
-      for (const { error } of [...(await mixed.announce({ level: OLD_LEVEL })), await add()]) {
-        expect(error?.code).to.equal('CLUSTER_MISMATCH');
-        expect(error?.message).to.match(
-          /n[34].*earlier version.*start it with the version that the other nodes run/,
-        );
-      }
+        cluster.request('n1', { op: 'add-learner', node: { id: 'n2', address: newNode.address } });
+      newNode.replies.status = { stage: 8, level: MAX_FEATURE_LEVEL - 1 };
+      const { error } = await add();
+      expect(error?.code).to.equal('CLUSTER_MISMATCH');
+      expect(error?.message).to.match(
+        /n2.*earlier version.*start it with the version that the other nodes run/,
+      );
       newNode.replies.status = { stage: 8, level: MAX_FEATURE_LEVEL };
       expect((await add()).error).to.equal(undefined);
+    });
+
+    it('a member before 0.13.0 is refused when it dials, and both nodes learn the step', async () => {
+      newNode.replies.status = { stage: 8, level: MAX_FEATURE_LEVEL };
+      await cluster.request('n1', { op: 'add-learner', node: { id: 'n2', address: newNode.address } });
+      const { cluster: id } = await cluster.status('n1');
+      const dial = (fields: object) => newNode.dial(cluster.node('n1'), { cluster: id, ...fields });
+      const logged: string[] = [];
+      const stopListening = addEventsListener(({ message }) => logged.push(message));
+      const [{ error }] = [await dial({ incarnation: undefined }), await dial({ incarnation: undefined })];
+      stopListening();
+      expect(error?.message).to.match(
+        /n2.* before 0.13.0.*upgrade all nodes to 0.14.0 first, or stop all nodes/,
+      );
+      expect(logged).to.deep.equal([error?.message]);
+      expect(await dial({})).to.include({ ok: true });
     });
 
     it('a node refuses a data directory of a higher feature level, and leaves it unchanged', async () => {

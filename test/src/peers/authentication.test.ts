@@ -94,7 +94,15 @@ describe('peer authentication with certificates, or over gRPC', () => {
 
         long.it('a handshake as n2 is accepted only with the certificate of n2', async () => {
           const { cluster: name } = await cluster.status('n1');
-          const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99 };
+          const hello = {
+            op: 'peer',
+            protocol: 1,
+            incarnation: 'first',
+            cluster: name,
+            from: 'n2',
+            to: 'n1',
+            level: 99,
+          };
           for (const caller of [undefined, 'admin', 'n3']) {
             const client = await certificates.connect(cluster.address('n1'), caller);
             expect((await handshakeReply(client, hello)).error?.code, caller).to.equal('UNAUTHENTICATED');

@@ -69,7 +69,16 @@ describe(
         { id: 'n2', address: '127.0.0.1:7002' },
       ]);
     const sendHandshake = (cluster: string, extraFields: object = {}) => {
-      const hello = { op: 'peer', protocol: 1, cluster, from: 'n2', to: 'n1', instance: 'two', member: 0 };
+      const hello = {
+        op: 'peer',
+        protocol: 1,
+        incarnation: 'first',
+        cluster,
+        from: 'n2',
+        to: 'n1',
+        instance: 'two',
+        member: 0,
+      };
       return node.accept({ ...hello, ...extraFields }, { destroy: () => {} }).outcome;
     };
     const isPeerIdPersisted = () => readFileSync(join(path, 'node.json'), 'utf8').includes('"two"');

@@ -3,10 +3,8 @@ import { expect } from 'chai';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Account } from '../../../src/memory/ledger.ts';
 import { NO_SECURITY } from '../../../src/net/security.ts';
-import { VerifiedPasswords } from '../../../src/net/verified-passwords.ts';
 import { Outbox } from '../../../src/peers/outbox.ts';
 import { dialLines } from '../../../src/peers/outgoing-lines.ts';
-import { PasswordSharing } from '../../../src/peers/password-sharing.ts';
 import type { PeerLink } from '../../../src/peers/peers.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -72,6 +70,19 @@ describe(
 
     const waitForHandshake = () => eventually('the link sends its handshake', () => lines.length > 0);
 
+    it('a link refuses a node before 0.13.0, whose welcome has no incarnation, and sends it nothing', async () => {
+      await waitForHandshake();
+      link?.send({ header: { type: 'request-vote' }, lines: [] });
+      sockets[0]?.write('{"ok":true}\n');
+      await advance(5);
+      expect({ upCount, lines: lines.length, cause: link?.failure?.cause }).to.deep.equal({
+        upCount: 0,
+        lines: 1,
+        cause: 'rejected',
+      });
+      expect(link?.failure?.reason).to.include('upgrade all nodes to 0.14.0 first');
+    });
+
     it('a link sends its handshake before any message', async () => {
       await waitForHandshake();
       expect(JSON.parse(lines[0] ?? '')).to.deep.equal({
@@ -82,7 +93,7 @@ describe(
         to: 'n2',
       });
       expect(link?.isUp).to.equal(false);
-      sockets[0]?.write('{"ok":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('it is up', () => link?.isUp);
       expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
       await eventually('the message arrives', () => lines[1] === '{"n":1}');
@@ -91,14 +102,14 @@ describe(
     it('messages sent during the handshake are delivered after it', async () => {
       await waitForHandshake();
       expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
-      sockets[0]?.write('{"ok":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('the message arrives', () => lines[1] === '{"n":1}');
       expect(lines).to.have.length(2);
     });
 
     it('a link without a connection rejects messages, and reports that it is down', async () => {
       await waitForHandshake();
-      sockets[0]?.write('{"ok":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('it is up', () => upCount === 1);
       server.close();
       sockets[0]?.destroy();
@@ -107,43 +118,19 @@ describe(
       expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(false);
     });
 
-    it('a peer gets passwords only after it has asked for them, since 0.8.0 would drop the link', async () => {
-      const sharing = new PasswordSharing(new VerifiedPasswords(() => undefined), undefined);
-      const share = () => sharing.send(link as PeerLink, '127.0.0.1:7001', [['hash', 'fingerprint']]);
-      /** Shares a password before and after the peer's welcome, and then lets the peer restart. */
-      async function countReceived(welcome: string): Promise<number> {
-        await waitForHandshake();
-        share();
-        sockets.at(-1)?.write(`${welcome}\n`);
-        await eventually('it is up', () => link?.isUp);
-        share();
-        await advance(50);
-        const received = lines.splice(0).filter(line => line.includes('fingerprint'));
-        sockets.at(-1)?.destroy();
-        await advance(5);
-        link?.redial();
-        return received.length;
-      }
-      expect({
-        old: await countReceived('{"ok":true,"receipts":true}'),
-        upgraded: await countReceived('{"ok":true,"receipts":true,"passwords":true}'),
-        rolledBack: await countReceived('{"ok":true,"receipts":true}'),
-      }).to.deep.equal({ old: 0, upgraded: 1, rolledBack: 0 });
-    });
-
     it('a link reconnects after its connection is lost', async () => {
       await waitForHandshake();
-      sockets[0]?.write('{"ok":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('it is up', () => upCount === 1);
       sockets[0]?.destroy();
       await eventually('the link redials', () => sockets.length >= 2 && lines.length >= 2);
-      sockets.at(-1)?.write('{"ok":true}\n');
+      sockets.at(-1)?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('it is up again', () => upCount === 2);
     });
 
     it('a link redials at once when the other node has connected, and buffers messages meanwhile', async () => {
       await waitForHandshake();
-      sockets[0]?.write('{"ok":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('it is up', () => upCount === 1);
       sockets[0]?.destroy();
       await advance(5); // less than the shortest backoff
@@ -153,16 +140,14 @@ describe(
       await advance(5);
       expect(lines, 'another handshake').to.have.length(2);
       link?.redial(); // a handshake in progress is not restarted
-      sockets.at(-1)?.write('{"ok":true}\n');
+      sockets.at(-1)?.write('{"ok":true,"incarnation":"first"}\n');
       await eventually('the message arrives', () => lines[2] === '{"n":1}');
       expect(sockets).to.have.length(2);
     });
 
     for (const [before, after, isReplaced] of [
       ['first', 'second', true],
-      [undefined, 'first', true],
       ['first', 'first', false],
-      [undefined, undefined, false],
     ] as const)
       it(`a link to incarnation ${before} is ${isReplaced ? 'replaced' : 'kept'} when incarnation ${after} connects`, async () => {
         await waitForHandshake();
@@ -177,7 +162,7 @@ describe(
 
     it('a link reconnects when its messages get no acknowledgement for four seconds', async () => {
       await waitForHandshake();
-      sockets[0]?.write('{"ok":true,"receipts":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first","receipts":true}\n');
       await advance(60_000);
       expect([upCount, downCount], 'an idle link expects none').to.deep.equal([1, 0]);
       expect(link?.send({ header: { n: 1 }, lines: [] })).to.equal(true);
@@ -191,7 +176,7 @@ describe(
     it('a link stays connected while acknowledgements arrive', async () => {
       await waitForHandshake();
       const [peerSocket] = sockets;
-      peerSocket?.write('{"ok":true,"receipts":true}\n');
+      peerSocket?.write('{"ok":true,"incarnation":"first","receipts":true}\n');
       peerSocket?.on('data', () => peerSocket.write('\n'));
       await eventually('it is up', () => upCount === 1);
       for (const end = now() + 20_000; now() < end; await advance(100))
@@ -202,7 +187,7 @@ describe(
     /** Accepts the link with the offer of a control connection, and waits until that is dialled. */
     async function offerControl(): Promise<void> {
       await waitForHandshake();
-      sockets[0]?.write('{"ok":true,"control":true}\n');
+      sockets[0]?.write('{"ok":true,"incarnation":"first","control":true}\n');
       await eventually('the control connection is dialled', () => lines.length === 2);
     }
 

@@ -39,7 +39,7 @@ describe('the passwords message', () => {
     const sendAll = (host: string, link = {}) => {
       const headers: Any[] = [];
       const send = ({ header }: Any) => headers.push(header);
-      sharing.send({ acceptsPasswords: true, send, ...link } as Any, `${host}:7001`);
+      sharing.send({ isUp: true, send, ...link } as Any, `${host}:7001`);
       return headers;
     };
     return { passwords, sharing, sendAll };
@@ -58,7 +58,7 @@ describe('the passwords message', () => {
   }
 
   it('is not sent to a version that does not know it', () => {
-    expect(sent(SECRET, REMOTE, { acceptsPasswords: false, isEncrypted: true })).to.deep.equal([]);
+    expect(sent(SECRET, REMOTE, { isUp: false, isEncrypted: true })).to.deep.equal([]);
   });
 
   it('is readable only with one of the secrets, if the link has no TLS', () => {
@@ -245,7 +245,9 @@ describe('verified passwords over TLS', () => {
       socket
         .on('error', () => {})
         .once('data', data =>
-          data[0] === TLS_HANDSHAKE ? socket.end('{"ok":false}\n') : socket.write('{"ok":true}\n'),
+          data[0] === TLS_HANDSHAKE
+            ? socket.end('{"ok":false}\n')
+            : socket.write('{"ok":true,"incarnation":"first"}\n'),
         ),
     );
     await once(peer.listen(0, '127.0.0.1'), 'listening');

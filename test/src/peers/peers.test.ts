@@ -31,7 +31,15 @@ function peersWithLog(options: Partial<PeersOptions>) {
       isClosed = true;
     },
   };
-  const hello = { op: 'peer', protocol: 1, cluster: 'c', from: 'n2', to: 'n1', instance: 'two' };
+  const hello = {
+    op: 'peer',
+    protocol: 1,
+    incarnation: 'first',
+    cluster: 'c',
+    from: 'n2',
+    to: 'n1',
+    instance: 'two',
+  };
   const { outcome, session } = peers.accept(hello, connection);
   return {
     peers,

@@ -140,7 +140,16 @@ describe(
         await startCluster();
         const { cluster: name } = await cluster.status('n1');
         const nonce = 'a nonce of the caller';
-        const hello = { op: 'peer', protocol: 1, cluster: name, from: 'n2', to: 'n1', level: 99, nonce };
+        const hello = {
+          op: 'peer',
+          protocol: 1,
+          incarnation: 'first',
+          cluster: name,
+          from: 'n2',
+          to: 'n1',
+          level: 99,
+          nonce,
+        };
         const secret = secretIn(secretFile);
         const rejections: [string, (challenge: string) => object][] = [
           ['nothing is proved', () => ({ ...hello, nonce: undefined })],

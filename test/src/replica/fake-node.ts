@@ -206,8 +206,6 @@ export class FakeNode {
   readonly memory: Headroom;
   readonly levels: Record<string, number | undefined> = { n2: MAX_FEATURE_LEVEL, n3: MAX_FEATURE_LEVEL };
   readonly levelOf = (id: string): number | undefined => this.levels[id];
-  readonly olderPeers = new Set<string>();
-  readonly takesManyLeases = (id: string): boolean => !this.olderPeers.has(id);
   readonly priorityOf = (): number => 0;
   readonly absent = new Set<string>();
   readonly isAbsent = (id: string): boolean => this.absent.has(id);

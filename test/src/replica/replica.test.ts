@@ -403,7 +403,7 @@ describe('the Ready cycle of a replica', () => {
     expect(node.replica.report.healthMetrics.isFull).to.equal(true);
   });
 
-  it('the metrics show the links, a full disk, and the last backup once the feature level records it', () => {
+  it('the metrics show the links, a full disk, and the last backup', () => {
     node.disconnected.add('n3');
     node.storage.isFull = true;
     const connected = [
@@ -411,7 +411,6 @@ describe('the Ready cycle of a replica', () => {
       ['n3', false],
     ];
     expect(node.replica.report.healthMetrics).to.deep.include({ connected, isFull: true, backedUp: 0 });
-    expect(new ScriptedNode(1).replica.report.healthMetrics.backedUp).to.equal(undefined);
   });
 
   it('the status shows how long the leader has been silent, and the newest snapshot', () => {

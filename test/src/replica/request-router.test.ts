@@ -95,8 +95,6 @@ describe('the routing of requests', () => {
       'forward',
       'NOT_LEADER',
     ]);
-    node.follow('n3');
-    expect(traces([TRANSFER, RELEASE])).to.deep.equal(['forward', 'CHANGE_IN_PROGRESS']);
     node.follow(null);
     expect(node.trace(TRANSFER)).to.equal('NO_LEADER');
   });

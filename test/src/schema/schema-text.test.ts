@@ -1,13 +1,11 @@
 import { expect } from 'chai';
-import { checkSchema, checkSchemaLevel } from '../../../src/schema/schema-admission.ts';
+import { checkSchema } from '../../../src/schema/schema-admission.ts';
 import { checkSchemaText } from '../../../src/schema/schema-text.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
 import { long, slow } from '../../shared/long.ts';
 import { property } from './schemas.ts';
 
-const problemAt = (level: number, schema: object) =>
-  runToCompletion(checkSchema(JSON.stringify(schema))) ??
-  runToCompletion(checkSchemaLevel(JSON.stringify(schema), level));
+const problemOf = (schema: object) => runToCompletion(checkSchema(JSON.stringify(schema)));
 
 describe('the check of a new schema', function () {
   this.timeout(60_000);
@@ -64,7 +62,7 @@ describe('the check of a new schema', function () {
   ];
   for (const [schema, message] of refused)
     it(`refuses ${JSON.stringify(schema)}`, () => {
-      expect(problemAt(9, schema)).to.include(message);
+      expect(problemOf(schema)).to.include(message);
     });
 
   it('refuses a constant that is nested too deeply for the stack', () => {
@@ -90,12 +88,11 @@ describe('the check of a new schema', function () {
       { properties: { ['a/'.repeat(33)]: true } },
     ];
     for (const schema of newer) {
-      expect(problemAt(9, schema), JSON.stringify(schema)).to.equal(undefined);
-      expect(problemAt(8, schema), JSON.stringify(schema)).to.include('feature level 9');
+      expect(problemOf(schema), JSON.stringify(schema)).to.equal(undefined);
     }
   });
 
-  slow.it('accepts at every level what version 0.5.0 accepted', () => {
+  slow.it('accepts unusual schemas that stored policies may have', () => {
     const older = [
       property({ type: 'integer', anyOf: [{ maximum: 5 }, { minimum: 9 }] }),
       property({ allOf: [{ type: 'object' }, { required: ['b'] }] }),
@@ -103,7 +100,6 @@ describe('the check of a new schema', function () {
       { $schema: 'urn:other', description: 5, $defs: { unused: { maximun: [] } } },
       { $defs: { '100%': true }, ...property({ $id: 'a.json', $ref: '#/$defs/100%' }) },
     ];
-    for (const schema of older)
-      expect([problemAt(8, schema), problemAt(9, schema)]).to.deep.equal([undefined, undefined]);
+    for (const schema of older) expect(problemOf(schema)).to.equal(undefined);
   });
 });

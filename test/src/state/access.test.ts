@@ -28,8 +28,8 @@ describe('the table of users and roles', () => {
     },
   );
 
-  it('a new table is empty and off, and needs no feature level', () => {
-    expect(new Access()).to.include({ isOn: false, lastId: 0, hasRoles: false, minFeatureLevel: 1 });
+  it('a new table is empty and off', () => {
+    expect(new Access()).to.include({ isOn: false, lastId: 0, hasRoles: false });
     expect(String(new Access().digest)).to.equal('0'.repeat(16));
   });
 
@@ -113,11 +113,6 @@ describe('the table of users and roles', () => {
     expect(new Set([digestOf(), ...changes.map(change => digestOf(change))]).size).to.equal(4);
     const undo = [{ op: 'access', on: false, by: OWNER_LOGIN }, user('ann', { all: false }), role('r')];
     expect(digestOf(...changes, ...undo)).to.equal(digestOf());
-  });
-
-  it('one binary prefix among those of a role needs the feature level for binary keys', () => {
-    for (const right of ['read', 'write'])
-      expect(accessAfter(role('r', { [right]: ['/a', '\udcff'] })).minFeatureLevel).to.equal(8);
   });
 
   it('the last administrator with a password may be removed only by one who stays an administrator', () => {

@@ -3,7 +3,6 @@ import { requiredFeatureLevel } from '../../../src/state/command-levels.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
-import { reload } from './reload.ts';
 import { read, set, storeAfter, txn } from './stores.ts';
 
 const KEY = '/\udcff';
@@ -22,18 +21,6 @@ describe('binary keys and values in the state machine', () => {
     ];
     for (const write of writes)
       expect(requiredFeatureLevel(write), JSON.stringify(write)).to.equal(FEATURE_LEVEL.binaryKeys);
-  });
-
-  it('a backup keeps the feature level only if a key, the history or a role is binary', () => {
-    const hasLevel = (...commands: object[]) => {
-      const store = reload(storeAfter(UPGRADE, ...commands));
-      store.downgradeForBackup();
-      return store.level === FEATURE_LEVEL.binaryKeys;
-    };
-    expect(hasLevel(set('/😀'))).to.equal(false);
-    expect(hasLevel(set(KEY))).to.equal(true);
-    expect(hasLevel(set(KEY), { op: 'remove', key: KEY })).to.equal(true);
-    expect(hasLevel({ op: 'set-role', role: 'r', read: [KEY] })).to.equal(true);
   });
 
   it('the hash tells binary keys apart', () => {

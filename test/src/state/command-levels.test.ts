@@ -9,9 +9,8 @@ import {
   requiredFeatureLevel,
 } from '../../../src/state/command-levels.ts';
 import { needsTime } from '../../../src/state/commands.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { WriteRequest } from '../../../src/wire/ops.ts';
-import { set, storeAfter, txn, write } from './stores.ts';
+import { set, txn } from './stores.ts';
 
 describe('classifying log entries', () => {
   it('only writes and the leader’s internal commands count as state machine commands', () => {
@@ -67,41 +66,5 @@ describe('classifying log entries', () => {
     ];
     const untimed = [set('/a'), add, txn(add)];
     expect(([...timed, ...untimed] as WriteRequest[]).filter(needsTime)).to.deep.equal(timed);
-  });
-});
-
-describe('the feature level of a backup', () => {
-  const admin = { op: 'set-user', user: 'root', hash: 'h', all: true };
-  const cases: [content: string, level: number, commands: object[]][] = [
-    ['only keys', 1, [set('/a')]],
-    ['a user', 3, [admin]],
-    ['a role', 3, [{ op: 'set-role', role: 'r' }]],
-    [
-      'a quota',
-      4,
-      [
-        { op: 'set-role', role: 'q' },
-        { op: 'set-role', role: 'r', limits: { keys: 1 } },
-      ],
-    ],
-    ['a key with an owner', 4, [admin, { op: 'access', on: true }, set('/a', 'x', { by: 1 })]],
-    ['a string lease id', 5, [{ op: 'grant', lease: '9007199254740993', ttl: 1, at: 0 }]],
-    ['a long value', 6, [set('/a', 'x'.repeat(1_024))]],
-  ];
-  for (const [content, level, commands] of cases) {
-    it(`a store with ${content} needs feature level ${level}, and so do its copies`, () => {
-      const replaced = new Store();
-      replaced.replaceWith(storeAfter(...commands));
-      for (const store of [new Store(storeAfter(...commands)), replaced]) {
-        store.downgradeForBackup();
-        expect([store.level, Number.isFinite(store.fastHashAfterRev)]).to.deep.equal([level, level === 6]);
-      }
-    });
-  }
-
-  it('an upgrade never lowers the feature level', () => {
-    expect(write(storeAfter(), { op: 'upgrade', level: 2, version: 'old' }).level).to.equal(
-      MAX_FEATURE_LEVEL,
-    );
   });
 });

@@ -31,15 +31,6 @@ describe('applying commands', () => {
     expect(store).to.include({ tokenKey: 'first', hash });
   });
 
-  it('only a write marked as large makes a backup need the feature level for large values', () => {
-    const levelAfter = (fields: object) => {
-      const store = storeAfter(set('/a', 'x', fields));
-      store.downgradeForBackup();
-      return store.level;
-    };
-    expect([{}, { large: true }].map(levelAfter)).to.deep.equal([1, 8]);
-  });
-
   it('an epoch takes effect only with a timestamp, and stays until the next one', () => {
     const store = storeAfter(set('/a', 'x', { at: 1, epoch: 1_000 }), set('/a', 'x', { at: 2 }));
     expect(write(store, set('/a', 'x', { epoch: 5_000 }))).to.include({ epoch: 1_000, time: 2 });

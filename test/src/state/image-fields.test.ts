@@ -1,9 +1,8 @@
 import { expect } from 'chai';
 import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { Store } from '../../../src/state/store.ts';
-import { LIMITS } from '../../../src/wire/limits.ts';
 import { reload } from './reload.ts';
-import { ANN, read, set, storeAfter, storeWithAnn, txn, write } from './stores.ts';
+import { ANN, read, set, storeAfter, storeWithAnn, write } from './stores.ts';
 
 const recordsOf = (store: Store): object[] => JSON.parse(JSON.stringify([...serializeStore(store)]));
 
@@ -67,28 +66,6 @@ describe('the optional fields of a snapshot', () => {
     const store = storeAfter({ op: 'grant', ttl: 5, lease: -3 }, set('/a', 'x', { lease: -3 }));
     expect(reload(store).get('/a')).to.include({ lease: -3 });
     expect(() => load([recordsOf(store)[0], { lease: [-1.5, 5, 0] }])).to.throw('not a non-negative integer');
-  });
-
-  it('a loaded store knows whether its keys or its history hold a large value', () => {
-    const [header] = recordsOf(new Store());
-    const hasLargeValues = (length: number) => {
-      const value = 'x'.repeat(length);
-      const history = [
-        { history: 0 },
-        { revision: 1 },
-        { set: ['/a', value, 1, 1, 1] },
-        { set: ['/b', '', 1, 1, 1] },
-      ];
-      return load([{ ...header, rev: 1, hash: `${new Store().hash.slice(0, -1)}1` }, ...history])
-        .mayHaveLargeValues;
-    };
-    expect([1, LIMITS.value + 1].map(hasLargeValues)).to.deep.equal([false, true]);
-  });
-
-  it('a binary key that occurs only as a removal in the history keeps its feature level', () => {
-    const store = reload(storeAfter(txn(set('\udcff'), { op: 'remove', key: '\udcff' })));
-    store.downgradeForBackup();
-    expect(store.level).to.equal(8);
   });
 
   it('a previous entry is restored, even if it has the revision or the value of the key’s last event', () => {

@@ -129,21 +129,6 @@ describe('the records of a snapshot', () => {
     expect(history.compacted).to.equal(32);
   });
 
-  it('a snapshot needs the feature level for string lease ids even if such an id occurs only in its history', () => {
-    const granted = () =>
-      storeAfter(
-        { op: 'grant', lease: STRING_LEASE, ttl: 5, at: 0 },
-        set('/a', 'x', { lease: STRING_LEASE }),
-      );
-    const revoke = { op: 'revoke', lease: STRING_LEASE };
-    const stores = [
-      storeAfter(set('/a'), set('/a')),
-      write(granted(), revoke),
-      write(granted(), { op: 'compact', rev: 1 }, revoke),
-    ];
-    expect(stores.map(store => reload(store).leases.idLevel)).to.deep.equal([1, 5, 5]);
-  });
-
   it('a loaded history shares entry objects between its events and the current keys', () => {
     const store = reload(write(new Store(), set('/a'), set('/a'), { op: 'remove', key: '/a' }, set('/a')));
     const [first, second, third, fourth] = [1, 2, 3, 4].map(rev => store.history.at(rev)?.[0]);

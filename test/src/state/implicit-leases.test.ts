@@ -54,11 +54,10 @@ describe('implicit leases', () => {
   it('a lease stays implicit in a snapshot, and in a backup', () => {
     const store = storeAt();
     apply(store, expiring('/a'));
-    store.downgradeForBackup();
+    store.prepareBackup();
     const reader = new ImageReader();
     for (const record of serializeStore(store)) reader.addRecord(JSON.parse(JSON.stringify(record)));
     const restored = reader.finish();
-    expect(restored.level).to.equal(FEATURE_LEVEL.implicitLeases);
     apply(restored, { op: 'remove', key: '/a' });
     expect(restored.leases.size).to.equal(0);
   });

@@ -2,8 +2,7 @@ import { expect } from 'chai';
 import { requiredFeatureLevel } from '../../../src/state/command-levels.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
-import { reload } from './reload.ts';
-import { set, storeAfter, txn } from './stores.ts';
+import { set, txn } from './stores.ts';
 
 describe('negative lease ids and long TTLs', () => {
   it('every command with one needs their feature level', () => {
@@ -16,13 +15,5 @@ describe('negative lease ids and long TTLs', () => {
     ].map(requiredFeatureLevel);
     expect(new Set(levels)).to.deep.equal(new Set([FEATURE_LEVEL.etcdLeaseRanges]));
     expect(requiredFeatureLevel({ op: 'grant', ttl: LIMITS.ttl })).to.equal(1);
-  });
-
-  it('a backup keeps the level while a negative id is in its history', () => {
-    const lease = '-9223372036854775808';
-    const commands = [{ op: 'grant', ttl: 5, lease }, set('/a', 'x', { lease }), { op: 'revoke', lease }];
-    const store = reload(storeAfter(...commands));
-    store.downgradeForBackup();
-    expect(store.level).to.equal(FEATURE_LEVEL.etcdLeaseRanges);
   });
 });

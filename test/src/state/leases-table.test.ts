@@ -20,16 +20,6 @@ describe('the table of leases', () => {
     expect(new Set(digests).size).to.equal(digests.length);
   });
 
-  it('a table and its copies have implicit leases until the last one is deleted', () => {
-    const leases = newTable();
-    leases.grant(5, 0);
-    expect(leases.hasImplicitLeases).to.equal(false);
-    const { id, deadline } = leases.grantImplicit(5, 100);
-    expect([deadline, newTable(leases).hasImplicitLeases]).to.deep.equal([5_100, true]);
-    for (const unused of [id, id, 99]) leases.delete(unused);
-    expect([leases.hasImplicitLeases, leases.size]).to.deep.equal([false, 1]);
-  });
-
   it('only an implicit lease that ends a write without keys is deleted, up to a limit at a time', () => {
     const leases = newTable();
     leases.grant(5, 0);

@@ -81,16 +81,6 @@ describe('feature levels: which version supports which command', () => {
       apply(target, { op: 'remove', key: '/b' });
     }
     expect(copy.hash).to.equal(store.hash);
-    store.downgradeForBackup();
-    expect([store.level, restored(store).hash]).to.deep.equal([FEATURE_LEVEL.fastHash, store.hash]);
-  });
-
-  it('a store without long values can be downgraded below the feature level of the fast hash', () => {
-    const store = new Store();
-    apply(store, { op: 'upgrade', level: FEATURE_LEVEL.fastHash, version: '' });
-    apply(store, { op: 'set', key: '/a', value: 'short' });
-    store.downgradeForBackup();
-    expect([store.level, restored(store).hash]).to.deep.equal([1, store.hash]);
   });
 
   it('a permission change based on a stale permissions revision is rejected, even after a snapshot', () => {

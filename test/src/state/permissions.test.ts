@@ -246,7 +246,7 @@ describe('users, roles and permissions', () => {
     expect(MAX_FEATURE_LEVEL).to.be.at.least(3);
   });
 
-  it('the backup permission needs feature level 4, and makes a store unreadable for older versions', () => {
+  it('the backup permission needs feature level 4, and is part of a snapshot', () => {
     expect(requiredFeatureLevel({ op: 'set-role', role: 'nightly', backup: true })).to.equal(4);
     const { store, ...logins } = new StoreWithUsers();
     apply(store, { op: 'upgrade', level: 4, version: '0.3.0' });
@@ -255,14 +255,7 @@ describe('users, roles and permissions', () => {
     const { hash } = store;
     apply(store, { ...change, backup: false });
     expect(store.hash.split('-')[0], 'a role without it is as before').to.equal(hash.split('-')[0]);
-    const levelOfCopy = () => {
-      const copy = new Store(store);
-      copy.downgradeForBackup();
-      return copy.level;
-    };
-    expect(levelOfCopy()).to.equal(3);
     apply(store, { ...change, backup: true });
-    expect(levelOfCopy()).to.equal(4);
     const reader = new ImageReader();
     for (const record of serializeStore(store)) reader.addRecord(JSON.parse(JSON.stringify(record)));
     expect(reader.finish().hash).to.equal(store.hash);

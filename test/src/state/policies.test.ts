@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { apply } from '../../../src/state/commands.ts';
-import { Store } from '../../../src/state/store.ts';
+import type { Store } from '../../../src/state/store.ts';
 import { MAX_WRITE_MESSAGE_BYTES } from '../../../src/wire/limits.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 import { reload } from './reload.ts';
@@ -24,17 +24,6 @@ describe('policies', () => {
     expect(policiesOf(reload(store))).to.deep.equal(policiesOf(store));
     expect(store.memory.keys).to.be.above(0);
     expect(write(store, { op: 'remove-policy', prefix: '/a/' }).memory.keys).to.equal(0);
-  });
-
-  it('a backup needs the feature level of policies only while there is one', () => {
-    const levelOfBackup = (store: Store) => {
-      const copy = new Store(store);
-      copy.downgradeForBackup();
-      return reload(copy).level;
-    };
-    const store = storeAfter(setPolicy('/a/', { keepVersions: 1 }), set('/a/x'));
-    expect(levelOfBackup(store)).to.equal(8);
-    expect(levelOfBackup(write(store, { op: 'remove-policy', prefix: '/a/' }))).to.equal(1);
   });
 
   it('a key matches every policy with one of its prefixes, longest first', () => {

@@ -137,7 +137,7 @@ describe('the proof that a range did not change in the compacted revisions', () 
     remove('/app/a');
     compactAll();
     const backup = new FrozenStore(store);
-    backup.copy.downgradeForBackup();
+    backup.copy.prepareBackup();
     const records = [...backup.records(true)];
     expect(JSON.stringify(records)).not.to.include('deletions');
     load(records);

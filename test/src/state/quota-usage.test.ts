@@ -13,7 +13,6 @@ describe('the table of quota usage', () => {
       const usage = new QuotaUsage();
       change(usage, 1);
       expect(usage.forUser(1)).to.include({ [resource]: 1 });
-      expect(usage.hasKeys).to.equal(resource === 'keys');
       change(usage, -1);
       expect(usage.forUser(1)).to.equal(usage.forUser(undefined));
     });

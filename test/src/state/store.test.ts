@@ -4,7 +4,6 @@ import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { withThresholds } from '../../shared/thresholds.ts';
-import { reload } from './reload.ts';
 import { ANN, fill, set, storeAfter, storeWithAnn, write, yieldsOf } from './stores.ts';
 
 /** A store in which no part of the state has its initial value. */
@@ -27,7 +26,7 @@ describe('the state of a store as a whole', () => {
     image: JSON.stringify([...serializeStore(store)]),
     usage: store.quotaUsage.forUser(ANN),
     memory: store.memory,
-    values: [store.maxValueLength, store.mayHaveLargeValues],
+    values: store.maxValueLength,
   });
 
   it('a copy and a replaced store have every part of the state', () => {
@@ -40,7 +39,6 @@ describe('the state of a store as a whole', () => {
   it('a new store is empty', () => {
     expect(new Store()).to.include({
       maxValueLength: 0,
-      mayHaveLargeValues: false,
       bytes: 0,
       hasChanged: false,
     });
@@ -55,25 +53,10 @@ describe('the state of a store as a whole', () => {
     expect([store.sessions.size, store.sessions.lastId]).to.deep.equal([0, 2 * NEW_CLUSTER_OFFSET + 2]);
   });
 
-  it('a backup has no token key, and never a higher feature level than its cluster', () => {
+  it('a backup has no token key', () => {
     const store = fullStore();
-    store.downgradeForBackup();
+    store.prepareBackup();
     expect(store.tokenKey).to.equal(undefined);
-    const old = write(new Store(), { op: 'set-role', role: 'r' });
-    old.downgradeForBackup();
-    expect(old.level).to.equal(1);
-  });
-
-  it('a long value from before the fast hash does not make a backup need its feature level', () => {
-    const store = write(
-      new Store(),
-      set('/a', 'x'.repeat(1_024)),
-      { op: 'upgrade', level: 6, version: '' },
-      set('/b'),
-    );
-    expect(write(store, { op: 'upgrade', level: 7, version: '' }).fastHashAfterRev).to.equal(1);
-    store.downgradeForBackup();
-    expect([store.level, reload(store).hash]).to.deep.equal([1, store.hash]);
   });
 
   it('the hash covers the cluster time, the last ids, leases, sessions, users and policies', () => {

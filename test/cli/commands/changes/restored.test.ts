@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { NEW_CLUSTER_OFFSET } from '../../../../src/wire/limits.ts';
-import { backUpAndRestore, startHeldAt } from '../../../shared/features.ts';
+import { backUpAndRestore } from '../../../shared/features.ts';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -38,15 +38,5 @@ describe(
         expect((await cluster.run('diff', '/p/', `--rev=${newRev}`)).err).to.include('--history-time');
       },
     );
-
-    it('at a held feature level, a prefix that ends in the byte 7F or BF behaves like any other', async () => {
-      const admin = await startHeldAt(cluster, '0.4.0');
-      for (const prefix of ['/\x7f', '/¿']) {
-        const { rev } = await admin.set(`${prefix}a`, '1');
-        await admin.set(`${prefix}a`, '2');
-        expect((await cluster.run('diff', prefix, `--rev=${rev}`)).out).to.include('~ a: 1 -> 2');
-        expect((await cluster.run('rollback', prefix, `--rev=${rev}`)).err).to.include('hold-level off');
-      }
-    });
   }),
 );

@@ -8,50 +8,50 @@ import {
   startScriptedServer,
 } from '../../../shared/scripted-server.ts';
 import { simulated } from '../../../shared/simulated.ts';
-import { MixedCluster, OLD_LEVEL } from '../../../src/node/mixed-cluster.ts';
 
 describe(
   'hold-level on, sent to a node that has not been upgraded',
   simulated(() => {
-    const mixed = new MixedCluster();
-    const { cluster } = mixed;
     let oldNode: ScriptedServer;
+    let upgradedNode: ScriptedServer;
 
-    afterEach(() => oldNode.close());
+    const startNode = (node: string, members: readonly object[], holdReply: object) =>
+      startScriptedServer(({ id, op }, socket) =>
+        reply(socket, id, op === 'status' ? { ok: true, rev: 0, node, members } : holdReply),
+      );
 
-    async function holdThroughOldNode(code: string, members: readonly object[], ...flags: string[]) {
-      await mixed.oldNode.disconnect();
-      oldNode = await startScriptedServer(({ id, op }, socket) => {
-        const status = { ok: true, rev: 0, node: 'n3', members };
-        reply(socket, id, op === 'status' ? status : rejection(code, true, false));
-      });
+    beforeEach(async () => {
+      upgradedNode = await startNode('n1', [], { ok: true, rev: 0, level: 10 });
+    });
+    afterEach(() => Promise.all([oldNode.close(), upgradedNode.close()]));
+
+    async function holdThroughOldNode(members: readonly object[], ...flags: string[]) {
+      oldNode = await startNode('n3', members, rejection('BAD_REQUEST', true, false));
       return runInProcess(['hold-level', 'on', '--address', oldNode.address, ...flags]);
     }
 
-    for (const code of ['BAD_REQUEST', 'UNKNOWN_OP'])
-      slow.it(`an upgraded member holds the level after ${code}`, async () => {
-        const result = await holdThroughOldNode(code, [{ id: 'n1', address: cluster.address('n1') }]);
-        expect(result).to.include({ status: 0, err: '' });
-        expect(result.out).to.include(`is held at ${OLD_LEVEL}`);
-        expect(await cluster.status('n2')).to.have.property('hold');
-      });
+    slow.it('an upgraded member holds the level', async () => {
+      const result = await holdThroughOldNode([{ id: 'n1', address: upgradedNode.address }]);
+      expect(result).to.include({ status: 0, err: '' });
+      expect(result.out).to.include('is held at 10');
+      expect(upgradedNode.received.at(-1)).to.include({ op: 'hold-level', on: true });
+    });
 
     slow.it('--json prints only the reply of the upgraded member', async () => {
-      const members = [{ id: 'n1', address: cluster.address('n1') }];
-      const { out } = await holdThroughOldNode('BAD_REQUEST', members, '--json');
-      expect(JSON.parse(out)).to.include({ ok: true, level: OLD_LEVEL });
+      const { out } = await holdThroughOldNode([{ id: 'n1', address: upgradedNode.address }], '--json');
+      expect(JSON.parse(out)).to.include({ ok: true, level: 10 });
     });
 
     it("a warning corrects an older node's advice to restore a backup if every member rejects the hold", async () => {
-      const { status, err } = await holdThroughOldNode('BAD_REQUEST', []);
+      const { status, err } = await holdThroughOldNode([]);
       expect(status).to.equal(2);
       expect(err).to.include('upgrade one first').and.include('needs no restore');
     });
 
     slow.it('a warning names the members that could not be asked', async () => {
-      const address = cluster.address('n1');
-      await cluster.stop('n1');
-      const { status, err } = await holdThroughOldNode('BAD_REQUEST', [{ id: 'n1', address }]);
+      const { address } = upgradedNode;
+      await upgradedNode.close();
+      const { status, err } = await holdThroughOldNode([{ id: 'n1', address }]);
       expect(status).to.equal(2);
       expect(err).to.include(`${address} did not reply`).and.not.include('needs no restore');
     });

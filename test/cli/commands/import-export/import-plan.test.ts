@@ -3,7 +3,7 @@ import type { Client } from '../../../../client/client.ts';
 import { Importer } from '../../../../client/tooling/import.ts';
 import { parsePlainJson } from '../../../../src/document/tree.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
-import { backUpAndRestore, logIn, startHeldAt } from '../../../shared/features.ts';
+import { backUpAndRestore, logIn } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -51,13 +51,6 @@ describe(
         .to.have.property('err')
         .that.includes('--diff-id');
       expect(await revision()).to.equal(2);
-    });
-
-    long.it('a cluster that cannot nest transactions gets batches', async () => {
-      client = await startHeldAt(cluster, '0.2.0');
-      const before = await revision();
-      expect(await importText(lines(130, 'a'))).to.include({ status: 0 });
-      expect(await revision()).to.equal(before + 2);
     });
 
     slow.it(
@@ -180,25 +173,6 @@ describe(
         expect(attempts).to.be.below(10);
       },
     );
-
-    long.it('True in a list is a string if a legacy schema says so, and otherwise a boolean', async () => {
-      // A restored cluster that holds its level stays at the first one with policies, whose schemas are legacy ones.
-      await client.setPolicy('/p/', { keepVersions: 1 });
-      client = await backUpAndRestore(cluster, { holdsLevel: true });
-      const importedWith = async (type: string | undefined) => {
-        const schema =
-          type === undefined ? null : { properties: { args: { type: 'array', items: { type } } } };
-        await client.setPolicy('/p/', { schema, keepVersions: 1 });
-        const { err } = await importText('args: [False]');
-        return {
-          value: (await client.get('/p/args')).value,
-          warns: err.includes('where 0.6.0 stored a string'),
-        };
-      };
-      expect(await importedWith('string')).to.deep.equal({ value: '["False"]', warns: false });
-      expect(await importedWith('boolean')).to.deep.equal({ value: '[false]', warns: false });
-      expect(await importedWith(undefined)).to.deep.equal({ value: '[false]', warns: true });
-    });
 
     long.it('a user who may only read gets the id, which a writer applies', async () => {
       await client.set('/p/a', '1');

@@ -2,7 +2,6 @@ import { cpSync, mkdirSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import type { Client } from '../../../../client/client.ts';
-import { MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { PACKAGE } from '../../../../src/wire/version.ts';
 import { startFromBackup } from '../../../shared/features.ts';
@@ -248,13 +247,12 @@ describe(
           await expectImportWorks();
         });
 
-        slow.it(`import works while an upgrade from ${release} is held`, async () => {
+        slow.it(`import works on the data directory of ${release}`, async () => {
           cpSync(join(recording, 'data'), cluster.node('n1').directory, { recursive: true });
-          await cluster.start('n1', { holdsLevel: true });
+          await cluster.start('n1');
           await cluster.leader();
           client = cluster.client();
           await expectImportWorks();
-          expect((await client.request('status', {})).level).to.be.below(MAX_FEATURE_LEVEL);
         });
       }
     });

@@ -4,7 +4,7 @@ import { Mirror, type MirrorEvents } from '../../../../cli/commands/mirror/mirro
 import { PrefixMapping } from '../../../../cli/commands/mirror/prefix-mapping.ts';
 import { type Client, type ClientOptions, connect, type TxnOp } from '../../../../client/client.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { startFromBackup, startHeldAt } from '../../../shared/features.ts';
+import { startFromBackup } from '../../../shared/features.ts';
 import { now } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import type { TestNodeOptions } from '../../../shared/test-node.ts';
@@ -118,15 +118,6 @@ export async function startStore(options: TestNodeOptions = {}): Promise<Store> 
   await cluster.start('n1', options);
   await cluster.initialise('n1');
   return { cluster, options, address: cluster.address('n1'), client: cluster.client() };
-}
-
-/** An empty store that holds the feature level of version 0.2.0, which has no nested transactions. */
-export async function startHeldStore(): Promise<Store> {
-  const cluster = new TestCluster();
-  const client = await startHeldAt(cluster, '0.2.0');
-  await client.remove({ prefix: '' });
-  expect(await client.status()).to.include({ level: 3 });
-  return { cluster, options: { holdsLevel: true }, address: cluster.address('n1'), client };
 }
 
 /** Takes a backup, and resolves with its path. */

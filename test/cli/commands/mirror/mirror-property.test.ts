@@ -1,18 +1,10 @@
 import { expect } from 'chai';
 import type { MirrorPosition } from '../../../../cli/commands/mirror/mirror-position.ts';
 import type { Client, TxnOp } from '../../../../client/client.ts';
-import { LIMITS } from '../../../../src/wire/limits.ts';
 import { Random } from '../../../../tools/shared/random.ts';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
-import {
-  RunningMirror,
-  type Store,
-  setsOf,
-  startHeldStore,
-  startStore,
-  writeAtomically,
-} from './mirror-helpers.ts';
+import { RunningMirror, type Store, setsOf, startStore, writeAtomically } from './mirror-helpers.ts';
 
 const WORKLOAD_STEPS = 150;
 const MAPPING = { from: '/app/', to: '/copy-' };
@@ -91,18 +83,16 @@ function countDifferences(first: Content, other: Content): number {
 
 /**
  * Replays the history of the target. After each revision, the copy equals the source at the revision in the mirror's
- * position key. The only exception is a revision or a resync with more than `maxWrites` changes.
+ * position key.
  */
 async function checkHistory(
   target: Client,
   from: number,
   expected: ReadonlyMap<number, Content>,
-  maxWrites: number,
 ): Promise<void> {
   const { rev: lastRev } = await target.get('/');
   const copy = new Map<string, string>();
   let copiedRev = 0;
-  let isResyncing = false;
   for await (const update of target.watch('', { from })) {
     if (update.type === 'reset') throw new Error('the target has compacted its history');
     const before = new Map(copy);
@@ -120,24 +110,15 @@ async function checkHistory(
       const contentAt = (rev: number) => expected.get(rev) as Content;
       const description = JSON.stringify(position);
       expect(position.rev, description).to.be.at.least(copiedRev);
-      if (position.part !== undefined)
-        expect(
-          countDifferences(contentAt(position.rev), contentAt(position.rev + 1)),
-          description,
-        ).to.be.above(maxWrites);
-      else if (position.comparing !== true)
-        expect(countDifferences(copy, contentAt(position.rev)), description).to.equal(0);
-      else if (!isResyncing)
-        expect(countDifferences(before, contentAt(position.rev)), description).to.be.above(maxWrites);
+      expect(countDifferences(copy, contentAt(position.rev)), description).to.equal(0);
       copiedRev = position.rev;
-      isResyncing = position.comparing === true;
     }
     if (update.rev >= lastRev) break;
   }
   expect(copiedRev).to.equal([...expected.keys()].at(-1));
 }
 
-async function runRandomWorkload(seed: number, target: Store, maxWrites: number): Promise<void> {
+async function runRandomWorkload(seed: number, target: Store): Promise<void> {
   const random = new Random(seed);
   const source = await startStore({ history: { revisions: 8, characters: 67_108_864 } });
   let mirror: RunningMirror | undefined;
@@ -165,7 +146,7 @@ async function runRandomWorkload(seed: number, target: Store, maxWrites: number)
     mirror ??= new RunningMirror(source, target, MAPPING);
     await mirror.reach(await workload.write([{ op: 'set', key: '/app/mark', value: 'last' }]));
     await mirror.stop();
-    await checkHistory(target.client, from, workload.expected, maxWrites);
+    await checkHistory(target.client, from, workload.expected);
   } finally {
     await mirror?.stop();
     await Promise.all([source.cluster.close(), target.cluster.close()]);
@@ -178,11 +159,7 @@ long.describe(
     const seed = Number(process.env.SEED ?? 1);
 
     it(`the target always equals some revision of the source, and other keys are untouched (SEED=${seed})`, async () => {
-      await runRandomWorkload(seed, await startStore(), Number.POSITIVE_INFINITY);
-    });
-
-    it(`at an older feature level on the target, only revisions too large for one transaction are split (SEED=${seed})`, async () => {
-      await runRandomWorkload(seed + 1, await startHeldStore(), LIMITS.operations - 1);
+      await runRandomWorkload(seed, await startStore());
     });
   }),
 );

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import type { ClientError } from '../../../../client/client.ts';
-import { backUpAndRestore, startHeldAt } from '../../../shared/features.ts';
+import { backUpAndRestore } from '../../../shared/features.ts';
 import { long } from '../../../shared/long.ts';
 import { failureOf } from '../../../shared/scripted-server.ts';
 import { simulated } from '../../../shared/simulated.ts';
@@ -31,7 +31,7 @@ describe(
 
     long.it('a restored layer is still partial, and takes an import of a few keys', async () => {
       await cluster.client().setPolicy('/canary/', { schema: SCHEMA, partial: true });
-      const admin = await backUpAndRestore(cluster, { holdsLevel: true });
+      const admin = await backUpAndRestore(cluster);
       expect((await admin.policies())[0]).to.include({ partial: true });
       const file = cluster.path('canary.yaml');
       writeFileSync(file, 'pageSize: 50\n');
@@ -54,18 +54,6 @@ describe(
         expect((await failureOf<ClientError>(admin.setPolicy('/c/', { schema }))).message).to.include(
           message,
         );
-    });
-
-    long.it('below feature level 10, partial and long descriptions are refused', async () => {
-      const admin = await startHeldAt(cluster, '0.5.0');
-      for (const change of [
-        { partial: true },
-        { partial: null },
-        { schema: { title: 'x'.repeat(270_000) } },
-      ]) {
-        const { message } = await failureOf<ClientError>(admin.setPolicy('/canary/', change));
-        expect(message).to.include('level');
-      }
     });
   }),
 );

@@ -38,21 +38,24 @@ describe(
       const reply = await auth(method, fields);
       if (typeof reply === 'string') return reply;
       expect(reply).to.deep.equal({ header: HEADER });
-      return node.requests.filter(({ op }) => op !== 'users' && op !== 'roles');
+      return node.requests
+        .filter(({ op }) => op !== 'users' && op !== 'roles')
+        .map(({ seen, ...write }) => {
+          if (String(write.op).startsWith('set-')) expect(seen, 'the guard of the write').to.equal(REV);
+          return write;
+        });
     }
 
     beforeEach(() => {
       node = new ScriptedNode();
-      node.status.level = 5;
       auth = callerOf('etcdserverpb.Auth', createAuthService(node));
       setUsers(user('ann', { roles: ['web', 'db'] }), user('root', { all: true, roles: ['web'] }));
       setRoles(role('db'), role('web', { read: ['/r/', '/x/'], write: ['/w/'], limits: { keys: 1 } }));
     });
 
-    it('from feature level 6, a write is guarded, and is repeated if another node wrote in between', async () => {
-      node.status.level = 6;
+    it('a write is guarded, and is repeated if another node wrote in between', async () => {
       node.on('set-role', rejection('CONFLICT'), {});
-      const write = { op: 'set-role', role: 'new', all: false, seen: REV };
+      const write = { op: 'set-role', role: 'new', all: false };
       expect(await writesOf('RoleAdd', { name: 'new' })).to.deep.equal([write, write]);
       node.on('set-role', rejection('NO_SPACE'), new TypeError('bug'), {});
       expect(await writesOf('RoleAdd', { name: 'new' })).to.include('database space exceeded');

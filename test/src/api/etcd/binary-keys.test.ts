@@ -1,14 +1,13 @@
 import { expect } from 'chai';
 import { parseAddress } from '../../../../src/wire/address.ts';
-import { GRPC_STATUS } from '../../../../src/wire/grpc-status.ts';
 import { freeAddress } from '../../../../tools/shared/free-ports.ts';
-import { backUpAndRestore, clientAs, logIn, startHeldAt } from '../../../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn } from '../../../shared/features.ts';
 import { GrpcClient } from '../../../shared/grpc-client.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
-import { JsonGateway, ONE_NODE, WITH_ETCD } from './etcd-cluster.ts';
+import { JsonGateway, ONE_NODE } from './etcd-cluster.ts';
 import { simulatedEtcd3 } from './etcd3-client.ts';
 
 /** As `latin1` strings, in byte order. The third is п. */
@@ -129,46 +128,6 @@ describe(
       expect(await codeOf('remove', { key: 'п', to: 'р' }), 'which includes D0 C0').to.equal('DENIED');
       expect(await codeOf('remove', { key: 'п', to: '\udcd0\udcc0' })).to.equal('ok');
     });
-
-    long.it(
-      'below their feature level they are rejected, but ranges that end inside a character work',
-      async () => {
-        await startHeldAt(cluster, '0.3.0', WITH_ETCD);
-        client = new EtcdClient(cluster.etcdAddress('n1'));
-        const rejected = (await client.outcome('Put', { key: '\xff' })) as { code: number; error: string };
-        expect(rejected.code).to.equal(GRPC_STATUS.FAILED_PRECONDITION);
-        expect(rejected.error).to.include('requires feature level 8');
-        const range = { key: '\xd0\xbf', rangeEnd: '\xd0\xc0' };
-        await client.outcome('Put', { key: range.key, value: 'b' });
-        // Only a Txn that can write goes through the log.
-        const write = [{ requestDeleteRange: { key: 'absent' } }];
-        const isGreater = (value: string, success = write) =>
-          client.outcome('Txn', { compare: [{ ...range, target: 3, result: 1, value }], success });
-        expect(await isGreater('\x01\xff', [])).to.include({ succeeded: true });
-        expect(await isGreater('a')).to.include({ succeeded: true });
-        expect(await isGreater('\xff')).to.include({ code: GRPC_STATUS.FAILED_PRECONDITION });
-        const comparesWithNegativeLease = async (result: number) => {
-          const reply = await client.outcome('Txn', {
-            compare: [{ ...range, target: 4, result, lease: -1 }],
-            success: write,
-          });
-          expect(reply).not.to.have.property('error');
-          return (reply as { succeeded?: boolean }).succeeded === true;
-        };
-        expect(await Promise.all([0, 1, 2, 3].map(comparesWithNegativeLease))).to.deep.equal([
-          false,
-          true,
-          false,
-          true,
-        ]);
-        const root = await logIn(cluster, { write: ['п'] });
-        expect(await clientAs(cluster, 'app').request('range', { key: 'п', to: 'р' })).to.include({
-          count: 1,
-        });
-        await root.request('access', { on: false });
-        expect(await client.outcome('DeleteRange', range)).to.include({ deleted: 1 });
-      },
-    );
   }),
 );
 

@@ -56,16 +56,7 @@ describe(
       const randoms = [1 - 2 ** -53, 0.5, 0.25];
       const ids = new LeaseIds({ random: () => randoms.shift() } as Any);
       const grant = () => outcomeOf(ids.grant(5, request => node.send(request, {})));
-      node.on(
-        'grant',
-        {},
-        {},
-        rejection('LEASE_EXISTS'),
-        {},
-        rejection('CHANGE_IN_PROGRESS'),
-        {},
-        rejection('BUSY'),
-      );
+      node.on('grant', {}, {}, rejection('LEASE_EXISTS'), {}, {}, rejection('BUSY'));
       for (const _ of [1, 2, 3, 4]) expect(await grant()).to.include({ ok: true });
       expect(await grant()).to.include('too many requests');
       const [second, third] = [1.5 * FIRST_ID, 1.25 * FIRST_ID];
@@ -75,7 +66,6 @@ describe(
         second + 1,
         third,
         third + 1,
-        undefined,
         third + 2,
       ]);
     });
@@ -144,15 +134,6 @@ describe(
       const current = keepAlive([0, -1]);
       await advance(25);
       expect([ttlsOf(current), batches(), catchUps]).to.deep.equal([[0, 10], [[-1]], 0]);
-      node.status.level = 7;
-      const old = keepAlive([-1]);
-      await advance(25);
-      node.service.catchUp = async () => {
-        node.status.level = 8;
-      };
-      const lagging = keepAlive([-1]);
-      await advance(25);
-      expect([ttlsOf(old), ttlsOf(lagging)]).to.deep.equal([[0], [10]]);
     });
 
     it('an anonymous renewal ends its stream', async () => {

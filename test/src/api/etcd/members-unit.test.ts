@@ -67,12 +67,10 @@ describe(
       });
     });
 
-    it('Alarm reports a full store before a held feature level, and cannot change alarms', async () => {
-      const held = { hold: 1, level: 1 };
-      expect((await maintain('Alarm', { level: 1 })).alarms).to.deep.equal([]);
-      expect(await maintain('Alarm', held)).to.include('held at 1');
+    it('Alarm reports a full store, and cannot change alarms', async () => {
+      expect((await maintain('Alarm', {})).alarms).to.deep.equal([]);
       node.service.healthMetrics = { isFull: true };
-      expect((await maintain('Alarm', held)).alarms).to.deep.equal([{ memberID: N1, alarm: 1 }]);
+      expect((await maintain('Alarm', {})).alarms).to.deep.equal([{ memberID: N1, alarm: 1 }]);
       expect(await maintain('Alarm', {}, { action: 2 })).to.match(/^UNIMPLEMENTED/);
     });
 

@@ -3,12 +3,12 @@ import { TRANSPORTS } from '../../../../src/node/options.ts';
 import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { MAX_ETCD_WRITE_BYTES } from '../../../../src/wire/limits.ts';
-import { backUpAndRestore, startHeldAt } from '../../../shared/features.ts';
+import { backUpAndRestore } from '../../../shared/features.ts';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { EtcdClient } from './etcd-client.ts';
-import { ONE_NODE, WITH_ETCD } from './etcd-cluster.ts';
+import { ONE_NODE } from './etcd-cluster.ts';
 
 /** The longest value of a Put with a key of two bytes. */
 const MAX_VALUE_BYTES = MAX_ETCD_WRITE_BYTES - 8;
@@ -126,8 +126,8 @@ long.describe(
     const cluster = TestCluster.forEachTest();
     let client: EtcdClient;
 
-    async function start(release?: string): Promise<void> {
-      await (release === undefined ? cluster.bootstrap(ONE_NODE) : startHeldAt(cluster, release, WITH_ETCD));
+    async function start(): Promise<void> {
+      await cluster.bootstrap(ONE_NODE);
       client = new EtcdClient(cluster.etcdAddress('n1'));
     }
 
@@ -159,22 +159,12 @@ long.describe(
       await start();
       await call(client, 'Put', { key: '/a', value: first });
       await call(client, 'Put', { key: '/b', value: second });
-      const admin = await backUpAndRestore(cluster, { holdsLevel: true });
-      expect((await admin.status()).level).to.be.at.least(8);
+      const admin = await backUpAndRestore(cluster);
       const file = cluster.write('keys.ndjson', (await cluster.run('export', '/')).out);
       expect((await cluster.run('import', file, '--prefix', '/copy')).err).to.equal('');
       expect((await cluster.run('move', '/copy/a', '/moved')).err).to.equal('');
       expect((await admin.get('/moved')).value === stored(first)).to.equal(true);
       expect((await admin.get('/copy/b')).value === second).to.equal(true);
-    });
-
-    it('below their feature level they are rejected with the reason, and smaller ones are accepted', async () => {
-      await start('0.3.0');
-      expect((await call(client, 'Put', { key: '/a', value: first })).error).to.include(
-        'requires feature level 8',
-      );
-      const success = [{ requestPut: { key: '/a', value: 'x'.repeat(900_000), prevKv: true } }];
-      expect(await call(client, 'Txn', { success })).to.include({ succeeded: true });
     });
   }),
 );

@@ -28,7 +28,7 @@ const NODES = [
   { id: 'n2', address: '127.0.0.1:2' },
 ];
 const ACCOUNT = new Account(Number.POSITIVE_INFINITY);
-const GREETING = { protocol: 1, cluster: deriveClusterId(NODES), from: 'n2', to: 'n1' };
+const GREETING = { protocol: 1, cluster: deriveClusterId(NODES), from: 'n2', to: 'n1', incarnation: 'first' };
 
 describe('peer calls over gRPC', () => {
   allowWarnings('refused');
@@ -130,6 +130,7 @@ describe('peer calls over gRPC', () => {
   });
 
   const invalidHandshakes: [title: string, greeting: object, words: RegExp][] = [
+    ['a version before 0.13.0', { ...GREETING, incarnation: undefined }, /upgrade all nodes to 0.14.0 first/],
     ['of another cluster', { ...GREETING, cluster: 'other' }, /belongs to cluster .*, not "other"/],
     ['for another node', { ...GREETING, to: 'n9' }, /this is n1, not "n9"/],
     ['from a node that is no member', { ...GREETING, from: 'n9' }, /has no member "n9"/],

@@ -32,7 +32,7 @@ describe('a link over gRPC to a host name with several addresses', function () {
     });
     link = dial(
       { id: 'n2', address: `localhost:${port}` },
-      { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2' },
+      { op: 'peer', protocol: 1, cluster: 'c', from: 'n1', to: 'n2', incarnation: 'first' },
       {
         onUp: () => {},
         onDown: () => {},

@@ -3,6 +3,7 @@ import type { Responder } from '../../../../src/ports/requests.ts';
 import { ClusterFeatureLevel } from '../../../../src/replica/cluster/cluster-level.ts';
 import { MAX_FEATURE_LEVEL as MAX } from '../../../../src/state/command-levels.ts';
 import { failure } from '../../../../src/wire/errors.ts';
+import { MIN_SERVING_LEVEL } from '../../../../src/wire/feature-levels.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { failed } from '../../../../src/wire/reply.ts';
 import { Call, FakeNode } from '../fake-node.ts';
@@ -19,7 +20,8 @@ describe('the feature level of a cluster', () => {
 
   beforeEach(() => {
     node = new FakeNode(4);
-    level = new ClusterFeatureLevel(node.context);
+    // Low levels stand in for those of future versions.
+    level = new ClusterFeatureLevel(node.context, 1);
     forwarded = new Map();
     barriers = [];
   });
@@ -50,6 +52,29 @@ describe('the feature level of a cluster', () => {
       return level.proposeUpgrade()?.level;
     });
     expect(proposals).to.deep.equal([MAX, 6, 5, undefined, undefined, undefined]);
+  });
+
+  it('the level rises to the lowest serving level although members are unknown and a lower level is held', () => {
+    Object.assign(node.levels, { n2: undefined, n3: undefined });
+    node.holds.hold(4);
+    level = new ClusterFeatureLevel(node.context);
+    expect({ hold: level.hold, proposed: level.proposeUpgrade()?.level }).to.deep.equal({
+      hold: undefined,
+      proposed: MIN_SERVING_LEVEL,
+    });
+  });
+
+  it('no level below the lowest serving level is held', () => {
+    level = new ClusterFeatureLevel(node.context);
+    expect({
+      own: hold().result,
+      forwarded: hold({ forward: false }).result,
+      stored: node.hold,
+    }).to.deep.equal({
+      own: 'CHANGE_IN_PROGRESS',
+      forwarded: 'CHANGE_IN_PROGRESS',
+      stored: undefined,
+    });
   });
 
   it('an absent founder counts only once it has connected', () => {
@@ -86,9 +111,6 @@ describe('the feature level of a cluster', () => {
     expect(codeAt(7, POLICY)).to.equal('CHANGE_IN_PROGRESS');
     expect(codeAt(3, { op: 'set-user', user: 'ann' })).to.equal(undefined);
     expect(codeAt(undefined, POLICY)).to.equal(undefined);
-    expect(codeAt(undefined, { op: 'set', key: '/a', value: '', large: true })).to.equal(
-      'CHANGE_IN_PROGRESS',
-    );
   });
 
   it('a hold succeeds once every peer has confirmed it and a read barrier has passed', () => {
@@ -110,15 +132,12 @@ describe('the feature level of a cluster', () => {
     expect(call.fields).to.include({ code: 'NODE_UNREACHABLE', definite: false });
   });
 
-  it('a hold goes to nodes that support it, and to the leader and connected nodes of unknown version', () => {
+  it('a hold goes to the leader and to each node that is connected in either direction', () => {
     node.configure({ nodes: Object.fromEntries([1, 2, 3, 4, 5, 6].map(n => [`n${n}`, `n${n}:1`])) });
-    Object.assign(node.levels, { n2: 3, n3: 4 });
-    node.disconnected.add('n4').add('n5');
+    node.disconnected.add('n3').add('n4').add('n5');
     node.follow('n4');
     hold();
-    expect([...forwarded.keys()]).to.deep.equal(['n3', 'n4', 'n6']);
-    expect(level.checkReleaseSupport('n3')).to.equal(undefined);
-    expect(level.checkReleaseSupport('n2')).to.deep.include({ nodes: ['n2'] });
+    expect([...forwarded.keys()]).to.deep.equal(['n2', 'n3', 'n4', 'n6']);
   });
 
   it('a forwarded hold is stored even at the highest level, and is not passed on', () => {

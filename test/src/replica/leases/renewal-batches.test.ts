@@ -3,7 +3,6 @@ import { expect } from 'chai';
 import { RenewalBatcher } from '../../../../src/replica/leases/renewal-batcher.ts';
 import type { PendingWrite } from '../../../../src/replica/writes/pending-write.ts';
 import { failure } from '../../../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../../../src/wire/fields.ts';
 import { failed } from '../../../../src/wire/reply.ts';
 import type { ResponderFields } from '../../../shared/responders.ts';
@@ -114,16 +113,6 @@ describe('a batch of renewals', () => {
       for (const lease of [1, 2, 3]) node.renew(lease, lease === 2 ? { pipeline: { rev: 0 } } : {});
       expect(node.cycleRequests()).to.deep.equal([alone(2), merged(1, 3)]);
     });
-
-    for (const [level, requests] of [
-      [FEATURE_LEVEL.unloggedRenewals - 1, [alone(1), alone(2)]],
-      [FEATURE_LEVEL.unloggedRenewals, [merged(1, 2)]],
-    ] as const)
-      it(`${requests.length === 1 ? 'from' : 'but not at'} feature level ${level}`, () => {
-        const older = new BatchingNode(level);
-        for (const lease of [1, 2]) older.renew(lease);
-        expect(older.cycleRequests()).to.deep.equal(requests);
-      });
   });
 
   describe('replies', () => {

@@ -126,10 +126,6 @@ describe('many open leases', () => {
     expect(node.ledger.accounts.renewals.bytes).to.be.above(100 * COUNT);
   });
 
-  it('at most 1,024 are open while a member has not announced that it takes more', () => {
-    expect(leaderWithLeases(node => node.olderPeers.add('n3')).renewals.openCount).to.equal(1_024);
-  });
-
   it('no more are opened than their account holds', () => {
     const node = leaderWithLeases(({ ledger }) =>
       ledger.accounts.renewals.fitTo(2_000 * OBJECT_BYTES.openLease),
@@ -274,18 +270,14 @@ describe('the closing of a lease', () => {
     expect(renewInMemory()).to.equal(false);
   });
 
-  for (const [level, deadline] of [
-    [FEATURE_LEVEL.unloggedRenewals, 3_000 + TTL_MS],
-    [FEATURE_LEVEL.conditionalClosing, 1_000 + TTL_MS],
-  ])
-    it(`does not wait for a request that will be rejected, at feature level ${level}`, () => {
-      const node = new NodeWithOpenLease(level);
-      node.runUntil(3_000);
-      node.log({ op: 'grant', lease: LEASE, ttl: 60, at: 3_000 });
-      node.logClosing();
-      node.applyAll();
-      expect(node.deadline).to.equal(deadline);
-    });
+  it('does not wait for a request that will be rejected', () => {
+    const node = new NodeWithOpenLease();
+    node.runUntil(3_000);
+    node.log({ op: 'grant', lease: LEASE, ttl: 60, at: 3_000 });
+    node.logClosing();
+    node.applyAll();
+    expect(node.deadline).to.equal(1_000 + TTL_MS);
+  });
 });
 
 describe('the time that a lease has left at a follower', () => {

@@ -1,6 +1,4 @@
 import { expect } from 'chai';
-import { SnapshotSource } from '../../../../src/disk/snapshot-format.ts';
-import type { SnapshotHeader } from '../../../../src/ports/storage.ts';
 import { Scheduler } from '../../../../src/replica/scheduler.ts';
 import { sendBackup, streamBackup } from '../../../../src/replica/snapshots/backup.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../../../../src/state/command-levels.ts';
@@ -72,7 +70,7 @@ describe('streaming a backup', () => {
     expect(call.result).to.equal('BAD_REQUEST');
   });
 
-  it('a backup has the lowest feature level that its content allows, and the hash of the live store', () => {
+  it('a backup has the feature level and the hash of the live store', () => {
     const node = new FakeNode();
     let json = '';
     const openStream = (_: unknown, records: Iterable<unknown>) => {
@@ -83,7 +81,7 @@ describe('streaming a backup', () => {
     const call = new Call({ client });
     streamBackup(node.context, call);
     expect(call.fields).to.include({ applied: 10, hash: node.store.hash });
-    expect(json).to.not.include(`"level":${node.store.level}`);
+    expect(json).to.include(`"level":${node.store.level}`);
   });
 
   afterEach(resetRoom);
@@ -119,25 +117,6 @@ describe('streaming a backup', () => {
       resetRoom();
     }
     expect(start()).to.equal('pending');
-  });
-
-  it('the first line of a backup states a format that 0.5.0 accepts, and the second the level of its content', () => {
-    const node = new FakeNode();
-    node.store.policies = node.store.policies.with('/app/', {
-      prefix: '/app/',
-      schema: '{}',
-      isStandard: true,
-    });
-    let text = '';
-    const openStream = (header: SnapshotHeader, records: Iterator<unknown>) => {
-      text = new SnapshotSource(header, records).read(() => false);
-      return { read: () => '', hash: 'file' };
-    };
-    Object.assign(node.storage, { snapshots: { openStream } });
-    streamBackup(node.context, new Call({ client }));
-    const [first, second] = text.split('\n');
-    expect(first).to.include('"format":8');
-    expect(second).to.include('"level":9');
   });
 
   it('an image of a later feature level is rejected, whatever the first line states', () => {

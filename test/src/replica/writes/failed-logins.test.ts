@@ -3,8 +3,8 @@ import { FailedLoginReports } from '../../../../src/replica/writes/failed-logins
 import { FakeNode } from '../fake-node.ts';
 
 describe('reports of failed logins', () => {
-  it('failures are summed by user, and reported at most once a second, from feature level 4', () => {
-    const node = new FakeNode(3);
+  it('failures are summed by user, and reported at most once a second', () => {
+    const node = new FakeNode();
     const reports = new FailedLoginReports(node.context);
     const reportAt = (time: number) => {
       node.clock.time = time;
@@ -12,8 +12,6 @@ describe('reports of failed logins', () => {
     };
     reports.add('ann', 1, 'old');
     reports.receive([['ann', 2, 'new']]);
-    expect(reportAt(1_000)).to.equal(undefined);
-    node.store.raiseFeatureLevel(4);
     expect(reportAt(1_000)).to.deep.equal([['ann', 3, 'new']]);
     reports.add('bob', 1, 'host');
     expect([1_999, 2_000, 9_000].map(reportAt)).to.deep.equal([undefined, [['bob', 1, 'host']], undefined]);

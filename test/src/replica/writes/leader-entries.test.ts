@@ -5,6 +5,7 @@ import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import { Reads } from '../../../../src/replica/reads/reads.ts';
 import { FailedLoginReports } from '../../../../src/replica/writes/failed-logins.ts';
 import { LeaderEntries } from '../../../../src/replica/writes/leader-entries.ts';
+import { VERSION } from '../../../../src/wire/version.ts';
 import { withThresholds } from '../../../shared/thresholds.ts';
 import { FakeNode, type Fields } from '../fake-node.ts';
 
@@ -55,13 +56,13 @@ describe('the entries that a leader proposes by itself', () => {
     expect(node.next()).to.equal(undefined);
   });
 
-  it('a token key is proposed once access control is on, from feature level 8', () => {
+  it('a token key is proposed once access control is on', () => {
     const key = () => 'key';
-    const [node, old, keyless] = [new ProposingNode(8, key), new ProposingNode(7, key), new ProposingNode(8)];
+    const [node, keyless] = [new ProposingNode(10, key), new ProposingNode(10)];
     expect(node.next()).to.equal(undefined);
-    for (const each of [node, old, keyless]) each.turnAccessControlOn();
+    for (const each of [node, keyless]) each.turnAccessControlOn();
     node.follow('n2');
-    expect([node.next(), old.next(), keyless.next()]).to.deep.equal([undefined, undefined, undefined]);
+    expect([node.next(), keyless.next()]).to.deep.equal([undefined, undefined]);
     node.lead();
     const command = { op: 'token-key', key: 'key', at: 0, epoch: 1_000_000 };
     expect(node.next()).to.deep.equal(command);
@@ -70,21 +71,21 @@ describe('the entries that a leader proposes by itself', () => {
     expect(node.next()).to.equal(undefined);
   });
 
-  it('a time entry bounds its expiries from feature level 4', () => {
+  it('a time entry bounds its expiries, and waits for the upgrade of old data', () => {
     const commandAt = (level: number) => {
       const node = new ProposingNode(level);
       node.apply({ op: 'grant', ttl: 5, at: 0 });
       for (; node.clock.time < 1_000; node.clock.time += 100) node.time.tick();
       return node.next();
     };
-    expect([3, 4].map(commandAt)).to.deep.equal([
-      { op: 'time', at: 1_000 },
+    expect([3, 10].map(commandAt)).to.deep.equal([
+      { op: 'upgrade', level: 10, version: VERSION },
       { op: 'time', at: 1_000, epoch: 1_000_000, most: 512 },
     ]);
   });
 
   it('failed logins are kept until the leader has a quorum', () => {
-    const node = new ProposingNode(4);
+    const node = new ProposingNode(10);
     node.logins.add('ann', 1, 'host');
     node.follow('n2');
     expect(node.next()).to.equal(undefined);

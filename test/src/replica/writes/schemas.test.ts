@@ -5,7 +5,7 @@ import { Etcd3 } from 'etcd3';
 import { type Client, type ClientError, connect } from '../../../../client/client.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { backUpAndRestore, clientAs, logIn, waitForLatestLevel } from '../../../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn, startWithLegacySchema } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { failureOf } from '../../../shared/scripted-server.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
@@ -196,14 +196,8 @@ describe(
     });
 
     long.it('a schema from before the upgrade keeps its verdicts, until it is set again', async () => {
-      await admin.setPolicy('/p/', { keepVersions: 1 });
-      admin = await backUpAndRestore(cluster, { holdsLevel: true });
       const schema = { properties: { labels: { type: ['object', 'null'] } } };
-      const refusal = await failureOf<ClientError>(admin.setPolicy('/p/', { schema: { required: ['a'] } }));
-      expect(refusal.message).to.include('feature level 9');
-      await admin.setPolicy('/p/', { schema });
-      await admin.request('hold-level', { on: false });
-      await waitForLatestLevel(admin);
+      admin = await startWithLegacySchema(cluster, '/p/', schema);
       await admin.setPolicy('/p/', { keepVersions: 2 });
       const policyOf = async () => (await admin.policies()).find(({ prefix }) => prefix === '/p/');
       expect(await policyOf()).to.include({ legacySchema: true });

@@ -13,6 +13,7 @@ import { type Command, OutdatedVersionError } from '../../../../src/state/comman
 import { apply } from '../../../../src/state/commands.ts';
 import { Store } from '../../../../src/state/store.ts';
 import { type ErrorCode, failure } from '../../../../src/wire/errors.ts';
+import { MIN_SERVING_LEVEL } from '../../../../src/wire/feature-levels.ts';
 import type { WriteRequest } from '../../../../src/wire/ops.ts';
 import { failed } from '../../../../src/wire/reply.ts';
 import { IS_MUTATION_RUN, long, slow } from '../../../shared/long.ts';
@@ -33,7 +34,6 @@ class WritingNode extends FakeNode {
   readonly applier: Applier;
   readonly forwarded: ({ request: Fields; responder: Responder; to: Fields } & WriteTerms)[] = [];
   readonly tickets: string[] = [];
-  readonly barriers: (() => void)[] = [];
 
   constructor(level?: number) {
     super(level, { log: MAX_UNCOMMITTED_BYTES });
@@ -51,7 +51,6 @@ class WritingNode extends FakeNode {
       time,
       featureLevel: new ClusterFeatureLevel(context),
       renewals,
-      reads: { confirm: (_: Responder, run: () => void) => this.barriers.push(run) } as unknown as Reads,
     });
     const watches = { dispatchBeforeApply: () => true };
     this.writes = writes;
@@ -115,15 +114,16 @@ describe('writes at the leader', () => {
     expect(calls.map(({ result, fields }) => `${result} ${fields.rev}`)).to.deep.equal(['ok 1', 'ok 2']);
   });
 
-  it('a schema is rejected for the feature level only after a read barrier, and not if the level has risen', () => {
-    node = new WritingNode(8);
-    const policy = { op: 'set-policy', prefix: '/p/', schema: '{"not":{"pattern":"a"},"$defs":{}}' };
-    const calls = [node.propose(policy), node.propose({ ...policy })];
-    expect(calls.map(({ result }) => result)).to.deep.equal(['pending', 'pending']);
-    node.barriers[0]?.();
-    Object.assign(node.store, { level: 9 });
-    node.barriers[1]?.();
-    expect(calls.map(({ result }) => result)).to.deep.equal(['BAD_REQUEST', 'CHANGE_IN_PROGRESS']);
+  it('a write waits until the cluster has the lowest feature level at which it serves', () => {
+    node = new WritingNode(MIN_SERVING_LEVEL - 1);
+    const call = node.propose(set('/a'));
+    expect({ result: call.result, logged: node.commands.length }).to.deep.equal({
+      result: 'pending',
+      logged: 0,
+    });
+    node.store.raiseFeatureLevel(MIN_SERVING_LEVEL);
+    node.writes.propose();
+    expect(node.commands).to.have.length(1);
   });
 
   it('a command carries the time, the login, the certificate name and the ticket only where they are needed', () => {
@@ -145,20 +145,6 @@ describe('writes at the leader', () => {
     ]);
     node.applyProposed();
     expect(node.tickets).to.deep.equal(['n2 2']);
-  });
-
-  it('a command has no field that the feature level lacks', () => {
-    const fieldsAt = (level: number) => {
-      node = new WritingNode(level);
-      node.propose(level === 7 ? LARGE_RESULT : set('/a'), {
-        certificateName: 'web',
-        peer: { ticket: 'n2 1' },
-      });
-      return ['who', 'ticket'].filter(field => field in (node.commands[0] ?? {}));
-    };
-    expect([3, 4, 7].map(fieldsAt)).to.deep.equal([[], ['who'], ['who']]);
-    expect(node.propose(REMOVE_POLICY).result).to.equal('CHANGE_IN_PROGRESS');
-    expect(node.proposed).to.have.length(1);
   });
 
   it('a plaintext password never reaches the log', () => {
@@ -219,13 +205,11 @@ describe('writes at the leader', () => {
     expect(violating.outcomes[0]?.ok).to.equal(false);
   });
 
-  it('a renewal does not wait for a policy change, but still needs its feature level', () => {
+  it('a renewal does not wait for a policy change', () => {
     node.submit(REMOVE_POLICY);
     node.submit(set('/a'));
     node.propose(RENEWAL);
     expect(node.commands.map(({ op }) => op)).to.deep.equal(['remove-policy', 'renew']);
-    node = new WritingNode(4);
-    expect(node.propose({ op: 'renew', leases: [1] }).result).to.equal('CHANGE_IN_PROGRESS');
   });
 
   it('a new leader proposes nothing before its no-op is applied, and drops the writes that time out meanwhile', () => {
@@ -510,12 +494,6 @@ describe('writes at a follower', () => {
     expect(node.forwarded[1]?.responder.login).to.equal(1);
     reply(1, OK);
     expect(call.result).to.equal('pending');
-  });
-
-  it('a renewal does not overtake on its way to a leader of an earlier version', () => {
-    node.levels.n2 = 8;
-    node.submit(RENEWAL);
-    expect(lanes()).to.deep.equal(['renew']);
   });
 
   it('a write is forwarded with its term and user, and the reply is relayed', () => {
