@@ -5,7 +5,7 @@ import { address } from './address.js';
 const instances = [connect(address), connect(address), connect(address)];
 const run = new Date().toISOString();
 async function makeReport({ signal }) {
-  // Work that must stop early has to throw. If it returned, it would count as done.
+  // Throw to stop early. After a lost lock, work that returns counts as done.
   signal.throwIfAborted();
   console.log('the report is made here');
 }
