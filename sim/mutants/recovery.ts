@@ -1,4 +1,4 @@
-import { MOVING_QUEUE, RECOVERY, STEADY_REGISTRATION, TURNS } from '../checks/recovery.ts';
+import { LASTING_CAMPAIGN, MOVING_QUEUE, RECOVERY, STEADY_REGISTRATION, TURNS } from '../checks/recovery.ts';
 import type { Mutant } from './mutant.ts';
 
 /** Bugs that leave an application broken after a fault has passed. */
@@ -9,6 +9,13 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     find: 'this.#clock.now() >= this.#repeatAt',
     replace: 'false',
     caughtBy: { run: 'recovery', property: RECOVERY, fromSeed: 4 },
+  },
+  {
+    name: 'recovery: a former leader gives up at a denial',
+    file: 'client/coordination/lock.js',
+    find: 'wait, () => queue.hasEnqueued',
+    replace: 'wait, () => false',
+    caughtBy: { run: 'recovery', property: LASTING_CAMPAIGN, fromSeed: 1 },
   },
   {
     name: 'recovery: a lost lock is left to expire',

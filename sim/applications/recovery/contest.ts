@@ -1,6 +1,8 @@
 import { withAnySignal } from '../../../client/connection/signals.ts';
+import type { Turn } from '../../../client/coordination/lead.ts';
+import { isDenial } from '../../../client/errors.ts';
 import { sleep } from '../../../src/ports/clock.ts';
-import { TIME_TO_STOP } from '../../checks/recovery.ts';
+import { LASTING_CAMPAIGN, TIME_TO_STOP } from '../../checks/recovery.ts';
 import type { Run } from '../run.ts';
 import { type Process, traceFailure } from './part.ts';
 
@@ -74,15 +76,30 @@ export class Contest {
   }
 
   async #takeTurn(process: Process): Promise<void> {
-    const { client, name } = process;
+    const { client } = process;
     const [way, options] = [this.way, { ttl: this.#ttl }];
-    if (way === 'lead') return client.lead(way, name, ({ signal }) => this.#work(process, signal), options);
+    if (way === 'lead') return this.#lead(process);
     if (way === 'withLock') return client.withLock(way, ({ lost }) => this.#work(process, lost), options);
     const lock = await client.lock(way, options);
     // Like a program whose call rejects on `lost`, while the child process that it has signalled still runs.
     lock.lost.addEventListener('abort', () => void lock.release().catch(() => {}));
     await this.#work(process, lock.lost);
     await lock.release();
+  }
+
+  async #lead(process: Process): Promise<void> {
+    const { client, name } = process;
+    let hasLed = false;
+    const work = ({ signal }: Turn): Promise<void> => {
+      hasLed = true;
+      return this.#work(process, signal);
+    };
+    try {
+      await client.lead(this.way, name, work, { ttl: this.#ttl });
+    } catch (error) {
+      this.#run.check(LASTING_CAMPAIGN, !(hasLed && isDenial(error as Error)), `${name}: ${error}`);
+      throw error;
+    }
   }
 
   async #work({ host, name }: Process, lost: AbortSignal): Promise<void> {
