@@ -1,26 +1,18 @@
-/* Finds new files in which other users can read decrypted values. Their mode follows the umask, like that of any file. */
-import { constants, fstatSync, type Stats, statSync } from 'node:fs';
+/* Finds out whether other users can read the decrypted values in the file that a shell has created with `>`. */
+import { constants, fstatSync, type Stats } from 'node:fs';
 import type { Finding } from '../../src/config/findings.ts';
 
-/** Call it once the file has been created. `name` is what the warning calls it. */
-export function findReadableFile(path: string, decryptedKeys: readonly string[], name = path): Finding[] {
-  const stats = decryptedKeys.length === 0 ? undefined : statOf(() => statSync(path));
-  return stats !== undefined && isReadable(stats)
-    ? [{ code: 'readable-file', keys: decryptedKeys, file: name }]
-    : [];
-}
-
-/** Call it before anything is printed. It returns the same check for the empty file, if any, that `>` has opened. */
+/** Call it before anything is printed. It returns the check for the empty file, if any, that `>` has opened. */
 export function standardOutputCheck(): (decryptedKeys: readonly string[]) => Finding[] {
-  const stats = statOf(() => fstatSync(process.stdout.fd));
+  const stats = statStandardOutput();
   const isExposed = stats !== undefined && isReadable(stats) && stats.size === 0;
-  return keys => (isExposed && keys.length > 0 ? [{ code: 'readable-file', keys, file: undefined }] : []);
+  return keys => (isExposed && keys.length > 0 ? [{ code: 'readable-file', keys }] : []);
 }
 
-/** A warning must not fail its command. The file may never have been written, and standard output may be closed. */
-function statOf(stat: () => Stats): Stats | undefined {
+/** A warning must not fail its command, and standard output may be closed. */
+function statStandardOutput(): Stats | undefined {
   try {
-    return stat();
+    return fstatSync(process.stdout.fd);
   } catch {
     return undefined;
   }

@@ -43,7 +43,11 @@ export interface ReaderNotes {
   /** The keys whose values it could not use. The entries are then saved only if the file has nothing better. */
   readonly invalidKeys?: readonly string[];
   /** The schemas that gave the values their types. They cannot be fetched during an outage either. */
-  readonly schemas?: readonly { readonly prefix: string; readonly schema: string }[];
+  readonly schemas?: readonly { readonly prefix: string; readonly schema: string }[] | undefined;
+  /** The patterns of the sensitive keys, which decide the mode of a new file and the type of a password. */
+  readonly sensitive?:
+    | readonly { readonly prefix: string; readonly sensitive: readonly string[] }[]
+    | undefined;
   /** The last list of each service, for `render --keep-last`. */
   readonly services?: readonly { readonly name: string; readonly instances: readonly object[] }[];
 }

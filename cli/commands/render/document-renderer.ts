@@ -1,7 +1,5 @@
 /* Renders the merged document of several prefixes, without a template. */
-import type { Client } from '../../../client/client.ts';
 import { hasCode } from '../../../client/errors.ts';
-import type { ReaderNotes } from '../../../client/views/cache-file.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
 import type { Finding } from '../../../src/config/findings.ts';
@@ -18,21 +16,19 @@ import {
 import type { Secret } from '../../../src/config/secrets.ts';
 import { ANY_SHAPE, type Shape } from '../../../src/document/shape.ts';
 import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
-import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { isDataUrl } from '../../../src/wire/binary-value.ts';
 import { escapeControls } from '../../../src/wire/text.ts';
 import { parseStoredJson } from '../../formats/json.ts';
 import { fileTreeOf, printTree } from '../../formats/printer.ts';
 import { printProperties } from '../../formats/properties-printer.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
-import { policiesOf } from '../../review/policies.ts';
 import { shapeOfPrefix } from '../../review/schemas.ts';
+import { mayBeSensitive, type PolicyNotes } from './render-policies.ts';
 import type { Format, Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 
-type Schemas = NonNullable<ReaderNotes['schemas']>;
+type Schemas = NonNullable<PolicyNotes['schemas']>;
 
 interface DocumentOptions extends RendererOptions {
-  readonly client: Client;
   readonly format: Format;
 }
 
@@ -40,6 +36,7 @@ interface DocumentOptions extends RendererOptions {
 interface PreparedFile {
   readonly secrets: readonly Secret[];
   readonly findings: readonly Finding[];
+  readonly isSensitive: boolean;
   print(): string;
 }
 
@@ -52,8 +49,6 @@ export class DocumentRenderer implements Renderer {
   readonly #prefixes: readonly string[];
   readonly #view: View;
   readonly #options: DocumentOptions;
-  /** The schemas of the previous rendering. */
-  #schemas: Schemas | undefined;
 
   constructor(prefixes: readonly string[], view: View, options: DocumentOptions) {
     this.#prefixes = prefixes;
@@ -71,14 +66,15 @@ export class DocumentRenderer implements Renderer {
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
       );
-    const schemas = await this.#readSchemas();
-    this.#schemas = schemas;
-    const shapes = shapesOf(this.#prefixes, schemas);
+    const notes = await this.#options.policies.read(this.#prefixes);
+    if (notes.schemas === undefined)
+      printError('render: another reader wrote the cache file, without the schemas, so types may differ');
+    const shapes = shapesOf(this.#prefixes, notes.schemas ?? []);
     const shaped = layers.map((layer, index) => ({ ...layer, shape: shapes[index] }));
-    const { secrets, findings, print } = prepareFile(shaped, this.#options);
+    const { secrets, print, ...file } = prepareFile(shaped, notes, this.#options);
     // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
     await this.#view.checkReadable(secrets);
-    return { content: print(), findings, decryptedKeys, saveCache: () => saveCache({ schemas }) };
+    return { ...file, content: print(), decryptedKeys, saveCache: () => saveCache(notes) };
   }
 
   describeError(error: unknown): Problem {
@@ -92,25 +88,6 @@ export class DocumentRenderer implements Renderer {
       status: isMissing ? 1 : 2,
       needsRepair: false,
     };
-  }
-
-  /** The schemas that concern the layers. An outage must not change the types, so the last known ones are used then. */
-  async #readSchemas(): Promise<Schemas> {
-    if (this.#view.stale?.isFromFile) {
-      const saved = this.#view.notesFromFile?.schemas;
-      if (saved === undefined)
-        printError('render: another reader wrote the cache file, without the schemas, so types may differ');
-      return saved ?? [];
-    }
-    try {
-      return (await policiesOf(this.#options.client)).flatMap(({ prefix, schema, isStandard }) => {
-        const isRelevant = isStandard && this.#prefixes.some(layer => prefixesOverlap(layer, prefix));
-        return isRelevant && schema !== undefined ? [{ prefix, schema }] : [];
-      });
-    } catch (error) {
-      if (this.#schemas === undefined) throw error;
-      return this.#schemas;
-    }
   }
 }
 
@@ -141,18 +118,46 @@ function readAs(format: Format, layers: readonly Layer[]): { reading: Reading; f
 }
 
 /** Throws a `DocumentError` if the format cannot represent the document. */
-function prepareFile(layers: readonly Layer[], { format, isQuiet }: DocumentOptions): PreparedFile {
+function prepareFile(
+  layers: readonly Layer[],
+  notes: PolicyNotes,
+  { format, isQuiet }: DocumentOptions,
+): PreparedFile {
   const { reading, findings: listFindings } = readAs(format, layers);
   const binaryValues = isQuiet ? [] : findBinaryValues(reading);
+  const sources = new Set(allMembers(reading.document()).flatMap(({ source, base }) => source ?? base ?? []));
+  const isSensitive = [...sources].some(({ key, layer, text }) =>
+    isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text),
+  );
   if (format === 'properties') {
     const { documents, secrets, findings } = readProperties(reading);
-    return { secrets, findings: [...findings, ...binaryValues], print: () => printProperties(documents) };
+    return {
+      secrets,
+      isSensitive,
+      findings: [...findings, ...binaryValues],
+      print: () => printProperties(documents),
+    };
   }
   const tree = fileTreeOf(reading.document(), format);
   const findings = [...listFindings, ...reading.findings(), ...binaryValues];
   const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
   if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
-  return { secrets: reading.secrets(), findings, print: () => printTree(tree, format, escapeControls) };
+  return {
+    secrets: reading.secrets(),
+    isSensitive,
+    findings,
+    print: () => printTree(tree, format, escapeControls),
+  };
+}
+
+/** An override is as sensitive as what it overrides. */
+function isSensitiveInAnyLayer(
+  layers: readonly Layer[],
+  notes: PolicyNotes,
+  path: string,
+  text: string | undefined,
+): boolean {
+  return layers.some(({ prefix }) => mayBeSensitive(notes, prefix + path, text));
 }
 
 function findBinaryValues(reading: Reading): Finding[] {

@@ -2,7 +2,7 @@ import { existsSync, statSync, writeFileSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { parseLayers } from '../../../client/views/layer-names.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
-import { findReadableFile, standardOutputCheck } from '../../files/readable-file.ts';
+import { standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { runHook } from '../../program/child-command.ts';
 import { clientCommand, runUntilStopped } from '../../program/command-context.ts';
@@ -13,6 +13,7 @@ import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/chang
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { DueHook } from './due-hook.ts';
 import { RenderLoop } from './render-loop.ts';
+import { RenderPolicies } from './render-policies.ts';
 import { FORMATS, type Format, type Renderer, type Rendering, type WriteOutcome } from './renderer.ts';
 import { ServiceLists } from './service-lists.ts';
 import { TemplateRenderer } from './template-renderer.ts';
@@ -44,7 +45,8 @@ export const render = clientCommand({
   usage:
     'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints a rendered template, or the merged document of some prefixes. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
-be overwritten in place, such as a single file mounted into a container. --check first runs a shell command with the path of the
+be overwritten in place, such as a single file mounted into a container. FILE keeps its mode, and a new one with a decrypted or
+sensitive value has mode 600. --check first runs a shell command with the path of the
 new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. That file is hidden, and has the directory and extension of FILE.
 Go's globs match hidden files, so Prometheus may load it before the check rejects it: give such a program the name of FILE, or [^.]*.yml.
 --then runs a shell command after FILE has changed. Either command gets a warning after 30 s, but is never killed. With --watch,
@@ -56,8 +58,8 @@ With --watch, whatever has failed is tried again after a pause that doubles from
 start. At the start, a broken template, a FILE that cannot be written or a secret that cannot be decrypted ends raftline with status 2.
 
 With --format yaml, json or properties, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides that of
-an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an exact import or a schema.
-Members are sorted within each layer, unless import --keep-order has recorded their order. Properties are named and overridden
+an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an import or a schema.
+Members are sorted within each layer, unless an import has recorded their order. Properties are named and overridden
 as in Spring, such as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
 extension of FILE can stand in for --format.
 
@@ -118,7 +120,11 @@ permission is still an error.
     const report = findingPrinter('render');
     const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
     changeTracker.track(view);
-    const options = { isQuiet: flags.quiet === true, onRead: () => changeTracker.markSeen() };
+    const options = {
+      isQuiet: flags.quiet === true,
+      policies: new RenderPolicies(context.client, view),
+      onRead: () => changeTracker.markSeen(),
+    };
     const services = new ServiceLists(view, context.client, {
       keepsLast: flags['keep-last'] === true,
       cacheFile,
@@ -128,9 +134,10 @@ permission is still an error.
         ? new TemplateRenderer(args[0] ?? '', view, {
             ...options,
             services,
+            needsPolicies: () => cacheFile !== undefined || (out !== undefined && !existsSync(out)),
             decodesBinary: flags.bytes === true,
           })
-        : new documents.DocumentRenderer(prefixes, view, { ...options, format, client: context.client });
+        : new documents.DocumentRenderer(prefixes, view, { ...options, format });
     return runUntilStopped(context, async stopSignal => {
       if (!watch || out === undefined) return renderOnce(renderer, invocation, report);
       const hook =
@@ -181,7 +188,7 @@ async function renderOnce(
 
 /** Writes the result to standard output, or to the file if `--check` accepts it. */
 async function writeOutput(
-  { content, findings, decryptedKeys, saveCache }: Rendering,
+  { content, findings, decryptedKeys, isSensitive, saveCache }: Rendering,
   invocation: RenderInvocation,
   report: FindingPrinter,
 ): Promise<WriteOutcome> {
@@ -199,6 +206,7 @@ async function writeOutput(
   const name = quoteIfNeeded(out);
   const atomicFile = stageIfChanged(out, content, {
     mayOverwrite: true,
+    isPrivate: isSensitive || decryptedKeys.length > 0,
     keepsExtension: check !== undefined,
   });
   if (atomicFile === undefined) {
@@ -214,9 +222,7 @@ async function writeOutput(
       return { status: checkStatus, isReplaced: false };
     }
   }
-  const isNew = !existsSync(out);
   atomicFile.commit();
-  if (isNew) report(findReadableFile(out, decryptedKeys));
   saveCache();
   printOutcome(invocation, `${name} is written`);
   return { status: 0, isReplaced: true };

@@ -1,6 +1,7 @@
 /* The interface between `render`, which writes and checks files, and the two sources of their content. */
 
 import type { Finding } from '../../../src/config/findings.ts';
+import type { RenderPolicies } from './render-policies.ts';
 
 export const FORMATS = ['yaml', 'json', 'properties'] as const;
 export type Format = (typeof FORMATS)[number];
@@ -10,6 +11,8 @@ export interface Rendering {
   readonly findings: readonly Finding[];
   /** The keys whose plain texts it may contain. */
   readonly decryptedKeys: readonly string[];
+  /** Whether it may contain a sensitive value. */
+  readonly isSensitive: boolean;
   /** Saves the keys that it was made from to the cache file. */
   readonly saveCache: () => void;
 }
@@ -31,6 +34,7 @@ export interface WriteOutcome {
 
 export interface RendererOptions {
   readonly isQuiet: boolean;
+  readonly policies: RenderPolicies;
   /** Called just before the keys are read. Earlier changes need no further rendering. */
   onRead(): void;
 }

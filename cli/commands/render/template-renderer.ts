@@ -6,9 +6,8 @@ import { sortByKey } from '../../../client/views/cached.ts';
 import type { EntryLookup } from '../../../client/views/entry-lookup.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { WatchTarget } from '../../../client/views/watch.ts';
-import type { Finding } from '../../../src/config/findings.ts';
-import { findingsOfKey, layerOf, READERS, read } from '../../../src/config/read.ts';
-import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { layerOf, READERS, read } from '../../../src/config/read.ts';
+import { type Secret, secretsInValue } from '../../../src/config/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
@@ -16,8 +15,10 @@ import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts'
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
 import { createLiquid, renderLiquid } from './liquid.ts';
+import { mayBeSensitive, type PolicyNotes } from './render-policies.ts';
 import type { Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 import type { ServiceLists } from './service-lists.ts';
+import { assertDecrypted, guardFilters } from './template-secrets.ts';
 
 /** Describes the error of a template or of a missing key. Throws all other errors. */
 function describeTemplateError(error: unknown, path: string, hasReadKeys: boolean): Problem {
@@ -71,6 +72,8 @@ interface TemplateOptions extends RendererOptions {
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
   readonly services: ServiceLists;
+  /** Whether the mode of a new file depends on the policies, now or after a start from the cache file. */
+  needsPolicies(): boolean;
 }
 
 /** A template, and the view of the keys that it reads. */
@@ -81,11 +84,12 @@ export class TemplateRenderer implements Renderer {
   readonly #options: TemplateOptions;
   /** The keys and prefixes that stay watched while rendering fails, so that their next change triggers a retry. */
   #keptTargets: readonly WatchTarget[] = [];
-  /** How the current pass reads keys, and the names, data URLs and findings of what it has read. */
+  /** How the current pass reads keys, and the names, entries, data URLs and ciphertexts of what it has read. */
   #entriesOf: EntryLookup = () => undefined;
   #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
-  #findings: Finding[] = [];
+  #entries = new Set<Entry>();
+  #secrets: Secret[] = [];
   /** The registered instances of each service that the current pass has read. */
   #instances = new Map<string, readonly Instance[]>();
   #hasWarnedOfDataUrls = false;
@@ -101,6 +105,7 @@ export class TemplateRenderer implements Renderer {
     );
     this.#engine.registerFilter('keys', (prefix: unknown) => this.#keysFilter(String(prefix)));
     this.#engine.registerFilter('service', (name: unknown) => this.#serviceFilter(String(name)));
+    guardFilters(this.#engine, () => this.#secrets);
   }
 
   get hasTargets(): boolean {
@@ -125,17 +130,27 @@ export class TemplateRenderer implements Renderer {
     services.warnOfChanges(this.#instances);
     if ('error' in result) throw result.error;
     const { text } = result;
-    const findings = mayHoldCiphertext(text) ? this.#findings : [];
-    const notes = services.notesFor(this.#instances);
+    assertDecrypted(text, this.#secrets);
+    const { decryptedKeys } = this.#view;
+    const serviceNotes = services.notesFor(this.#instances);
+    const { sensitive } = await this.#readPolicies();
     const rendering = {
-      findings,
-      decryptedKeys: this.#view.decryptedKeys,
-      saveCache: () => saveCache(notes),
+      findings: [],
+      decryptedKeys,
+      isSensitive: [...this.#entries].some(({ key, value }) => mayBeSensitive({ sensitive }, key, value)),
+      saveCache: () => saveCache({ ...serviceNotes, sensitive }),
     };
     if (this.#options.decodesBinary)
       return { ...rendering, content: replaceWithBytes(text, this.#binaryValues) };
     this.#warnOfDataUrls(text);
     return { ...rendering, content: text };
+  }
+
+  /** A template can do without the policies: a new file is then private. */
+  async #readPolicies(): Promise<PolicyNotes> {
+    const { policies, needsPolicies } = this.#options;
+    const prefixes = this.#targets.map(target => ('key' in target ? target.key : target.prefix));
+    return prefixes.length > 0 && needsPolicies() ? policies.read(prefixes).catch(() => ({})) : {};
   }
 
   /**
@@ -147,7 +162,8 @@ export class TemplateRenderer implements Renderer {
     this.#entriesOf = entriesOf;
     this.#targets = [];
     this.#binaryValues = new Set();
-    this.#findings = [];
+    this.#entries = new Set();
+    this.#secrets = [];
     this.#instances = new Map();
     try {
       return { text: renderLiquid(this.#engine, template) };
@@ -186,9 +202,11 @@ export class TemplateRenderer implements Renderer {
   #read(target: WatchTarget): Entry[] | undefined {
     this.#targets.push(target);
     const entries = this.#entriesOf(target);
-    for (const { key, value } of entries?.values() ?? []) {
+    for (const entry of entries?.values() ?? []) {
+      const { key, value } = entry;
+      this.#entries.add(entry);
       if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
-      this.#findings.push(...findingsOfKey(key, value));
+      this.#secrets.push(...secretsInValue(key, value));
     }
     return entries && sortByKey(entries.values());
   }

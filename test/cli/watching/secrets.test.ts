@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -257,32 +257,42 @@ describe('secrets in layers', function () {
     ]);
   });
 
-  long.it(
-    'render warns of a new file in which others can read a decrypted value',
+  slow.it(
+    'render creates a private file for a decrypted value, and for no overridden one',
     async function () {
       if (process.platform === 'win32') skip(this, 'Windows has no file modes');
-      await write({ '/prod/password': ours, '/common/size': '1' });
-      const errorsWith = async (umask: number, ...args: string[]) => {
-        const previous = process.umask(umask);
-        const { status, err } = await cluster
-          .run(...args, '--identity', identity)
-          .finally(() => process.umask(previous));
-        expect(status, err).to.equal(0);
-        return err;
+      const modeOf = async (name: string, ...args: string[]) => {
+        const [out, previous] = [join(directory, name), process.umask(0o022)];
+        const run = cluster.run('render', ...args, '--out', out, '--identity', identity);
+        expect(await run.finally(() => process.umask(previous))).to.include({ status: 0, err: '' });
+        return (statSync(out).mode & 0o777).toString(8);
       };
-      const warning = 'warning: other users can read the decrypted "/prod/password" in';
-      const render = (umask: number, prefix: string, name: string) =>
-        errorsWith(umask, 'render', prefix, '--out', join(directory, name));
-      expect(await render(0o022, '/prod/', 'open.yaml')).to.include(warning);
-      expect(await render(0o077, '/prod/', 'private.yaml'), 'a private file').to.equal('');
-      expect(await render(0o022, '/common/', 'plain.yaml'), 'a file without secrets').to.equal('');
-      await write({ '/canary/password': 'plain' });
-      const overridden = ['render', '/prod/', '/canary/', '--out', join(directory, 'canary.yaml')];
-      expect(await errorsWith(0o022, ...overridden), 'an overridden secret').to.equal('');
-      await write({ '/prod/size': '2' });
-      expect(await render(0o022, '/prod/', 'open.yaml'), 'an existing file').to.equal('');
+      await write({ '/common/password': ours, '/prod/password': 'plain' });
+      expect({
+        document: await modeOf('secret.yaml', '/common/'),
+        template: await modeOf('secret.conf', cluster.write('template', '{{ "/common/password" | key }}')),
+        overridden: await modeOf('plain.yaml', '/common/', '/prod/'),
+        existing: await modeOf('plain.yaml', '/common/'),
+      }).to.deep.equal({ document: '600', template: '600', overridden: '644', existing: '644' });
     },
   );
+
+  slow.it('without an identity, a template fails if it uses a ciphertext, but may read its key', async () => {
+    await write({ '/app/password': ours, '/app/db': JSON.stringify({ host: 'pg', password: theirs }) });
+    const render = (template: string) => cluster.run('render', cluster.write('template', template));
+    const all = '{% assign all = "/app/" | keys %}';
+    for (const [template, key] of [
+      ['{{ "/app/password" | key }}', '/app/password'],
+      [`${all}{{ all[1].value | default: "x" | base64_encode }}`, '/app/password'],
+      [`${all}{{ all[0].value | parse_json | json }}`, '/app/db'],
+    ] as const) {
+      const { status, out, err } = await render(template);
+      expect({ status, out }, template).to.deep.equal({ status: 2, out: '' });
+      expect(err).to.include(`"${key}" cannot be decrypted: there is no identity; pass --identity`);
+    }
+    const unused = `${all}{{ all | map: "name" | join: " " }} {{ "/app/db" | key | parse_json | map: "host" }}`;
+    expect(await render(unused)).to.deep.equal({ status: 0, out: 'db password pg', err: '' });
+  });
 
   long.it('export skips a leased secret below a key that it writes as a file', async () => {
     await write({ '/leased/db': 'plain' });
