@@ -182,11 +182,19 @@ async function exchangeMessages(
   let handshakeMessage: object | undefined = initiator?.firstMessage;
   let loginReply: Outcome | undefined;
   const firstRequest = login === undefined ? request : { op: 'auth', ...login };
-  send(handshakeMessage ?? firstRequest);
+  // A node that speaks only TLS says so in its first reply, and must not get the password in clear text.
+  let isPinging = login !== undefined && handshakeMessage === undefined;
+  send(isPinging ? { op: 'ping' } : (handshakeMessage ?? firstRequest));
   for await (const reply of lines as AsyncIterable<Outcome>) {
     if (handshakeMessage === undefined) {
       // Throw, so that the next security mode is tried. That is safe: the node has not executed the request.
       if (!reply.ok && reply.error.code === 'TLS_REQUIRED') throw rejectedError(reply.error);
+      if (isPinging) {
+        if (!reply.ok) return reply;
+        isPinging = false;
+        send(firstRequest);
+        continue;
+      }
       if (login !== undefined && loginReply === undefined) {
         loginReply = reply;
         send(request);

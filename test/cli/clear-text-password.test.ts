@@ -3,7 +3,9 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
 import { expect } from 'chai';
 import { RawLineConnection } from '../../cli/prompt/raw-line-connection.ts';
 import { connect } from '../../client/client.ts';
+import { currentPlatform } from '../../client/connection/platform.ts';
 import { streamBackup } from '../../client/tooling/backup.ts';
+import { queryNode } from '../../src/peers/query-node.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { slow } from '../shared/long.ts';
 import { collect, failureOf, rejection } from '../shared/scripted-server.ts';
@@ -47,6 +49,8 @@ slow.describe('a client without TLS, at a node that speaks only TLS', () => {
     },
     'a raw line at the prompt': () =>
       new RawLineConnection(address, () => {}).logIn({ op: 'auth', ...LOGIN }, TIMEOUT_MS, undefined),
+    'a node that joins': () =>
+      queryNode({ address }, { op: 'status' }, TIMEOUT_MS, { platform: currentPlatform(), login: LOGIN }),
   };
 
   for (const [name, attempt] of Object.entries(CLIENTS))
