@@ -159,12 +159,10 @@ describe(
         expect(failure.message).to.contain('write a instead of /raced/a');
       });
 
-      it('a secret of the source is masked, with a warning if the target would not mask it', async () => {
-        await admin.setPolicy('/guarded/', { sensitive: ['token'] });
+      it('a value that the source has marked as sensitive since the plan was made is masked', async () => {
         await setAll('/guarded/', { token: 'secret' });
-        const { plan, changes, warnings } = await planPromote('/guarded/', '/open/');
-        expect(diffsOf(changes)).to.deep.equal({ '/open/token': 'masked' });
-        expect(warnings).to.deep.equal(['No policy of /open/ masks 1 sensitive value that this copies.']);
+        const { plan } = await planPromote('/guarded/', '/open/');
+        await admin.setPolicy('/guarded/', { sensitive: ['token'] });
         const load = async (reveal: boolean) =>
           linesOf(await call('planDiff', { plan, key: '/open/token', reveal }));
         expect([await load(false), await load(true)]).to.deep.equal(['masked', ['added secret']]);
@@ -367,20 +365,23 @@ describe(
         const schema = {
           properties: { users: { type: 'object', additionalProperties: { type: 'integer' } } },
         };
-        await admin.setPolicy('/members/', { sensitive: ['users'] });
-        await setAll('/members/', { users: '{"secret":"x"}' });
+        const { rev } = await admin.set('/members/users', '{"secret":"x"}');
         const early = await planPromote('/members/', '/strict/');
+        await admin.setPolicy('/members/', { sensitive: ['users'] });
         await admin.setPolicy('/strict/', { schema });
         await admin.setPolicy('/members/', { schema });
         expect((await admin.validate('/members/'))[0]?.reason).to.contain('secret');
         const sentences = [
           (await failureOf(apply(early))).message,
-          ...(await planPromote('/members/', '/strict/')).rejections,
           ...(await call('violations', { prefix: '/members/' })).violations,
         ];
+        await admin.set('/members/users', '{}');
+        sentences.push(
+          ...(await call('planRollback', { path: '/members/', isPrefix: true, rev })).rejections,
+        );
         const hidden = (prefix: string) =>
           `${prefix}users has a sensitive value that the schema rejects (rule "type")`;
-        expect(sentences).to.deep.equal(['/strict/', '/strict/', '/members/'].map(hidden));
+        expect(sentences).to.deep.equal(['/strict/', '/members/', '/members/'].map(hidden));
       });
 
       slow.it('a key has the description, range and choices of all its schemas', async () => {

@@ -51,8 +51,8 @@ describe(
       ] as const) {
         cluster.env.VISUAL = `cp ${cluster.write('saved', text)}`;
         const result = await cluster.run('edit', ...args);
-        const [, file = ''] = /saved in (\S+)/.exec(result.err) ?? [];
-        rmSync(dirname(file), { recursive: file !== '' });
+        const [, file] = /saved in (\S+)/.exec(result.err) ?? [];
+        if (file !== undefined) rmSync(dirname(file), { recursive: true });
         await expectRefusal(result, '/p/DB_PASSWORD');
       }
     });
