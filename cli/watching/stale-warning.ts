@@ -28,7 +28,7 @@ export function warnWhenStale(cache: Watched, subject: string): void {
     stalePolls = cache.isCurrent ? 0 : stalePolls + 1;
     if (stalePolls === MAX_STALE_POLLS)
       printError(
-        `${subject}: not receiving changes, because the cluster is unreachable, its node is behind, the user is denied, or its watch quota is exhausted; retrying`,
+        `${subject}: not receiving changes, because the cluster is unreachable or has lost the keys, its node is behind, the user is denied, or its watch quota is exhausted; retrying`,
       );
   });
   // Closing the client ends its caches, so the timer does not delay the exit.
