@@ -5,10 +5,10 @@ import { loadDocument } from '../../client/tooling/edit.ts';
 import { isEmptyDocument } from '../../src/document/flatten.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { KEPT_VALUE, parseSettings, rejectKeptValue, violationOf } from '../formats/settings.ts';
+import { KEPT_VALUE, parseSettings, rejectKeptValue } from '../formats/settings.ts';
 import { SettingsError } from '../formats/tree.ts';
 import { policiesOf } from '../review/policies.ts';
-import { shapeOfPrefix } from '../review/schemas.ts';
+import { writingRulesOf } from '../review/schemas.ts';
 import { findViolations, plannedWritesOf } from '../review/violations.ts';
 import { checkDocumentSize, checkUnchanged, type DocumentOrigin, hasName } from './prefix-document.ts';
 
@@ -33,7 +33,6 @@ export async function planDocument(
   const { prefix, format } = origin;
   const warnings: string[] = [];
   checkDocumentSize(text);
-  const misfits: Violation[] = [];
   const policies = await policiesOf(client);
   const document = await loadDocument(client, prefix, hasName, { identity }).finally(() =>
     // The plan detects only the conflicts after its own revision.
@@ -41,10 +40,10 @@ export async function planDocument(
   );
   const stored = document.texts;
   const settings = await parseSettings(text, format, {
+    editedAs: format,
     prunes: true,
     readStored: async () => stored,
-    shape: shapeOfPrefix(policies, prefix),
-    onMisfit: misfit => misfits.push(violationOf(prefix, misfit)),
+    ...writingRulesOf(policies, prefix),
     warn: message => warnings.push(message),
   }).catch(error => {
     if (!(error instanceof SettingsError)) throw error;
@@ -53,7 +52,7 @@ export async function planDocument(
   if (
     isEmptyDocument(settings) &&
     [...settings.keys()].every(path => !path.includes('/')) &&
-    stored.size > settings.size
+    !isEmptyDocument(stored)
   )
     rejectRequest('BAD_REQUEST', 'the document is empty; to remove all keys, use raftline remove --prefix');
   const values = new Map([...settings].filter(([, value]) => value !== KEPT_VALUE));
@@ -72,5 +71,5 @@ export async function planDocument(
     rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
   }
   const violations = await findViolations(client, policies, plannedWritesOf(plan, prefix));
-  return { plan, findings, violations: [...misfits, ...violations], warnings };
+  return { plan, findings, violations, warnings };
 }

@@ -14,7 +14,7 @@ const SETTING = /^\s*(?:export\s+)?([\w.-]+)\s*[=:]\s*(["'`]?)(.*)$/s;
 const QUOTED_VALUE = /^(?:'[^']*'|(["`])(?:\\.|[^\\])*?\1)/s;
 const BLANK_OR_COMMENT = /^\s*(?:#|$)/;
 /** A shell and Docker Compose expand this, except in single quotes. */
-const REFERENCE = /\$\{\w/;
+const REFERENCE = /\$(?:\{\w|[A-Za-z_])/;
 const NOT_A_SETTING = 'is not NAME=value; correct it, or comment it out with #';
 /** Matches a leading drive, `.\` or `%VARIABLE%\`. */
 const WINDOWS_PATH_START = /(?:^|[;=])(?:[A-Za-z]:|\.\.?|%\w+%)\\/;
@@ -56,7 +56,7 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   }
   if (namesWithReferences.length > 0)
     options?.warn(
-      `\${NAME} is stored as text, and never expanded; write the value itself, or use single quotes if that text is intended: ${formatTruncatedList(namesWithReferences)}`,
+      `\${NAME} and $NAME are stored as text, and never expanded; write the value itself, or use single quotes if that text is intended: ${formatTruncatedList(namesWithReferences)}`,
     );
   return [{ line: 1, root }];
 }

@@ -16,6 +16,7 @@ const LITERAL_TAG: ScalarTag = {
   resolve: text => new Literal(text),
   stringify: ({ value }) => (value as Literal).spelling,
 };
+const NO_VALUE = new Literal('');
 /** White space that a reader cannot see, an editor may trim, or `parse` rejects outside quotes. */
 const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
 /** The merge key and the default value of YAML 1.1. Without quotes, PyYAML refuses the whole file. */
@@ -34,6 +35,7 @@ export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeForOut
 
 /** Any other value, such as the commit `4512e34` of a YAML file, is left to the reader of the file. */
 function keepKnownTypes(value: ConfigNode, source: StoredValue | undefined): ConfigNode {
+  if (source?.node.isBlank && source.text === undefined) return NO_VALUE;
   return source?.node.isStrict ? spellOutTypes(value) : value;
 }
 
@@ -83,5 +85,6 @@ function printYaml(tree: ConfigMap, escapeLine: Escaper): string {
         node.type = Scalar.QUOTE_DOUBLE;
     },
   });
-  return document.toString({ lineWidth: 0, doubleQuotedAsJSON: true });
+  // A name without a value is printed with a space after it. No string has a line that ends in one (`FRAGILE_SPACE`).
+  return document.toString({ lineWidth: 0, doubleQuotedAsJSON: true }).replaceAll(': \n', ':\n');
 }

@@ -16,8 +16,10 @@ import {
 
 /** Spring Boot separates documents with this comment. */
 const DOCUMENT_SEPARATOR = /^[#!]---\s*$/;
-/** `C:\data`, which Java reads as `C:data`. */
-const UNESCAPED_WINDOWS_PATH = /^[A-Za-z]\\?:\\[^\\ntrf]/;
+/** The drive of a Windows path, at the start of a value, of an option or of a list's item. */
+const WINDOWS_DRIVE = /(?:^|[=;,]|file:\/*)[A-Za-z]:(?=\\)/;
+/** With its colon escaped, a drive comes from a program, whose `\n` is a line break. */
+const ESCAPED_DRIVE_WITH_LOST_BACKSLASH = /^[A-Za-z]\\:\\[^\\ntrfu]/;
 
 export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   let root: ConfigMap = new Map();
@@ -38,8 +40,8 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
     const name = pathOfProperty(key);
     if (root.has(name)) rejectDuplicate(line, key);
     if (renderedNameOf(key) !== key) respelled.push(node);
-    if (UNESCAPED_WINDOWS_PATH.test(escapedValue))
-      options.warn(`line ${line} has a Windows path that loses its backslashes, as in Java; write \\\\ or /`);
+    if (losesBackslashes(escapedValue))
+      rejectLine(line, 'has a Windows path that would lose its backslashes, as in Java; write \\\\ or /');
     root.set(name, value);
     nodes.set(name, node);
   }
@@ -62,11 +64,18 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   return hasAlternatives ? documents : [{ line: 1, root: merged }];
 }
 
+/** Java reads `C:\data` as `C:data`, and finds a tab in `C:\temp`. */
+function losesBackslashes(escapedValue: string): boolean {
+  const start = escapedValue.search(WINDOWS_DRIVE);
+  if (start === -1) return ESCAPED_DRIVE_WITH_LOST_BACKSLASH.test(escapedValue);
+  return /\\[^\s:=]/.test(escapedValue.slice(start).replace(/\\\\|\\u[\da-fA-F]{4}/g, ''));
+}
+
 function describeRespelled(nodes: readonly PropertyNode[]): string {
   const { key } = nodes[0] as PropertyNode;
   const example = `${quoteIfNeeded(key)} as ${quoteIfNeeded(renderedNameOf(key))}`;
   const lines = formatTruncatedList(nodes.map(({ startingLineNumber }) => `line ${startingLineNumber}`));
-  return `render will spell a name differently (${lines}), such as ${example}, because a key stores dots as slashes; to keep a name, write it whole at the top level of a YAML file, and import that with --exact`;
+  return `render will spell a name differently (${lines}), such as ${example}, because a key stores dots as slashes; to keep a name, write it whole at the top level of a YAML file`;
 }
 
 function valueColumnOf(node: PropertyNode): number {

@@ -1,15 +1,14 @@
 import { isUtf8 } from 'node:buffer';
-import { flatten, type Misfit, mergeMaps } from '../../src/document/flatten.ts';
+import { type Destination, flatten, mergeMaps } from '../../src/document/flatten.ts';
 import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { type ConfigMap, DocumentError, type JsonParser } from '../../src/document/tree.ts';
+import { type Ambiguity, describeAmbiguity } from '../../src/document/unquoted.ts';
+import { flattenUntyped } from '../../src/document/untyped-file.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
-import type { Violation } from '../../src/wire/policy-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { joinKey } from '../options/prefix.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
-import { findLosses } from './import-losses.ts';
 import { findSpreadConditions } from './spring-conditions.ts';
 import {
   type ConfigDocument,
@@ -40,27 +39,24 @@ const PARSERS: Readonly<Record<SettingFormat, () => Promise<{ parse: Parser }>>>
 /** In the other formats every value is text, and a name may stand for a whole path. */
 export const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
 
-export interface SettingsOptions extends ParseOptions {
-  /** Whether to add the outlines from which the same document can be read back. */
-  readonly isExact?: boolean | undefined;
-  /** Whether those outlines also record the order of the names. */
-  readonly keepsOrder?: boolean | undefined;
-  /** What the schemas of 0.5.0 say about the document. They decide only the types inside lists. */
-  readonly legacyShape?: (() => Shape) | undefined;
-  /** Whether the keys that the file lacks will be removed. */
-  readonly prunes?: boolean | undefined;
-  /** Whether a YAML name without a value is the empty string, even where it could be null. */
-  readonly hasEmptyStrings?: boolean | undefined;
+export interface SettingsOptions
+  extends ParseOptions,
+    Pick<Destination, 'editedAs' | 'prunes' | 'hasEmptyStrings'> {
+  /** What the schemas say about the document. */
+  readonly shape?: Shape | undefined;
   /** Reads the texts that are stored now, by path. Only those whose paths begin with these segments are needed. */
   readStored?(segments: readonly string[]): Promise<ReadonlyMap<string, string>>;
-  /** Receives the paths of the values that an export would change, if there are any. */
-  onLosses?(paths: readonly string[]): void;
+  /** Whether a message must not show this text of a path. */
+  isMasked?(path: string, text: string): boolean;
+  /** Receives the values such as `no` or `0644`, which are otherwise an error. */
+  onAmbiguity?(ambiguity: Ambiguity): void;
 }
 
 /** The maximum size of a configuration file. The parsers need much more memory than the text itself. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
 /** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
 export const KEPT_VALUE = '(sensitive, not shown)';
+const MAX_NAMED_AMBIGUITIES = 50;
 /** Matches a Windows path such as `"C:\new"` in which the parser has expanded the backslash as an escape. */
 const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;
 
@@ -86,7 +82,7 @@ export function settingFormatsOf(path: string): SettingFormat[] {
 
 /**
  * The settings of a text, with their names as paths: `db: {host: x}` is `db/host`. A list is one setting, whose value
- * is the list as JSON. A setting that is null is omitted, unless an outline lists it.
+ * is the list as JSON. The result includes the outlines.
  * Throws a SettingsError if the text is invalid or ambiguous.
  */
 export async function parseSettings(
@@ -94,62 +90,26 @@ export async function parseSettings(
   format: SettingFormat,
   options: SettingsOptions,
 ): Promise<Map<string, string>> {
-  const {
-    isExact = false,
-    keepsOrder = false,
-    prunes = false,
-    hasEmptyStrings = false,
-    shape,
-    legacyShape,
-  } = options;
-  const isTyped = TYPED_FORMATS.includes(format);
-  if (isExact && !isTyped)
-    throw new SettingsError(`${exactFlagOf(options)} needs a format with types: yaml, json or toml`);
   const layers = selectDocuments(await parseDocuments(text, format, options), options.documents);
   const segments = layers.flatMap(layer =>
     [...layer.keys()].flatMap(name => [firstSegmentOf(name), escapeName(name)]),
   );
-  const stored = (isTyped && (await options.readStored?.(segments))) || new Map();
+  const stored = (await options.readStored?.(segments)) ?? new Map();
   const parseJson = await loadJsonParser();
-  const flat = asSettingsError(() =>
-    flatten(layers, shape, {
-      isExact,
-      keepsOrder,
-      legacyShape,
-      stored,
-      prunes,
-      hasEmptyStrings,
-      keptValue: KEPT_VALUE,
-      parseJson,
-    }),
-  );
-  const { values: settings, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists } = flat;
-  if (isTyped && !isExact && options.onLosses !== undefined) {
-    const losses = findLosses(mergeMaps(layers), settings, shape, parseJson, hasEmptyStrings);
-    if (losses.length > 0) options.onLosses(losses);
-  }
+  const settings = asSettingsError(() => {
+    const { shape, editedAs, prunes, hasEmptyStrings } = options;
+    const document = mergeMaps(layers);
+    if (!TYPED_FORMATS.includes(format))
+      return flattenUntyped(document, shape, { stored, keepsJsonAsText: format === 'properties' });
+    const destination = { stored, editedAs, prunes, hasEmptyStrings, keptValue: KEPT_VALUE, parseJson };
+    const { values, ambiguities } = flatten(document, shape, destination);
+    reportAmbiguities(ambiguities, options);
+    return values;
+  });
   const conditions = findSpreadConditions(layers);
   if (conditions.length > 0)
     options.warn(
       `${formatTruncatedList(conditions)} of one document now applies to all, so Spring ignores every setting unless that condition holds; remove that key after the import, or import each document into its own prefix`,
-    );
-  if (ambiguousLists.length > 0)
-    options.warn(
-      `a list is stored as JSON, where an unquoted yes or a date becomes a string and 0644 becomes 420: ${formatTruncatedList(ambiguousLists)}`,
-    );
-  if (respelledLists.length > 0)
-    options.warn(
-      `an unquoted True or False in a list is stored as a boolean, where 0.6.0 stored a string; put it in quotes for a string, or write it in lower case for a boolean: ${formatTruncatedList(respelledLists)}`,
-    );
-  for (const misfit of misfits) options.onMisfit?.(misfit);
-  if (omittedNulls.length > 0)
-    options.warn(
-      `${formatCount(omittedNulls.length, 'null setting')} skipped: ${formatTruncatedList(omittedNulls)}`,
-    );
-  if (omittedBlanks.length > 0)
-    options.warn(
-      `a name without a value is null where the schema allows that, so ${prunes ? 'its key is removed' : 'its key keeps its value'}; ` +
-        `write "", or import with --empty-strings, to store an empty string: ${formatTruncatedList(omittedBlanks)}`,
     );
   const paths = [...settings.keys()].filter(name => MANGLED_WINDOWS_PATH.test(settings.get(name) ?? ''));
   if (paths.length > 0)
@@ -157,6 +117,19 @@ export async function parseSettings(
       `a backslash in a Windows path was read as an escape; write \\\\ or / in ${formatTruncatedList(paths)}`,
     );
   return settings;
+}
+
+function reportAmbiguities(all: readonly Ambiguity[], { onAmbiguity, isMasked }: SettingsOptions): void {
+  if (onAmbiguity !== undefined) for (const ambiguity of all) onAmbiguity(ambiguity);
+  if (onAmbiguity !== undefined || all.length === 0) return;
+  const messages = all.slice(0, MAX_NAMED_AMBIGUITIES).map(ambiguity => {
+    const { literal, path, text } = ambiguity;
+    const advice = describeAmbiguity(ambiguity, isMasked?.(path, text) ?? false);
+    return `line ${literal.line} (${quoteIfNeeded(path)}) ${advice}`;
+  });
+  if (all.length > messages.length)
+    messages.push(`${all.length - messages.length} more values are like these`);
+  throw new SettingsError(messages.join('; '));
 }
 
 /** The syntax trees of a text. Throws a SettingsError if it is invalid or ambiguous. */
@@ -167,21 +140,6 @@ export async function parseDocuments(
 ): Promise<ConfigDocument[]> {
   const { parse } = await PARSERS[format]();
   return asSettingsError(() => parseText(text.replace(/\r\n?/g, '\n'), parse, options));
-}
-
-/** The flag that has asked for an exact import. */
-export function exactFlagOf({ keepsOrder }: Pick<SettingsOptions, 'keepsOrder'>): string {
-  return keepsOrder ? '--keep-order' : '--exact';
-}
-
-/** The schema violation for a null or an empty object. These produce no key, so no node can report them. */
-export function violationOf(prefix: string, { path, expected = new Set() }: Misfit): Violation {
-  const types = [...expected].filter(type => type !== 'integer' || !expected.has('number'));
-  const broken =
-    types.length === 0
-      ? { rule: 'additionalProperties', reason: 'is not a key that the schema allows' }
-      : { rule: 'type', reason: `must be ${types.join(',')}` };
-  return { key: joinKey(prefix, path), prefix, ...broken };
 }
 
 export function rejectKeptValue(key: string): never {

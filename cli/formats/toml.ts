@@ -1,7 +1,7 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
 import { isTimeOfDay, plainScalar, withFloatTag } from '../../src/document/plain-scalar.ts';
 import { type ConfigMap, type ConfigNode, checkDepth, StrictLiteral } from '../../src/document/tree.ts';
-import { type ConfigDocument, type ParseOptions, SettingsError } from './tree.ts';
+import { type ConfigDocument, type ParseOptions, rejectLine, SettingsError } from './tree.ts';
 
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */
 const TOKEN =
@@ -62,7 +62,7 @@ function toNode(
   options?: ParseOptions,
 ): ConfigNode {
   checkDepth(depth);
-  if (typeof value === 'number') return parseScalar((scalars[value] as Scalar).spelling);
+  if (typeof value === 'number') return parseScalar(scalars[value] as Scalar);
   const parent: ConfigMap | ConfigNode[] = Array.isArray(value) ? [] : new Map();
   for (const [key, child] of Object.entries(value as object)) {
     const name = Array.isArray(parent) ? parent.length : key.slice(1);
@@ -77,8 +77,13 @@ function toNode(
   return parent;
 }
 
-function parseScalar(spelling: string): ConfigNode {
+function parseScalar({ spelling, line }: Scalar): ConfigNode {
   if (/^["']/.test(spelling)) return parseToml(`value = ${spelling}`).value as string;
+  if (/^[-+]?(?:inf|nan)$/.test(spelling))
+    rejectLine(
+      line,
+      'has inf or nan, which JSON cannot hold; write a finite number, or put it in quotes for a string',
+    );
   const node = plainScalar(spelling);
   return isTimeOfDay(node) ? new StrictLiteral(node.text, node.spelling) : withFloatTag(node);
 }

@@ -1,5 +1,3 @@
-import type { Misfit } from '../../src/document/flatten.ts';
-import type { Shape } from '../../src/document/shape.ts';
 import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 
@@ -18,10 +16,6 @@ export type Span = readonly [start: number, end: number];
 export interface ParseOptions {
   /** The numbers of the documents to read, starting at 1. Later ones override earlier ones. */
   readonly documents?: readonly number[] | undefined;
-  /** What the schemas say about the document. */
-  readonly shape?: Shape | undefined;
-  /** Reports a null or an empty object that the schemas reject. */
-  onMisfit?(misfit: Misfit): void;
   /**
    * Reports the line of a member or a list item, and the span of a scalar. A TOML table or list has neither, nor has a
    * merged YAML entry.

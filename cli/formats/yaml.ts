@@ -16,8 +16,14 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
-import { plainScalar, withFloatTag } from '../../src/document/plain-scalar.ts';
-import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../src/document/tree.ts';
+import { isAmbiguous, plainScalar, withFloatTag } from '../../src/document/plain-scalar.ts';
+import {
+  AmbiguousLiteral,
+  type ConfigMap,
+  type ConfigNode,
+  checkDepth,
+  Literal,
+} from '../../src/document/tree.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { decodeBase64 } from './base64.ts';
 import {
@@ -189,7 +195,9 @@ class TreeBuilder {
       rejectInvisibleSpace(this.#lineOf(node));
     if (source === '') return new Literal('');
     if (NULL_LITERAL.test(source)) return null;
-    return tag === undefined ? plainScalar(source) : withFloatTag(plainScalar(source));
+    const scalar = plainScalar(source);
+    if (isAmbiguous(scalar)) return new AmbiguousLiteral(scalar, this.#lineOf(node));
+    return tag === undefined ? scalar : withFloatTag(scalar);
   }
 
   #buildList(items: readonly (ParsedNode | ParsedPair)[], depth: number): ConfigNode[] {

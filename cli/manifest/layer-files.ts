@@ -7,9 +7,10 @@ import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { KEPT_VALUE } from '../formats/settings.ts';
+import { writingRulesOf } from '../review/schemas.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
-import { describeFileError, locate, readSourceFile, type SourceFile } from './source-file.ts';
+import { describeFileError, formatOf, locate, readSourceFile, type SourceFile } from './source-file.ts';
 
 export interface LayerFile extends Layer {
   readonly source: SourceFile;
@@ -37,11 +38,11 @@ export async function readLayerFiles(
 }
 
 export async function readSourceOf(
-  { file, location }: Layer,
+  { file, location, policy, prefix }: Layer,
   problems: Problems,
 ): Promise<SourceFile | undefined> {
   try {
-    return await readSourceFile(file);
+    return await readSourceFile(file, formatOf(file), writingRulesOf([policy], prefix).shape);
   } catch (error) {
     problems.add(location, describeFileError(error, file));
     return undefined;
@@ -109,13 +110,13 @@ function checkBareNames(file: LayerFile, bases: readonly SourceFile[], problems:
   for (const [path, { node }] of file.source.members) {
     if (!isBlank(node)) continue;
     const key = file.prefix + path;
-    const erased = bases.findLast(base => hasDataAt(base, path));
+    const filled = bases.findLast(base => hasDataAt(base, path));
     if (file.recipients.length > 0 && isSecretKey(file, key))
       problems.add(locateKey(file, key), describeFault(file, { key, code: 'blank' }));
-    else if (erased !== undefined)
+    else if (filled !== undefined)
       problems.add(
         locateKey(file, key),
-        `${key} has no value, which would erase what ${erased.path} has there; remove the line, or write null to erase it`,
+        `${key} has no value, but ${filled.path} has data there; remove the line to keep that, or write null to erase it`,
       );
   }
 }

@@ -1,7 +1,7 @@
 /* Reads raftline.yaml. raftline.schema.json describes the same settings for editors. */
 import { dirname, isAbsolute, join } from 'node:path';
 import { RECORD_PREFIX } from '../../client/tooling/apply/record.ts';
-import { jsonTextOf } from '../../src/document/flatten.ts';
+import { jsonTextOf } from '../../src/document/json-text.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { type ConfigNode, isBlank } from '../../src/document/tree.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';

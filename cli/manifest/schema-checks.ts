@@ -13,12 +13,10 @@ import { Store } from '../../src/state/store.ts';
 import { keyViewOf } from '../../src/state/validate.ts';
 import { runToCompletion } from '../../src/state/work.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
-import { describeJsonProperties } from '../formats/json-properties.ts';
 import { schemaOf } from '../review/schemas.ts';
 import { type LayerFile, locateKey } from './layer-files.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
-import { formatOf } from './source-file.ts';
 
 type Values = ReadonlyMap<string, string>;
 /** The names that lead to a member. A number is an index. */
@@ -65,9 +63,7 @@ export function mergedViolationsOf(
       shape,
     ),
   );
-  const merged = flatten([treeOfMembers(read(stack, READERS.render).document())], undefined, {
-    isExact: true,
-  });
+  const merged = flatten(treeOfMembers(read(stack, READERS.render).document()));
   return violationsOf(policy, new Map([...merged.values].map(([path, text]) => [prefix + path, text])));
 }
 
@@ -101,19 +97,6 @@ export function ruleBrokenBy(text: string, { policy }: Layer, place: Place): Bro
 export function hasDeclaredType({ policy }: Layer, place: Place): boolean {
   if (policy.schema === undefined) return false;
   return shapeAtPlace(schemaOf({ ...policy, isStandard: true }).shape, place).types !== undefined;
-}
-
-/** Warns of those of these keys that are JSON in a properties file, and have no type. */
-export function describeUntypedJson(
-  { file, prefix, policy, source, values }: LayerFile,
-  keys: readonly string[],
-): string[] {
-  if (formatOf(file) !== 'properties' || source.texts.size === 0) return [];
-  const shape = policy.schema === undefined ? undefined : schemaOf({ ...policy, isStandard: true }).shape;
-  return describeJsonProperties(
-    keys.map(key => [key.slice(prefix.length), values.get(key) ?? '']),
-    shape,
-  );
 }
 
 function shapeAtPlace(root: SchemaShape, place: Place): SchemaShape {

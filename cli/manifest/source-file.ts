@@ -1,6 +1,7 @@
 /* A parsed configuration file that knows the line of each member. */
-import { trimName } from '../../src/document/shape.ts';
+import { type Shape, trimName } from '../../src/document/shape.ts';
 import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
+import type { Ambiguity } from '../../src/document/unquoted.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile, findBom } from '../../src/files/text-file.ts';
@@ -13,7 +14,6 @@ import {
   SETTING_FORMATS,
   type SettingFormat,
   settingFormatsOf,
-  TYPED_FORMATS,
 } from '../formats/settings.ts';
 import { SettingsError, type Span } from '../formats/tree.ts';
 
@@ -33,6 +33,8 @@ export interface SourceFile {
   readonly members: ReadonlyMap<string, SourceMember>;
   /** The text to store at each path. */
   readonly texts: ReadonlyMap<string, string>;
+  /** The values such as `no` or `0644`, which must not be stored unless they are already. */
+  readonly ambiguities: readonly Ambiguity[];
   readonly warnings: readonly string[];
 }
 
@@ -43,14 +45,19 @@ interface SourceMember {
 }
 
 /** Throws an error for `describeFileError`. */
-export async function readSourceFile(path: string, format = formatOf(path)): Promise<SourceFile> {
-  return parseSourceFile(path, readSmallFile(path), format);
+export async function readSourceFile(
+  path: string,
+  format = formatOf(path),
+  shape?: Shape,
+): Promise<SourceFile> {
+  return parseSourceFile(path, readSmallFile(path), format, shape);
 }
 
 export async function parseSourceFile(
   path: string,
   bytes: Buffer,
   format = formatOf(path),
+  shape?: Shape,
 ): Promise<SourceFile> {
   if (format === undefined)
     throw new SettingsError(
@@ -71,12 +78,11 @@ export async function parseSourceFile(
       `line ${second.line} starts a second document; give each document its own file and layer`,
     );
   const warnings: string[] = [];
-  // The other formats have only text, so there are no types to record.
-  const isExact = TYPED_FORMATS.includes(format);
+  const ambiguities: Ambiguity[] = [];
   // This also rejects a root that is no mapping, and aliases that would make the members too many to list.
   const texts = await parseSettings(text, format, {
-    isExact,
-    keepsOrder: isExact,
+    shape,
+    onAmbiguity: ambiguity => ambiguities.push(ambiguity),
     warn: message => warnings.push(message),
   });
   const root = (first?.root ?? new Map()) as ConfigMap;
@@ -90,6 +96,7 @@ export async function parseSourceFile(
     root,
     members,
     texts: root.size === 0 ? new Map() : texts,
+    ambiguities,
     warnings,
   };
 }

@@ -1,23 +1,10 @@
 /* Loads the schemas of a cluster, for the commands that validate or convert values locally. */
 import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
+import { isSensitive } from '../../src/document/sensitive.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
-import { isInDocument } from '../../src/schema/document-validation.ts';
-import { whyNotLegacy } from '../../src/schema/legacy-admission.ts';
 import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { StandardSchema } from '../../src/schema/standard-schema.ts';
 import { runToCompletion } from '../../src/state/work.ts';
-
-/**
- * Returns a test of whether `import` fails on a null or an empty object that the schema forbids at a key. Under a
- * schema that 0.5.0 accepts too, it skips them instead, because existing scripts rely on that.
- */
-export function rejectsEmptyValues(policies: readonly SchemaPolicy[]): (key: string) => boolean {
-  const strict = policies.filter(
-    ({ schema = '{}', isStandard }) =>
-      isStandard && runToCompletion(whyNotLegacy(JSON.parse(schema))) !== undefined,
-  );
-  return key => strict.some(policy => isInDocument(policy, key));
-}
 
 /** The schema of a policy that `isStandard`. */
 export function schemaOf(policy: SchemaPolicy): StandardSchema {
@@ -42,13 +29,18 @@ export function shapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Sha
   return combine(shapes, inner, key);
 }
 
-/** The same for the schemas of 0.5.0, which are a subset of the standard. */
-export function legacyShapeOfPrefix(all: readonly SchemaPolicy[], prefix: string): Shape {
-  const legacy = all.filter(({ schema, isStandard }) => schema !== undefined && !isStandard);
-  return shapeOfPrefix(
-    legacy.map(policy => ({ ...policy, isStandard: true })),
-    prefix,
+/** What the policies say about a file that is written to a prefix. A legacy schema asks for types like any other. */
+export function writingRulesOf(
+  policies: readonly SchemaPolicy[],
+  prefix: string,
+): { readonly shape: Shape; isMasked(path: string, text: string): boolean } {
+  const schemas = policies.flatMap(policy =>
+    policy.schema === undefined ? [] : { ...policy, isStandard: true },
   );
+  return {
+    shape: shapeOfPrefix(schemas, prefix),
+    isMasked: (path, text) => isSensitive(policies, prefix + path, text),
+  };
 }
 
 /** Merges nested schemas. The innermost decides the types, but any can require or reject an empty value. */

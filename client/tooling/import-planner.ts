@@ -5,6 +5,7 @@
 
 import type { Finding } from '../../src/config/findings.ts';
 import {
+  findListTails,
   type ImportGoal,
   type Plan,
   plan,
@@ -13,18 +14,20 @@ import {
   type Write,
 } from '../../src/config/plan.ts';
 import { mayBeRefused, secretsOf } from '../../src/config/secrets.ts';
-import { directoriesOf, isOutline } from '../../src/document/outline.ts';
+import { directoriesOf, directoryOutlinedBy, isOutline } from '../../src/document/outline.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
+import { excerpt } from '../../src/wire/text.ts';
 import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import { byKey, contextOfClient, rejectRefusals, withoutReencryptions } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
 import { WITH_OUTLINES } from '../context/outlines.ts';
-import { hasCode } from '../errors.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { rangeOfPrefix } from '../keys/key-selection.ts';
-import { readSurroundings } from '../keys/surroundings.ts';
+import { readPermitted, readSurroundings } from '../keys/surroundings.ts';
 import type { Entry } from '../results.ts';
+import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
 import { type ImportCounts, ImportWriter } from './import-writer.ts';
 import {
   comparedCharsOf,
@@ -33,6 +36,8 @@ import {
   rangesOfMembers,
   readEntries,
   readMembers,
+  type StoredMembers,
+  streamEntries,
 } from './stored-members.ts';
 
 /** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
@@ -51,8 +56,8 @@ export interface ImportRequest extends Pick<ImportGoal, 'isExport' | 'parseJson'
   readonly prefix: string | undefined;
   /** Can be called repeatedly. */
   keys(): AsyncIterable<ImportedKey>;
-  /** The first segments of the paths that a file names, with or without a key. */
-  readonly segments: Iterable<string>;
+  /** Undefined for an export or a directory, whose outlines are keys like any other. */
+  readonly file?: ConfigurationFile | undefined;
   /** The keys whose values are masked in the source. */
   readonly maskedKeys: readonly string[];
   /** Set if the other keys of the prefix are removed. */
@@ -60,6 +65,13 @@ export interface ImportRequest extends Pick<ImportGoal, 'isExport' | 'parseJson'
   /** Whether the diff is shown for approval, so that no key may change before it is applied. */
   readonly isReviewed: boolean;
   onProgress(counts: Readonly<ImportCounts>): void;
+}
+
+export interface ConfigurationFile {
+  /** The first segments of the paths that it names, with or without a key. */
+  readonly segments: Iterable<string>;
+  /** Whether each item of a list has its own keys, as in `hosts[0]`. */
+  readonly isProperties: boolean;
 }
 
 /** What the parser of a file has read of the stored document. */
@@ -102,7 +114,7 @@ interface Basis {
 interface Document {
   readonly values: Map<string, Version>;
   readonly segments: string[];
-  readonly members: { readonly rev: number; readonly entries: readonly Entry[] };
+  readonly members: StoredMembers;
 }
 
 /** Plans one attempt of an import. */
@@ -125,12 +137,34 @@ export class ImportPlanner {
     const keys = [...(values?.keys() ?? [])];
     const base = request.prefix ?? commonDirectoryOf(keys);
     const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
-    const items = await this.#findListItems(base, names);
-    const segments = [...names, ...request.segments, ...items];
-    const members = values && (await readMembers(this.#context, base, segments, key => values.has(key)));
+    const segments = [...names, ...(request.file?.segments ?? []), ...listSegmentsOf(names, request.file)];
+    const members = values && (await this.#readMembers(base, segments, values));
     return values && members
       ? this.#planDocument(base, { values, segments, members })
       : this.#planBulkData(base);
+  }
+
+  /** A file is merged with the outlines of its own objects even if not all members around it can be read. */
+  async #readMembers(
+    base: string,
+    segments: readonly string[],
+    values: ReadonlyMap<string, Version>,
+  ): Promise<StoredMembers | undefined> {
+    const members = await readMembers(this.#context, base, segments, key => values.has(key));
+    if (members !== undefined && !members.isPartial) return members;
+    if (this.#request.file === undefined) return undefined;
+    const keys = [...values.keys()];
+    const isToOutline = (key: string) => directoryOutlinedBy(key) !== undefined;
+    const entries = [
+      ...(members?.entries ?? (await readPermitted(this.#context, keys.filter(isToOutline), {}))),
+    ];
+    // This fails if the user may not read a key of the file.
+    for await (const entry of streamEntries(
+      this.#context,
+      keys.filter(key => !isToOutline(key)),
+    ))
+      entries.push(entry);
+    return { rev: members?.rev ?? 0, entries, isPartial: true };
   }
 
   async #planDocument(base: string, { values, segments, members }: Document): Promise<ImportPlan> {
@@ -142,12 +176,31 @@ export class ImportPlanner {
     for (const entry of [...(await readSurroundings(this.#context, base, {})), ...members.entries, ...own])
       entries.set(entry.key, entry);
     const rev = Math.min(members.rev, this.#basis.parsedAgainst?.rev ?? members.rev);
-    const isExact = [...values].some(([key, { value }]) => isOutline(key, value));
+    const tail = this.#findTail(base, entries, keys);
+    // An outline or a shorter list depends on the members beside those that are written.
+    const isMerged = tail.size > 0 || [...values].some(([key, { value }]) => isOutline(key, value));
     const wholePrefix = pruned && [{ ...rangeOfPrefix(base), count: pruned.storedCount }];
-    const ranges = wholePrefix ?? (isExact ? rangesOfMembers(base, segments) : []);
-    const goal = { values, ...this.#pruningGoal(base, pruned) };
-    const planned = await this.#planGoal({ base, entries, guarded: { rev, ranges } }, goal);
+    const ranges = wholePrefix ?? (isMerged ? rangesOfMembers(base, segments) : []);
+    const goal = { values, ...this.#pruningGoal(base, pruned, tail) };
+    const guarded = members.isPartial ? {} : { guarded: { rev, ranges } };
+    const whole = await this.#planGoal({ base, entries, ...guarded }, goal);
+    const planned = this.#request.file ? await withoutForbiddenOutlines(this.#context, whole, keys) : whole;
     return this.#assemble(planned, pruned, [planned], () => resultsOf(planned, keys));
+  }
+
+  /** The keys of the stored list items that a properties file no longer has. */
+  #findTail(base: string, entries: Target['entries'], keys: readonly string[]): ReadonlySet<string> {
+    const { file, prune, maskedKeys } = this.#request;
+    if (!file?.isProperties || prune !== undefined) return new Set();
+    const tails = findListTails(
+      { base, entries, policies: this.#basis.policies },
+      new Set([...keys, ...maskedKeys]),
+    );
+    if (tails.missingMember === undefined) return tails.keys;
+    return rejectRequest(
+      'BAD_REQUEST',
+      `the file has fewer items than a stored list, and also lacks ${excerpt(tails.missingMember)}, so nothing was written; write whole items to replace the list, or change one member with raftline set`,
+    );
   }
 
   /** Only the removals are planned at once. */
@@ -177,9 +230,16 @@ export class ImportPlanner {
     for await (const batch of this.#planBatches()) yield* resultsOf(batch, []);
   }
 
-  #pruningGoal(base: string, pruned: Pruned | undefined): Pick<ImportGoal, 'keeps' | 'removes'> {
+  #pruningGoal(
+    base: string,
+    pruned: Pruned | undefined,
+    tail: ReadonlySet<string> = new Set(),
+  ): Pick<ImportGoal, 'keeps' | 'removes'> {
     const kept = new Set([...this.#request.maskedKeys, ...(pruned?.kept ?? [])]);
-    return { keeps: key => kept.has(key), removes: key => pruned !== undefined && key.startsWith(base) };
+    return {
+      keeps: key => kept.has(key),
+      removes: key => (pruned === undefined ? tail.has(key) : key.startsWith(base)),
+    };
   }
 
   /** Rejects if a rule forbids the plan. */
@@ -247,19 +307,6 @@ export class ImportPlanner {
     };
   }
 
-  /** The first segments of all stored items of lists such as `db[0].name`, since a secret moves with its item. */
-  async #findListItems(base: string, names: readonly string[]): Promise<string[]> {
-    const segments: string[] = [];
-    try {
-      for (const start of new Set(names.flatMap(name => /^.*?\[(?=\d+\])/s.exec(name) ?? [])))
-        for await (const key of this.#client.list(base + start, WITH_OUTLINES))
-          segments.push(firstSegmentAfter(base, key));
-    } catch (error) {
-      if (!hasCode(error, 'DENIED')) throw error;
-    }
-    return segments;
-  }
-
   /** Keys with a lease are left alone. */
   async #findPruned(base: string, compared: readonly Entry[]): Promise<Pruned | undefined> {
     const request = this.#request;
@@ -289,6 +336,18 @@ export class ImportPlanner {
     }
     return { planned, kept, others, storedCount };
   }
+}
+
+/**
+ * The segments of all stored items of lists such as `db[0].name`, since a secret moves with its item. In properties, a
+ * list may also replace one value, or the reverse.
+ */
+function listSegmentsOf(names: readonly string[], file: ConfigurationFile | undefined): string[] {
+  return names.flatMap(name => {
+    const [list] = /^[^[]*(?=\[)/.exec(name) ?? [];
+    if (file?.isProperties) return [list ?? name, `${list ?? name}[`];
+    return list === undefined ? [] : `${list}[`;
+  });
 }
 
 /** Undefined for bulk data, and if there are no keys. */

@@ -2,16 +2,22 @@
 
 import { isCiphertext } from '../../src/document/encrypted.ts';
 import { isJsonObject } from '../../src/document/json-members.ts';
-import { isOutline } from '../../src/document/outline.ts';
 import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import type { ApplyOptions } from '../config/commit.ts';
 import { byKey, contextOfClient, type IdentityOption, identityFrom, loadPolicies } from '../config/target.ts';
 import { backOff, type ClientContext } from '../context/context.ts';
 import { hasCode, ignoring } from '../errors.ts';
-import { type ImportPlan, ImportPlanner, type ImportRequest, type ParsedAgainst } from './import-planner.ts';
+import { batchesOf } from '../keys/batches.ts';
+import {
+  type ImportedKey,
+  type ImportPlan,
+  ImportPlanner,
+  type ImportRequest,
+  type ParsedAgainst,
+} from './import-planner.ts';
 import type { ImportWriter } from './import-writer.ts';
-import { readEntries, readMembers } from './stored-members.ts';
+import { readEntries, readMembers, streamEntries } from './stored-members.ts';
 
 /** How often an import is planned while other clients keep changing what it was merged with. */
 const MAX_ATTEMPTS = 50;
@@ -35,18 +41,12 @@ export class Importer {
   }
 
   /** The stored texts that decide how a file is converted to keys, by path. */
-  async readStored(
-    prefix: string,
-    segments: readonly string[],
-    isExact: boolean,
-  ): Promise<Map<string, string>> {
+  async readStored(prefix: string, segments: readonly string[]): Promise<Map<string, string>> {
     const { rev, entries = [] } = (await readMembers(this.#context, prefix, segments)) ?? {};
     const texts = new Map<string, string>();
     const objectMods = new Map<string, number>();
-    // In an exact document, the file's members are merged into a stored JSON object, even into an encrypted one.
-    const merges = isExact || entries.some(({ key, value }) => isOutline(key, value));
-    const identity =
-      merges && entries.some(({ value }) => isCiphertext(value ?? '')) ? this.#identity : undefined;
+    // The file's members are merged into a stored JSON object, even into an encrypted one.
+    const identity = entries.some(({ value }) => isCiphertext(value ?? '')) ? this.#identity : undefined;
     const policies = identity === undefined ? [] : await loadPolicies(this.#context);
     for (const { key, value, mod } of entries) {
       const stored = value ?? '';
@@ -54,7 +54,7 @@ export class Importer {
         ? await identity?.decryptForWriting(policies, key, stored).catch(ignoring('BAD_REQUEST'))
         : undefined;
       const text = plain !== undefined && isJsonObject(plain) ? plain : stored;
-      if (merges && isJsonObject(text)) objectMods.set(key, mod);
+      if (isJsonObject(text)) objectMods.set(key, mod);
       texts.set(key.slice(prefix.length), text);
     }
     this.#parsedAgainst = rev === undefined ? undefined : { rev, objectMods };
@@ -65,6 +65,17 @@ export class Importer {
   async findMissing(keys: readonly string[]): Promise<string | undefined> {
     const stored = byKey(await readEntries(this.#context, keys));
     return keys.find(key => !stored.has(key));
+  }
+
+  /** The first of these keys whose stored value is not empty. */
+  async findFilled(keys: AsyncIterable<ImportedKey>): Promise<string | undefined> {
+    for await (const batch of batchesOf(keys, ({ key }) => [{ op: 'set', key, value: '' }]))
+      for await (const { key, value } of streamEntries(
+        this.#context,
+        batch.map(({ key }) => key),
+      ))
+        if (value) return key;
+    return undefined;
   }
 
   async plan(request: ImportRequest): Promise<ImportPlan> {

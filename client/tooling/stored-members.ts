@@ -2,7 +2,7 @@
 
 import { OUTLINE_NAME } from '../../src/document/outline.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
-import { type KeyRange, rangeOfKey, successorOf } from '../../src/wire/key-ranges.ts';
+import { type KeyRange, rangeOfKey, rangesOverlap, successorOf } from '../../src/wire/key-ranges.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { keyBytes } from '../../src/wire/text.ts';
 import type { ClientContext } from '../context/context.ts';
@@ -18,6 +18,8 @@ export interface StoredMembers {
   /** The revision at which reading began. */
   readonly rev: number;
   readonly entries: readonly Entry[];
+  /** Set if the user may read only some of the members. */
+  readonly isPartial?: boolean;
 }
 
 export function comparedCharsOf(key: string, value: string | null | undefined): number {
@@ -25,8 +27,9 @@ export function comparedCharsOf(key: string, value: string | null | undefined): 
 }
 
 /**
- * The outline of a prefix, and its keys whose paths begin with one of these segments. Undefined if they cannot be read,
- * or are too many. Keys with a lease are left out, unless `needsLeased` holds.
+ * The outline of a prefix, and those of its keys that the user may read and whose paths begin with one of these
+ * segments. A segment such as `hosts[` stands for all items of that list. Undefined if they are too many, or the node has
+ * no ranges. Keys with a lease are left out, unless `needsLeased` holds.
  */
 export async function readMembers(
   context: ClientContext,
@@ -36,11 +39,47 @@ export async function readMembers(
 ): Promise<StoredMembers | undefined> {
   const wanted = storableSegments(prefix, segments);
   // `0` follows the slash, so each range has a key and those below it. An empty segment names no key.
-  let unread: KeyRange[] = [...wanted].map(segment => ({
-    key: prefix + (segment || '/'),
-    to: `${prefix}${segment}0`,
-  }));
-  unread.sort((a, b) => byCodePoint(a.key, b.key));
+  const ranges = [...wanted].map(segment =>
+    segment.endsWith('[')
+      ? rangeOfPrefix(prefix + segment)
+      : { key: prefix + (segment || '/'), to: `${prefix}${segment}0` },
+  );
+  const isWanted = ({ key, lease }: Entry): boolean => {
+    const segment = firstSegmentAfter(prefix, key);
+    const isNamed = wanted.has(segment) || wanted.has(segment.slice(0, segment.indexOf('[') + 1) || segment);
+    return isNamed && (lease === undefined || needsLeased(key));
+  };
+  try {
+    return await readRanges(context, ranges, isWanted);
+  } catch (error) {
+    if (!hasCode(error, 'DENIED')) throw error;
+  }
+  const { read, write } = await context.request('whoami', {});
+  const parts: StoredMembers[] = [];
+  for (const permitted of [...read, ...write].map(rangeOfPrefix)) {
+    const readable = ranges.flatMap(range => intersectionOf(range, permitted) ?? []);
+    const part = await readRanges(context, readable, isWanted);
+    if (part === undefined) return undefined;
+    if (readable.length > 0) parts.push(part);
+  }
+  return { rev: parts[0]?.rev ?? 0, entries: parts.flatMap(({ entries }) => entries), isPartial: true };
+}
+
+function intersectionOf(range: KeyRange, outer: KeyRange): KeyRange | undefined {
+  if (!rangesOverlap(range, outer)) return undefined;
+  return {
+    key: byCodePoint(range.key, outer.key) > 0 ? range.key : outer.key,
+    to: outer.to === '' || byCodePoint(range.to, outer.to) < 0 ? range.to : outer.to,
+  };
+}
+
+/** Reads several ranges with few requests: a page may span the gaps between them. */
+async function readRanges(
+  context: ClientContext,
+  ranges: readonly KeyRange[],
+  isWanted: (entry: Entry) => boolean,
+): Promise<StoredMembers | undefined> {
+  let unread = ranges.toSorted((a, b) => byCodePoint(a.key, b.key));
   const to = unread
     .map(range => range.to)
     .sort(byCodePoint)
@@ -49,17 +88,10 @@ export async function readMembers(
   let chars = 0;
   let rev: number | undefined;
   for (let key = unread[0]?.key; key !== undefined; ) {
-    const page = await context
-      .request('range', { key, to }, {})
-      .catch(ignoring('DENIED', 'UNKNOWN_OP', 'WRONG_STAGE'));
+    const page = await context.request('range', { key, to }, {}).catch(ignoring('UNKNOWN_OP', 'WRONG_STAGE'));
     if (page === undefined) return undefined;
     rev ??= page.rev;
-    for (const entry of page.entries) {
-      if (
-        (entry.lease !== undefined && !needsLeased(entry.key)) ||
-        !wanted.has(firstSegmentAfter(prefix, entry.key))
-      )
-        continue;
+    for (const entry of page.entries.filter(isWanted)) {
       entries.push(entry);
       chars += comparedCharsOf(entry.key, entry.value);
     }
@@ -75,7 +107,11 @@ export async function readMembers(
 export function rangesOfMembers(prefix: string, segments: Iterable<string>): KeyRange[] {
   return [...storableSegments(prefix, segments)]
     .filter(segment => segment !== '')
-    .flatMap(segment => [rangeOfKey(prefix + segment), rangeOfPrefix(`${prefix}${segment}/`)]);
+    .flatMap(segment =>
+      segment.endsWith('[')
+        ? rangeOfPrefix(prefix + segment)
+        : [rangeOfKey(prefix + segment), rangeOfPrefix(`${prefix}${segment}/`)],
+    );
 }
 
 function storableSegments(prefix: string, segments: Iterable<string>): Set<string> {

@@ -73,9 +73,16 @@ function describeIssue({ message, path }: Issue): string {
   return `${escapeInvisible(names.join('/'))}: ${message}`;
 }
 
-/** An exact null is valid only for a null default, which takes the type that the document gives. */
+/**
+ * An exact null is valid only for a null default, which takes the type that the document gives. A YAML name without a
+ * value is also an empty string, or a section that overrides nothing, for which the value is undefined.
+ */
 export function parseStored({ text, node }: StoredValue, defaultValue: unknown): ParseResult {
   const kind = kindOf(defaultValue);
+  if (text === undefined && node.isBlank) {
+    if (typeof defaultValue === 'string') return { value: '' };
+    if (kind === 'object') return { value: undefined };
+  }
   if (text === undefined) return kind === 'null' ? { value: null } : { problem: 'is null' };
   if (node.isExact && kind === 'null') return { value: node.toJSON() };
   const isYamlNumber = node.type === 'yaml' && typeof defaultValue === 'number';

@@ -7,6 +7,7 @@
 
 import type { Draft, Goal, Plan, Target, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
+import { findListTails } from './planning/list-tails.ts';
 import { planMove } from './planning/move-keys.ts';
 import { planValues } from './planning/set-values.ts';
 import type { HiddenKey } from './planning/warnings.ts';
@@ -15,6 +16,7 @@ import { hasEncryptedPart } from './secrets.ts';
 
 export type { CopyGoal, EditGoal, ImportGoal, PlanPolicy, Version } from './planning/goals.ts';
 export type { Goal, HiddenKey, Plan, Target, Write };
+export { findListTails };
 
 export function plan(target: Target, goal: Goal): Plan {
   const draft = draftOf(target, goal);

@@ -31,7 +31,7 @@ export const READERS = {
   template:   { keysBelowValue: 'kept',              plainValues: 'text',         sortsNames: false, limitsDepth: false },
   render:     { keysBelowValue: 'hidden',            plainValues: 'json',         sortsNames: false, limitsDepth: true },
   properties: { keysBelowValue: 'kept-below-scalar', plainValues: 'json',         sortsNames: false, limitsDepth: false },
-  export:     { keysBelowValue: 'kept-unless-exact', plainValues: 'reimportable', sortsNames: true,  limitsDepth: false },
+  export:     { keysBelowValue: 'kept-unless-listed',plainValues: 'reimportable', sortsNames: true,  limitsDepth: false },
 } as const satisfies Record<string, ReadOptions>;
 
 /** A key of a layer. */

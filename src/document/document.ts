@@ -3,7 +3,7 @@
  *
  * - An object is the keys below its path: `db: {host: x}` is `db/host`. A slash in a name is stored as it is.
  * - A string is its text. A number, a boolean and a whole list are one JSON text.
- * - A null and an empty object have no key, unless a rule depends on them. Then they are `null` and `{}`.
+ * - A null and an empty object have no key. Without an outline, the placeholders `null` and `{}` may stand for them.
  * - An object, even the whole document, may also be one JSON value at its path. A value hides the keys below its
  *   path, unless it is `null` or `{}`.
  *
@@ -15,7 +15,7 @@
  * removes such a placeholder when it adds a member, and otherwise reports it.
  */
 import { isObject } from '../wire/json.ts';
-import { flatten } from './flatten.ts';
+import { textsByPathOf } from './key-texts.ts';
 import {
   directoryOutlinedBy,
   type MemberType,
@@ -60,6 +60,8 @@ export class DocumentNode {
   type: MemberType | undefined;
   /** Whether that outline lists it as `strict`. */
   isStrict = false;
+  /** Whether it lists it as `blank`. */
+  isBlank = false;
 
   constructor(key: string, shape: Shape) {
     this.key = key;
@@ -155,7 +157,7 @@ export class Document {
     let node = this.root;
     if (key === node.key) return node;
     const start = key.length - pathOf(this.#prefix, key).length;
-    for (const { name, shape, end, outline, type, strict } of splitKey(
+    for (const { name, shape, end, outline, listed } of splitKey(
       this.#prefix,
       key,
       node.shape,
@@ -165,8 +167,9 @@ export class Document {
       const member = node.members.get(name) ?? new DocumentNode(key.slice(0, start + end), shape);
       node.outline ??= outline;
       member.isExact ||= outline !== undefined;
-      member.type ??= type;
-      member.isStrict ||= strict === true;
+      member.type ??= listed?.type;
+      member.isStrict ||= listed?.strict === true;
+      member.isBlank ||= listed?.blank === true;
       node.members.set(name, member);
       node = member;
     }
@@ -182,7 +185,7 @@ export function expandValue(path: string, text: string): ReadonlyMap<string, str
   const value = readValue(text, new Set(['object']));
   const members =
     isObject(value) &&
-    (unlessTooComplex(() => flatten([treeOf(value) as ConfigMap]).values) ?? leavesOf(value, text));
+    (unlessTooComplex(() => textsByPathOf(treeOf(value) as ConfigMap)) ?? leavesOf(value, text));
   if (!members || members.size === 0) return new Map([[path, text]]);
   return new Map([...members].map(([name, member]) => [path === '' ? name : `${path}/${name}`, member]));
 }

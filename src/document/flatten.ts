@@ -1,20 +1,29 @@
-/* Converts a document to keys. `document.ts` describes the mapping, and implements the reverse direction. */
-import { LIMITS } from '../wire/limits.ts';
-import { memberPathsOf } from './member-paths.ts';
+/*
+ * Converts a document to keys and outlines. `document.ts` describes the mapping, and implements the reverse direction.
+ *
+ * What is stored keeps its meaning. So the result depends on the stored keys wherever an export of those has a spelling
+ * that could also mean something else, such as a string for an object that is one JSON value.
+ */
+import { parseJson as parseOrUndefined } from '../wire/json.ts';
+import { isJsonObject } from './json-members.ts';
+import { jsonTextOf } from './json-text.ts';
+import { KeyTexts } from './key-texts.ts';
+import { memberPathsOf, unlistedPathsOf } from './member-paths.ts';
+import { isEvident, isReordered } from './needed-outlines.ts';
 import {
   formatOutline,
+  guessTypeOf,
   isObjectListed,
   isOutline,
   type Member,
   type MemberType,
-  type OutlineLookup,
   outlineKeyOf,
-  outlinesIn,
+  recordedOrderOf,
 } from './outline.ts';
-import { shapeAt } from './paths.ts';
-import { dependsOnParser } from './plain-scalar.ts';
-import { ANY_SHAPE, allowsType, jsonTypeOf, readValue, type Shape, trimName } from './shape.ts';
+import { ANY_SHAPE, readValue, type Shape } from './shape.ts';
+import { StoredKeys } from './stored-keys.ts';
 import {
+  AmbiguousLiteral,
   type ConfigMap,
   type ConfigNode,
   checkDepth,
@@ -25,68 +34,57 @@ import {
   parsePlainJson,
   StrictLiteral,
   unlessTooComplex,
+  unquotedValue,
 } from './tree.ts';
+import { type Ambiguity, isTextBySchema, storedJsonOf } from './unquoted.ts';
 
 export interface FlatDocument {
   /** The text to store at each path, including the outlines. */
   readonly values: Map<string, string>;
-  /** The paths of the nulls that get no key. */
-  readonly omittedNulls: readonly string[];
-  /** Those of them that are YAML names without a value, which only the shape has made null. */
-  readonly omittedBlanks: readonly string[];
-  /** The nulls and empty objects that the shape rejects. They get no key, so a node would never see them. */
-  readonly misfits: readonly Misfit[];
-  /** The exact lists with an unquoted value such as `yes` or `0644`, whose spelling their JSON text loses. */
-  readonly ambiguousLists: readonly string[];
-  /** The other lists in which `True` or `False` has become a boolean, although no schema asks for one. */
-  readonly respelledLists: readonly string[];
+  /** If there are any, the values must not be stored. */
+  readonly ambiguities: readonly Ambiguity[];
 }
 
 /** The prefix that a document is written to. */
 export interface Destination {
-  /** Whether to store the whole document exactly. An object that has an outline is stored exactly in any case. */
-  readonly isExact?: boolean;
-  /** Whether the outlines record the order of the names. One that already does goes on doing so. */
-  readonly keepsOrder?: boolean;
-  /** What the schemas of 0.5.0 say about the document. They decide only the types inside lists. */
-  readonly legacyShape?: (() => Shape) | undefined;
   /** The texts that are stored there now, by path. */
   readonly stored?: ReadonlyMap<string, string>;
+  /** Set if the document is an export in this format that a user has edited. It records only what it needs. */
+  readonly editedAs?: 'yaml' | 'json' | undefined;
   /** Whether the stored members that the document lacks will be removed. */
-  readonly prunes?: boolean;
-  /** Whether a YAML name without a value is always the empty string. */
-  readonly hasEmptyStrings?: boolean;
+  readonly prunes?: boolean | undefined;
+  /** Whether a YAML name without a value is the empty string, and not null. */
+  readonly hasEmptyStrings?: boolean | undefined;
   /** The text that stands for a stored value. Inside a stored JSON object it is replaced here, since it gets no key. */
   readonly keptValue?: string;
   readonly parseJson?: JsonParser;
 }
 
-export interface Misfit {
-  readonly path: string;
-  readonly expected: Shape['types'];
+/** What is recorded of an object whether or not it needs that. */
+interface Records {
+  readonly outline: boolean;
+  readonly order: boolean;
 }
 
-/** The names and indexes that lead to a value inside a list or an object. */
-type Place = readonly (string | number)[];
+/** Where a member is stored. Its path is `directory + memberPath`. */
+interface Slot {
+  readonly directory: string;
+  readonly memberPath: string;
+  readonly shape: Shape;
+  readonly depth: number;
+  /** Those of the object that has the member. */
+  readonly records: Records;
+}
 
-/** Alias expansion and repeated parent paths can make the result far larger than the file. */
-const MAX_RESULT_CHARS = 64 * 1_048_576;
-/** Charged per name, so that the size limit also bounds the number of keys. */
-const NAME_OVERHEAD_CHARS = 128;
-
-/**
- * The keys of a document. Each layer is applied over the ones before it: nested maps are merged, and any other value
- * replaces the earlier one. Throws a `DocumentError`.
- */
+/** The keys of a document. Throws a `DocumentError`. */
 export function flatten(
-  layers: readonly ConfigMap[],
+  document: ConfigMap,
   shape: Shape = ANY_SHAPE,
   destination: Destination = {},
 ): FlatDocument {
-  const flattener = new Flattener(shape, destination);
-  flattener.addMaps(layers, '', 0);
-  const { values, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists } = flattener;
-  return { values, omittedNulls, omittedBlanks, misfits, ambiguousLists, respelledLists };
+  const flattener = new Flattener(destination);
+  flattener.addObject(document, '', shape, 0, { outline: false, order: false });
+  return { values: flattener.texts.byPath, ambiguities: flattener.ambiguities };
 }
 
 /** Whether these keys or paths stand for `{}`: there is none, or only an outline without members. */
@@ -95,7 +93,7 @@ export function isEmptyDocument(values: Iterable<readonly [key: string, text: st
   return second === undefined && (first === undefined || (first[1] === '{}' && isOutline(...first)));
 }
 
-/** Applies each map over the ones before it, as `flatten` does. */
+/** Applies each map over the ones before it: nested maps are merged, and any other value replaces the earlier one. */
 export function mergeMaps(maps: readonly ConfigMap[], depth = 0): ConfigMap {
   checkDepth(depth);
   const merged: ConfigMap = new Map();
@@ -105,124 +103,131 @@ export function mergeMaps(maps: readonly ConfigMap[], depth = 0): ConfigMap {
 }
 
 class Flattener {
-  readonly values = new Map<string, string>();
-  readonly omittedNulls: string[] = [];
-  readonly omittedBlanks: string[] = [];
-  readonly misfits: Misfit[] = [];
-  readonly ambiguousLists: string[] = [];
-  readonly respelledLists: string[] = [];
-  readonly #shape: Shape;
+  readonly texts = new KeyTexts();
+  readonly ambiguities: Ambiguity[] = [];
   readonly #destination: Destination;
-  readonly #storedOutlines: OutlineLookup;
-  #legacyShape: Shape | undefined;
-  #resultChars = 0;
+  readonly #stored: StoredKeys;
+  readonly #parseJson: JsonParser;
 
-  constructor(shape: Shape, destination: Destination) {
-    this.#shape = shape;
+  constructor(destination: Destination) {
     this.#destination = destination;
-    this.#storedOutlines = outlinesIn(path => destination.stored?.get(path));
+    this.#stored = new StoredKeys(destination.stored);
+    this.#parseJson = destination.parseJson ?? parsePlainJson;
   }
 
-  addMaps(maps: readonly ConfigMap[], prefix: string, depth: number): void {
+  addObject(object: ConfigMap, directory: string, shape: Shape, depth: number, outer: Records): void {
     checkDepth(depth);
-    if (this.#destination.isExact || this.#storedOutlines(prefix) !== undefined) {
-      this.#addExactly(mergeMaps(maps), prefix, depth);
-      return;
-    }
-    for (const [name, layers] of layersByName(maps)) {
-      this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + name.length);
-      // An empty name is an empty segment: `a: {"": x}` is `a/`. At the top level it would be the prefix itself.
-      const path = prefix + trimName(name);
-      if (path === '') throw new DocumentError('a name at the top level is empty; rename it');
-      const [node = null] = layers;
-      if (node instanceof Map) {
-        const { size } = this.values;
-        this.addMaps(layers as ConfigMap[], `${path}/`, depth + 1);
-        if (this.values.size === size) this.#addEmpty(path, 'object');
-      } else if (node === null) this.#addEmpty(path, 'null');
-      else if (this.#isNullBlank(node) && shapeAt(path, this.#shape).types?.has('null')) {
-        this.#addEmpty(path, 'null');
-        if (this.omittedNulls.at(-1) === path) this.omittedBlanks.push(path);
-      } else if (Array.isArray(node)) this.#addList(node, path, depth);
-      else this.#addValue(path, node instanceof Literal ? this.#textOf(node, path) : node);
-    }
-  }
-
-  #isNullBlank(node: ConfigNode): boolean {
-    return isBlank(node) && this.#destination.hasEmptyStrings !== true;
-  }
-
-  /** A value is stored as it was written, unless the shape would then reject it, as `True` for a boolean. */
-  #textOf(literal: Literal, path: string): string {
-    const { text, spelling } = literal;
-    if (text === spelling || dependsOnParser(literal)) return spelling;
-    const { types } = shapeAt(path, this.#shape);
-    return !allowsType(types, 'string') && allowsType(types, jsonTypeOf(JSON.parse(text))) ? text : spelling;
-  }
-
-  /** A number that is not JSON, such as `007`, is a string and so keeps its digits. So is `True` if the shape says so. */
-  #addList(list: ConfigNode, path: string, depth: number): void {
-    const textOf = (literal: Literal, place: Place): string => {
-      const { text, spelling } = literal;
-      if (text === spelling) return text;
-      if (!isBoolean(literal)) return JSON.stringify(spelling);
-      this.#legacyShape ??= this.#destination.legacyShape?.() ?? ANY_SHAPE;
-      const expected = [this.#shape, this.#legacyShape].map(
-        shape => place.reduce(shapeOfChild, shapeAt(path, shape)).types,
-      );
-      if (!expected.every(types => allowsType(types, 'boolean'))) return JSON.stringify(spelling);
-      if (expected.every(types => types === undefined) && this.respelledLists.at(-1) !== path)
-        this.respelledLists.push(path);
-      return text;
-    };
-    this.#addValue(path, serialise(list, path, depth, textOf));
-  }
-
-  /** A new object records its order if its parent does. */
-  #addExactly(object: ConfigMap, prefix: string, depth: number, isParentOrdered = false): void {
-    checkDepth(depth);
-    const stored = [...(this.#storedOutlines(prefix)?.values() ?? [])];
-    const isOrdered =
-      this.#destination.keepsOrder === true ||
-      (stored.length === 0 ? isParentOrdered : stored.some(({ position }) => position !== undefined));
-    const positions = new Map(isOrdered ? [...object.keys()].map((name, index) => [name, index]) : []);
-    const outline = new Map<string, Member>();
-    for (const [name, path] of memberPathsOf(object)) {
-      this.#chargeChars(NAME_OVERHEAD_CHARS + prefix.length + path.length);
-      const node = object.get(name) ?? null;
-      const type = this.#addMember(node, prefix, path, depth, isOrdered);
-      const member: Member = {
-        name,
-        type,
-        ...(type !== 'object' && hasStrictLiteral(node) && { strict: true }),
-      };
-      const position = positions.get(name);
-      if (position !== undefined) outline.set(path, { ...member, position });
-      else if (type !== 'object' || isObjectListed(name, path)) outline.set(path, member);
-    }
-    this.#addValue(outlineKeyOf(prefix), formatOutline(outline));
-  }
-
-  #addMember(
-    node: ConfigNode,
-    prefix: string,
-    memberPath: string,
-    depth: number,
-    isOrdered: boolean,
-  ): MemberType {
-    const path = prefix + memberPath;
-    if (node === null || this.#isNullBlank(node)) return 'null';
-    if (node instanceof Map) {
-      // Someone reads an object that is stored as one JSON value from that key, so it stays one.
-      const stored = this.#storedObjectAt(prefix, memberPath);
-      if (stored === undefined) this.#addExactly(node, `${path}/`, depth + 1, isOrdered);
-      else {
-        const object = this.#withKeptValues(node, stored, path, depth);
-        this.#addJson(this.#destination.prunes ? object : mergeMaps([stored, object]), path, depth);
+    const records = this.#recordsOf(directory, outer);
+    const unlisted = unlistedPathsOf(object, directory, this.#stored);
+    const members = new Map<string, Member>();
+    let needsOutline = object.size === 0 && directory !== '';
+    const memberPaths = memberPathsOf(object, unlisted);
+    for (const [name, written] of object) {
+      const memberPath = memberPaths.get(name) as string;
+      this.texts.chargeMember(directory + memberPath);
+      const slot = { directory, memberPath, shape: shape.member(name), depth, records };
+      if (unlisted.has(name) && name.endsWith('/') && written instanceof Map) {
+        this.addObject(written, `${directory}${memberPath}/`, slot.shape, depth + 1, records);
+        continue;
       }
-    } else if (Array.isArray(node)) this.#addJson(node, path, depth);
-    else this.#addValue(path, node instanceof Literal ? node.spelling : node);
-    return memberTypeOf(node);
+      const member = { name, ...this.#addMember(this.#interpret(written, slot), slot) };
+      if (unlisted.has(name)) continue;
+      members.set(memberPath, member);
+      const path = directory + memberPath;
+      const texts = { before: this.#stored.textAt(path), after: this.texts.byPath.get(path) };
+      needsOutline ||= !records.outline && !isEvident(memberPath, member, shape, texts);
+    }
+    const needsOrder = records.order || isReordered(members, directory, this.#stored);
+    if (!(records.outline || needsOutline || needsOrder)) return;
+    const isOrdered = needsOrder || this.#stored.outlineOf(directory) === undefined;
+    const outline = isOrdered ? withPositions(members) : withoutPlainObjects(members);
+    this.texts.add(outlineKeyOf(directory), formatOutline(outline));
+  }
+
+  /** An edit goes on recording what was recorded. A new object in it follows its parent. */
+  #recordsOf(directory: string, outer: Records): Records {
+    // Readers take an outline below a stored empty name, as in `a//b/`, for that of a member named `/b`.
+    if (directory.includes('//') && this.#stored.hasKeysIn(directory) && !this.#stored.outlineOf(directory))
+      return { outline: false, order: false };
+    if (this.#destination.editedAs === undefined) return { outline: true, order: true };
+    if (!this.#stored.hasKeysIn(directory)) return outer;
+    const outline = this.#stored.outlineOf(directory);
+    if (outline === undefined) return { outline: false, order: false };
+    const order = outline.size === 0 ? outer.order : recordedOrderOf(outline.values()).length > 0;
+    return { outline: true, order };
+  }
+
+  /** Turns an unquoted value into a string where that is its meaning. */
+  #interpret(node: ConfigNode, slot: Slot): ConfigNode {
+    if (!(node instanceof Literal)) return node;
+    const { directory, memberPath, shape } = slot;
+    const path = directory + memberPath;
+    const isStored = this.#stored.textAt(path) === node.spelling;
+    if (isBlank(node)) {
+      const isText = this.#destination.hasEmptyStrings || isStored || isTextBySchema(node, shape);
+      return isText && !this.#staysObject(slot) ? '' : node;
+    }
+    if (isTextBySchema(node, shape)) return node.spelling;
+    if (!(node instanceof AmbiguousLiteral)) return node;
+    if (!isStored) {
+      this.ambiguities.push({ literal: node, path, text: node.spelling, place: [] });
+      return node;
+    }
+    // Without an outline, `0644` has been a string. A word has been open to the type of a lower layer, and stays so.
+    const listed = this.#stored.outlineOf(directory)?.get(memberPath);
+    return (listed === undefined ? !node.isWord : listed.type === 'string') ? node.spelling : node;
+  }
+
+  /** Whether a name without a value leaves a stored object alone. */
+  #staysObject({ directory, memberPath }: Slot): boolean {
+    return !this.#destination.prunes && this.#stored.hasObjectAt(directory, memberPath);
+  }
+
+  /** Returns how the outline lists the member. */
+  #addMember(node: ConfigNode, slot: Slot): Omit<Member, 'name'> {
+    const path = slot.directory + slot.memberPath;
+    if (node === null || isBlank(node)) return this.#addNull(node !== null, slot);
+    if (node instanceof Map) {
+      this.#addMap(node, slot);
+      return { type: 'object' };
+    }
+    if (Array.isArray(node)) this.#addJson(node, slot);
+    else this.texts.add(path, node instanceof Literal ? node.spelling : node);
+    if (typeof node === 'string' && this.#isExportedJson(node, slot)) return { type: guessTypeOf(node) };
+    return { type: memberTypeOf(node), ...(hasStrictLiteral(node) && { strict: true }) };
+  }
+
+  #addNull(isWrittenBlank: boolean, { directory, memberPath }: Slot): Omit<Member, 'name'> {
+    // A stored placeholder stays, since someone may read its key.
+    if (this.#stored.jsonAt(directory, memberPath) === 'null') this.texts.add(directory + memberPath, 'null');
+    // JSON has no name without a value, so its null may stand for one.
+    const staysBlank =
+      this.#destination.editedAs === 'json' && this.#stored.outlineOf(directory)?.get(memberPath)?.blank;
+    return { type: 'null', ...((isWrittenBlank || staysBlank) && { blank: true }) };
+  }
+
+  /** Someone reads an object that is stored as one JSON value from that key, so it stays one. */
+  #addMap(object: ConfigMap, slot: Slot): void {
+    const { directory, memberPath, shape, depth, records } = slot;
+    const path = directory + memberPath;
+    const stored = this.#storedObjectAt(slot);
+    // A placeholder gives way to members.
+    if (stored === undefined || (stored.size === 0 && object.size > 0))
+      this.addObject(object, `${path}/`, shape, depth + 1, records);
+    else {
+      const completed = this.#withKeptValues(object, stored, path, depth);
+      this.#addJson(this.#destination.prunes ? completed : mergeMaps([stored, completed]), slot);
+    }
+  }
+
+  /** Whether a string is how an export shows a stored text that readers take for JSON. */
+  #isExportedJson(text: string, { directory, memberPath, shape, depth }: Slot): boolean {
+    if (text !== this.#stored.jsonAt(directory, memberPath)) return false;
+    // Beside an outline, an editor has shown the JSON itself, so the quotes are the user's.
+    if (this.#destination.editedAs && this.#stored.outlineOf(directory)) return false;
+    const value = readValue(text, shape.types);
+    if (!Array.isArray(value)) return typeof value !== 'string' && unquotedValue(text) === text;
+    return this.#compact(text, directory + memberPath, depth) !== text;
   }
 
   #withKeptValues(object: ConfigMap, stored: ConfigNode | undefined, path: string, depth: number): ConfigMap {
@@ -230,9 +235,10 @@ class Flattener {
     const result: ConfigMap = new Map();
     for (const [name, node] of object) {
       const memberPath = `${path}/${name}`;
-      this.#chargeChars(NAME_OVERHEAD_CHARS);
+      this.texts.chargeMember(memberPath);
       const old = stored instanceof Map ? stored.get(name) : undefined;
       if (node instanceof Map) result.set(name, this.#withKeptValues(node, old, memberPath, depth + 1));
+      else if (isBlank(node) && old === '') result.set(name, old);
       else if (node !== this.#destination.keptValue) result.set(name, node);
       else if (old !== undefined) result.set(name, old);
       else
@@ -241,51 +247,43 @@ class Flattener {
     return result;
   }
 
-  #storedObjectAt(prefix: string, memberPath: string): ConfigMap | undefined {
-    const { stored, parseJson = parsePlainJson } = this.#destination;
-    const text = stored?.get(prefix + memberPath);
-    if (text === undefined || text === '{}' || jsonTypeOf(readValue(text, undefined)) !== 'object')
-      return undefined;
-    if (this.#storedOutlines(prefix)?.get(memberPath)?.type === 'string') return undefined;
-    return unlessTooComplex(() => parseJson(text) as ConfigMap);
+  #storedObjectAt({ directory, memberPath }: Slot): ConfigMap | undefined {
+    const text = this.#stored.jsonAt(directory, memberPath) ?? '';
+    return isJsonObject(text) ? unlessTooComplex(() => this.#parseJson(text) as ConfigMap) : undefined;
   }
 
   /** Keeps the stored text if it differs only in white space. */
-  #addJson(node: ConfigNode, path: string, depth: number): void {
-    const text = serialise(node, path, depth, literal => {
-      if (dependsOnParser(literal) && this.ambiguousLists.at(-1) !== path) this.ambiguousLists.push(path);
-      return literal.text;
+  #addJson(node: ConfigNode, { directory, memberPath, shape, depth }: Slot): void {
+    const path = directory + memberPath;
+    const old = this.#stored.textAt(path) ?? '';
+    const oldValue = parseOrUndefined(old);
+    const found: Pick<Ambiguity, 'literal' | 'place'>[] = [];
+    const text = jsonTextOf(node, path, depth, (literal, place) => {
+      if (isTextBySchema(literal, place.reduce(shapeOfChild, shape))) return JSON.stringify(literal.spelling);
+      if (!(literal instanceof AmbiguousLiteral)) return literal.text;
+      const stored = storedJsonOf(literal, oldValue, place);
+      if (stored === undefined) found.push({ literal, place: [...place] });
+      return stored ?? literal.text;
     });
-    const { stored, parseJson = parsePlainJson } = this.#destination;
-    const old = stored?.get(path) ?? text;
-    const isSame =
-      old !== text &&
-      typeof readValue(old, undefined) === 'object' &&
-      unlessTooComplex(() => serialise(parseJson(old), path, depth, literal => literal.text)) === text;
-    this.#addValue(path, isSame ? old : text);
+    for (const ambiguity of found) this.ambiguities.push({ ...ambiguity, path, text });
+    const isSame = old !== text && oldValue !== undefined && this.#compact(old, path, depth) === text;
+    this.texts.add(path, isSame ? old : text);
   }
 
-  #addEmpty(path: string, type: 'null' | 'object'): void {
-    const shape = shapeAt(path, this.#shape);
-    const treatment = shape.whenEmpty(type);
-    if (treatment === 'store') this.#addValue(path, type === 'null' ? 'null' : '{}');
-    else if (treatment === 'reject') this.misfits.push({ path, expected: shape.types });
-    else if (type === 'null') this.omittedNulls.push(path);
+  /** A JSON text as an import would store it. */
+  #compact(json: string, path: string, depth: number): string | undefined {
+    return unlessTooComplex(() => jsonTextOf(this.#parseJson(json), path, depth));
   }
+}
 
-  #addValue(path: string, text: string): void {
-    if (this.values.has(path)) throw new DocumentError('is defined twice; remove or rename one', path);
-    this.#chargeChars(text.length);
-    this.values.set(path, text);
-  }
+function withPositions(members: ReadonlyMap<string, Member>): Map<string, Member> {
+  return new Map([...members].map(([path, member], position) => [path, { ...member, position }]));
+}
 
-  #chargeChars(chars: number): void {
-    this.#resultChars += chars;
-    if (this.#resultChars > MAX_RESULT_CHARS)
-      throw new DocumentError(
-        `its keys and values expand to more than ${MAX_RESULT_CHARS} characters; split it`,
-      );
-  }
+function withoutPlainObjects(members: ReadonlyMap<string, Member>): Map<string, Member> {
+  return new Map(
+    [...members].filter(([path, { name, type }]) => type !== 'object' || isObjectListed(name, path)),
+  );
 }
 
 /** For each name, the maps to merge, or the one value that replaces all earlier ones. */
@@ -301,11 +299,9 @@ function layersByName(maps: readonly ConfigMap[]): Map<string, ConfigNode[]> {
   return byName;
 }
 
-function memberTypeOf(node: Exclude<ConfigNode, null>): MemberType {
-  if (typeof node === 'string' || isBlank(node)) return 'string';
-  if (!(node instanceof Literal)) return Array.isArray(node) ? 'array' : 'object';
-  if (node.spelling !== node.text) return 'yaml';
-  return isBoolean(node) ? 'boolean' : 'number';
+function memberTypeOf(node: string | Literal | ConfigNode[]): MemberType {
+  if (!(node instanceof Literal)) return Array.isArray(node) ? 'array' : 'string';
+  return node.spelling === node.text ? guessTypeOf(node.text) : 'yaml';
 }
 
 function hasStrictLiteral(node: ConfigNode): boolean {
@@ -313,56 +309,6 @@ function hasStrictLiteral(node: ConfigNode): boolean {
   return node instanceof StrictLiteral;
 }
 
-function isBoolean({ text }: Literal): boolean {
-  return text === 'true' || text === 'false';
-}
-
 function shapeOfChild(shape: Shape, name: string | number): Shape {
   return typeof name === 'string' ? shape.member(name) : (shape.item?.(name) ?? ANY_SHAPE);
-}
-
-/** The JSON text of a parsed JSON value. Throws a `DocumentError` if it is too large for the key at `path`. */
-export function jsonTextOf(node: ConfigNode, path: string): string {
-  return serialise(node, path, 0, literal => literal.text);
-}
-
-/** Serialises a list or an object as JSON. Numbers keep their digits, as in `1.0`. */
-function serialise(
-  root: ConfigNode,
-  path: string,
-  rootDepth: number,
-  textOf: (literal: Literal, place: Place) => string,
-): string {
-  const parts: string[] = [];
-  const place: (string | number)[] = [];
-  let chars = 0;
-  function append(part: string): void {
-    parts.push(part);
-    chars += part.length;
-    if (chars > LIMITS.value)
-      throw new DocumentError(
-        `is ${Array.isArray(root) ? 'a list' : 'an object'} that exceeds the value limit of ${LIMITS.value} bytes`,
-        path,
-      );
-  }
-  function write(node: ConfigNode, depth: number): void {
-    checkDepth(depth);
-    if (node instanceof Literal) append(textOf(node, place) || 'null');
-    else if (node === null || typeof node === 'string') append(JSON.stringify(node));
-    else {
-      append(Array.isArray(node) ? '[' : '{');
-      let isFirst = true;
-      for (const [name, child] of node.entries()) {
-        if (!isFirst) append(',');
-        isFirst = false;
-        if (typeof name === 'string') append(`${JSON.stringify(name)}:`);
-        place.push(name);
-        write(child, depth + 1);
-        place.pop();
-      }
-      append(Array.isArray(node) ? ']' : '}');
-    }
-  }
-  write(root, rootDepth);
-  return parts.join('');
 }

@@ -1,14 +1,14 @@
 /* What a change of an outline means to a user: the members whose type or name changes. */
 
-import { parseJson } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { truncateText } from '../wire/text.ts';
 import {
   directoryOutlinedBy,
   formatOutline,
+  guessTypeOf,
   type Member,
-  type MemberType,
   type Outline,
+  outlineKeyOf,
   parseOutline,
   recordedOrderOf,
 } from './outline.ts';
@@ -47,6 +47,47 @@ export function areDifferent(key: string, first: string | null | undefined, seco
   return first !== second && comparableValue(key, first) !== comparableValue(key, second);
 }
 
+/**
+ * The outlines among these changes that only record what was never recorded: the types of stored keys, their order, or
+ * that a null was a YAML name without a value. No stored outline contradicts them.
+ */
+export function findFirstRecords(changes: ReadonlyMap<string, TextChange>): Set<string> {
+  // An object without keys exists only as its outline. If that has a member with a key, the key shows whether it is new.
+  const isNewEmptyObject = (directory: string): boolean => {
+    const { before, after } = changes.get(outlineKeyOf(directory)) ?? {};
+    const members = before === null ? parseOutline(after) : undefined;
+    return (
+      members !== undefined &&
+      [...members].every(([path, member]) => isNewWithoutKey(directory + path, member))
+    );
+  };
+  const isNewWithoutKey = (key: string, { type }: Member): boolean =>
+    type === 'null' || (type === 'object' && isNewEmptyObject(`${key}/`));
+  const isFirstRecord = (directory: string, { before, after }: TextChange): boolean => {
+    const [old, next] = [parseOutline(before), parseOutline(after)];
+    if (old === undefined || next === undefined) return before === null && next !== undefined;
+    const isKept = ([path, { name, type, blank }]: [string, Member]): boolean => {
+      const member = next.get(path);
+      return member?.name === name && member.type === type && (!blank || member.blank === true);
+    };
+    const order = recordedOrderOf(old.values());
+    const ordered = new Set(order);
+    return (
+      [...old].every(isKept) &&
+      ![...next].some(([path, member]) => !old.has(path) && isNewWithoutKey(directory + path, member)) &&
+      recordedOrderOf(next.values())
+        .filter(name => ordered.has(name))
+        .every((name, index) => name === order[index])
+    );
+  };
+  return new Set(
+    [...changes].flatMap(([key, change]) => {
+      const directory = directoryOutlinedBy(key);
+      return directory !== undefined && isFirstRecord(directory, change) ? key : [];
+    }),
+  );
+}
+
 export class OutlineChange {
   /** What the keys of the members begin with. */
   readonly directory: string;
@@ -61,7 +102,7 @@ export class OutlineChange {
     this.#after = after;
     this.#paths = [...new Set([...before.keys(), ...after.keys()])].sort(byCodePoint).filter(path => {
       const [old, current] = [before.get(path), after.get(path)];
-      return old?.type !== current?.type || old?.name !== current?.name;
+      return old?.type !== current?.type || old?.name !== current?.name || old?.blank !== current?.blank;
     });
   }
 
@@ -117,21 +158,13 @@ export class OutlineChange {
 function isEvident(path: string, member: Member | undefined, text: string | null | undefined): boolean {
   if (member === undefined) return true;
   if (member.name !== path || member.type === 'null') return false;
-  return typeof text !== 'string' || member.type === 'yaml' || member.type === guessType(text);
-}
-
-function guessType(text: string): MemberType {
-  const value = parseJson(text);
-  if (Array.isArray(value)) return 'array';
-  if (value === null) return 'null';
-  const type = typeof value;
-  return type === 'number' || type === 'boolean' || type === 'object' ? type : 'string';
+  return typeof text !== 'string' || member.type === 'yaml' || member.type === guessTypeOf(text);
 }
 
 /** Undefined if there is no such member. */
 function formatMember(member: Member | undefined, text: string | null | undefined): string | undefined {
-  if (member?.type === 'null') return 'null';
+  if (member?.type === 'null') return member.blank ? '(no value)' : 'null';
   if (typeof text !== 'string') return member && `(${member.type})`;
   const shown = truncateText(text, MAX_VALUE_CHARS);
-  return (member?.type ?? guessType(text)) === 'string' ? JSON.stringify(shown) : shown;
+  return (member?.type ?? guessTypeOf(text)) === 'string' ? JSON.stringify(shown) : shown;
 }

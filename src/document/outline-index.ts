@@ -89,6 +89,7 @@ export function copyOuterOutlines(
         name,
         directory,
         ...(member.strict && { strict: true }),
+        ...(member.blank && { blank: true }),
       });
   }
   return copy.toTexts();

@@ -11,6 +11,7 @@
  * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
  * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
  * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
+ * Those of 0.14.0 ignore `"blank":true`. An unknown type would make the whole outline invalid for them.
  */
 
 import { isObject, parseJson } from '../wire/json.ts';
@@ -31,6 +32,8 @@ export interface Member {
   readonly position?: number;
   /** Whether it is, or its list has, a `StrictLiteral`. The same text from a YAML file may be a commit id, and is left as it is. */
   readonly strict?: true;
+  /** Whether a null was a YAML name without a value. Unlike a written null, that erases no members. */
+  readonly blank?: true;
 }
 
 /** The members of an object, by the path at which each is stored below it. */
@@ -44,6 +47,15 @@ export const NO_OUTLINES: OutlineLookup = () => undefined;
 /** An object is listed only if its name cannot be read from its path. */
 export function isObjectListed(name: string, path: string): boolean {
   return name !== path || name.includes('/');
+}
+
+/** The type of a text that no outline lists and no schema describes. */
+export function guessTypeOf(text: string): MemberType {
+  const value = parseJson(text);
+  if (Array.isArray(value)) return 'array';
+  if (value === null) return 'null';
+  const type = typeof value;
+  return type === 'number' || type === 'boolean' || type === 'object' ? type : 'string';
 }
 
 export function outlineKeyOf(directory: string): string {
@@ -68,7 +80,7 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
   const names = new Set<string>();
   for (const [path, entry] of Object.entries(entries)) {
     const fields = isObject(entry) ? entry : { name: path, type: entry };
-    const { name, type, position, strict } = fields as Record<string, unknown>;
+    const { name, type, position, strict, blank } = fields as Record<string, unknown>;
     const knownType = MEMBER_TYPES.find(known => known === type);
     if (path === '' || typeof name !== 'string' || names.has(name) || knownType === undefined)
       return undefined;
@@ -78,6 +90,7 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
       type: knownType,
       ...(typeof position === 'number' && { position }),
       ...(strict === true && { strict }),
+      ...(blank === true && { blank }),
     });
   }
   return outline;
@@ -87,9 +100,11 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
 export function formatOutline(outline: Outline): string {
   const entries = [...outline]
     .sort(([a], [b]) => byCodePoint(a, b))
-    .map(([path, { name, type, position, strict }]) => [
+    .map(([path, { name, type, position, strict, blank }]) => [
       path,
-      name === path && (position ?? strict) === undefined ? type : { name, type, position, strict },
+      name === path && (position ?? strict ?? blank) === undefined
+        ? type
+        : { name, type, position, strict, blank },
     ]);
   return JSON.stringify(Object.fromEntries(entries));
 }

@@ -10,9 +10,8 @@ export interface PathStep {
   readonly end: number;
   /** The outline of the parent, if it has one. */
   readonly outline?: Outline | undefined;
-  /** The type that this outline lists. */
-  readonly type?: Member['type'] | undefined;
-  readonly strict?: Member['strict'];
+  /** How this outline lists the member. */
+  readonly listed?: Member | undefined;
 }
 
 /** Limits the backtracking in `splitPath`, since a path can be split in exponentially many ways. */
@@ -54,8 +53,8 @@ export function splitKey(prefix: string, key: string, root: Shape, outlines: Out
     const known = outline && outlinedName(path, start, outline, outlineAfter);
     if (known !== undefined) {
       // Spreading these objects would take a third of the time of a validation.
-      const { name, end, type, strict } = known;
-      steps.push({ name, end, type, strict, shape: last.shape.member(name), outline });
+      const { name, end, listed } = known;
+      steps.push({ name, end, listed, shape: last.shape.member(name), outline });
       guessed = [];
       continue;
     }
@@ -79,7 +78,7 @@ function outlinedName(
   let segmentEnd = path.length;
   for (let end = path.length; end > start; end = path.lastIndexOf('/', end - 1)) {
     const member = outline.get(path.slice(start, end));
-    if (member !== undefined) return { name: member.name, end, type: member.type, strict: member.strict };
+    if (member !== undefined) return { name: member.name, end, listed: member };
     segmentEnd = end;
   }
   return outlineAfter(segmentEnd) && { name: path.slice(start, segmentEnd), end: segmentEnd };

@@ -38,9 +38,9 @@ export function isTimeOfDay(node: ConfigNode): node is Literal {
   return node instanceof Literal && /^\d\d:/.test(node.spelling);
 }
 
-/** Whether YAML 1.1 and 1.2 disagree on the value of a literal, so that only its spelling preserves it. */
-export function dependsOnParser({ text, spelling }: Literal): boolean {
-  return text.startsWith('"') || /^[-+]?0[\db]|_/.test(spelling);
+/** Whether a value is a boolean or an octal number only in YAML 1.1. */
+export function isAmbiguous(node: ConfigNode): node is Literal {
+  return node instanceof Literal && /^(?:yes|no|on|off|[-+]?0_*\d[\d_]*)$/i.test(node.spelling);
 }
 
 function integerOf(text: string): string | undefined {

@@ -19,6 +19,20 @@ export class Literal {
  */
 export class StrictLiteral extends Literal {}
 
+/** An unquoted `yes`, `no`, `on` or `off`, or an integer with a leading zero. YAML 1.1 and 1.2 read these differently. */
+export class AmbiguousLiteral extends Literal {
+  readonly line: number;
+
+  constructor({ text, spelling }: Literal, line: number) {
+    super(text, spelling);
+    this.line = line;
+  }
+
+  get isWord(): boolean {
+    return this.text.startsWith('"');
+  }
+}
+
 /** YAML aliases share nodes, so a tree is never modified once it is built. */
 export type ConfigNode = string | Literal | null | ConfigNode[] | ConfigMap;
 export type ConfigMap = Map<string, ConfigNode>;

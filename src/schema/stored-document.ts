@@ -170,10 +170,10 @@ export class StoredDocument {
     const { prefix, shape } = this.#schema;
     const first = key.length - pathOf(prefix, key).length;
     let offset = first;
-    for (const { name, end, outline, type } of splitKey(prefix, key, shape, this.#outlines)) {
+    for (const { name, end, outline, listed } of splitKey(prefix, key, shape, this.#outlines)) {
       const spelling = key.slice(offset, first + end);
       // If an outline lists the name, it also says how it is spelled.
-      const schemaName = type === undefined ? name : spelling;
+      const schemaName = listed === undefined ? name : spelling;
       if (schemaName.includes('/')) this.#addSlashed(path, offset, spelling, schemaName);
       this.#hasOutlines ||= outline !== undefined;
       offset = first + end + 1;
@@ -211,7 +211,7 @@ export class StoredDocument {
     const outline = this.#hasOutlines ? this.#outlines(key.slice(0, offset)) : undefined;
     const member = outline?.get(spelling);
     const name = member?.name ?? (row === NONE ? spelling : this.#withOuterSlashes(row, spelling));
-    return { name, end, outline, type: member?.type };
+    return { name, end, outline, listed: member };
   }
 
   #withOuterSlashes(row: number, spelling: string): string {
@@ -265,7 +265,7 @@ export class StoredDocument {
       if (member === NONE || step.name !== lastName)
         member = this.#findMember(parent, step.name) ?? this.#addMember(parent, step.name, path, offset);
       lastName = step.name;
-      if (step.outline !== undefined) this.#noteOutline(parent, member, path, step.type);
+      if (step.outline !== undefined) this.#noteOutline(parent, member, path, step.listed?.type);
       if (step.end === key.length) this.#endPath(path, member);
       else this.#wait(path, step.end + 1, member);
       path = next;

@@ -29,6 +29,7 @@ async function follow(cluster: TestCluster, part: string): Promise<void> {
       expect(
         (out + err)
           .replaceAll(cluster.path('values.yaml'), 'values.yaml')
+          .replace(/(?<=\.raftline-outline: )\{.*/g, '{…}')
           .replace(/127\.0\.0\.1:\d+/, '127.0.0.1:7001'),
         command,
       ).to.equal(expected.join('\n'));

@@ -14,10 +14,11 @@ import type { RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { loadJsonParser } from '../../formats/settings.ts';
+import { checkAmbiguousValues } from '../../manifest/ambiguous-values.ts';
 import { type LayerFile, locateKey, readLayerFiles } from '../../manifest/layer-files.ts';
 import { type Manifest, readManifest } from '../../manifest/manifest.ts';
 import { Problems, warn } from '../../manifest/problems.ts';
-import { checkSchemas, describeUntypedJson } from '../../manifest/schema-checks.ts';
+import { checkSchemas } from '../../manifest/schema-checks.ts';
 import {
   clientCommand,
   printConfirmation,
@@ -95,6 +96,7 @@ and ${recordDirectoryOf('/app/')}, and a dry run needs read permission for both.
     const files = await readLayerFiles(selected, problems);
     for (const file of files.values()) checkMisspeltPatterns(file, problems);
     for (const { location, message } of findMisplacedTokens(files)) problems.add(location, message);
+    if (flags.check) for (const file of files.values()) checkAmbiguousValues(file, problems);
     checkSchemas(files, problems);
     const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
     if (flags.check) {
@@ -155,6 +157,8 @@ async function planAndShow(
   const plans = shrinkToFit(client, planned.plans);
   const filePlans = plans.filter(hasFile);
   checkBlankFiles(filePlans, problems);
+  for (const { layer, changes } of filePlans)
+    checkAmbiguousValues(layer, problems, { changes: changes.members, policies });
   checkSize(client, plans, problems);
   await checkOtherPolicies(client, plans, policies, problems);
   await checkUnselectedLayers(client, filePlans, manifest.layers, problems);
@@ -185,8 +189,7 @@ function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
 }
 
 function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
-  for (const warning of [...file.source.warnings, ...describeUntypedJson(file, keys)])
-    warn(`${file.source.path}: ${warning}`);
+  for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
   for (const warning of describeLikelySecrets(file, keys)) warn(warning);
 }
 

@@ -42,18 +42,33 @@ export async function* objectItems(text: AsyncIterable<string>): AsyncGenerator<
 }
 
 /** The items of `consul kv export`, or of Consul's HTTP API, whose field names are capitalised. */
-export async function* consulItems(text: AsyncIterable<string>): AsyncGenerator<ExportedItem> {
+export async function* consulItems(
+  text: AsyncIterable<string>,
+  warn: (message: string) => void,
+): AsyncGenerator<ExportedItem> {
+  let flaggedCount = 0;
+  let firstFlagged: string | undefined;
   for await (const { text: object, line } of jsonObjects(text)) {
-    const { Key, Value, key = Key, value = Value } = parseObject(object, line);
+    const { Key, Value, Flags, Session, key = Key, value = Value, flags = Flags } = parseObject(object, line);
     if (typeof key !== 'string') throw lineError(line, 'has no "key", unlike the items of consul kv export');
     // Consul represents a directory as a key without a value; raftline needs no key for it.
     if (key.endsWith('/') && !value) continue;
+    const isLeased = Boolean(Session);
+    if (flags && !isLeased) {
+      flaggedCount += 1;
+      firstFlagged ??= key;
+    }
     yield {
       location: `line ${line}`,
       key,
       value: encodeBinaryValue(decodeField(value ?? '', 'value', line)),
+      isLeased,
     };
   }
+  if (firstFlagged !== undefined)
+    warn(
+      `${formatCount(flaggedCount, 'key')} had Consul's flags, which are not stored, such as ${quoteIfNeeded(firstFlagged)}`,
+    );
 }
 
 /** The items of `etcdctl get -w json`. Warns if the response has only some of the keys in its range. */

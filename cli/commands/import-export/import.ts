@@ -3,10 +3,9 @@ import { ignoring } from '../../../client/errors.ts';
 import { Importer } from '../../../client/tooling/import.ts';
 import type { ImportPlan } from '../../../client/tooling/import-planner.ts';
 import type { ImportCounts, ImportWriter } from '../../../client/tooling/import-writer.ts';
-import type { TextChange } from '../../../src/document/outline-changes.ts';
+import { findFirstRecords, type TextChange } from '../../../src/document/outline-changes.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
-import type { Violation } from '../../../src/wire/policy-ops.ts';
 import { KEPT_VALUE, loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { containsName, keyPrefix } from '../../options/prefix.ts';
@@ -24,8 +23,8 @@ import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { formatMembers } from '../../review/diff-output.ts';
 import { describeOutlines, unchanged } from '../../review/outline-diff.ts';
-import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
-import { legacyShapeOfPrefix, rejectsEmptyValues, shapeOfPrefix } from '../../review/schemas.ts';
+import { policiesOf } from '../../review/policies.ts';
+import { writingRulesOf } from '../../review/schemas.ts';
 import { loadMasking, MASK, type Masking, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { findViolations, rejectViolations } from '../../review/violations.ts';
 import { FORMATS, type Format } from './input-layout.ts';
@@ -50,16 +49,13 @@ const IMPORT_FLAGS = {
     value: 'N[,M…]',
     about: 'the documents to read from a file that has several; later ones override earlier ones',
   },
-  exact: {
-    type: 'boolean',
-    about: 'keep the types, nulls, empty objects and names of a YAML, JSON or TOML file',
-  },
-  'keep-order': { type: 'boolean', about: 'import exactly, and also keep the order of the names' },
+  exact: { type: 'boolean', about: 'has no effect: an import is always exact' },
+  'keep-order': { type: 'boolean', about: 'has no effect: an import always keeps the order of the names' },
   'keep-secrets': {
     type: 'boolean',
     about: 'has no effect: an import always keeps stored secrets',
   },
-  'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "", never as null' },
+  'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "" instead of null' },
   bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
   prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },
   compare: {
@@ -94,20 +90,20 @@ export const importKeys = clientCommand({
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
   usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--exact] [--keep-order] [--prune] [--compare | --dry-run] [--diff-id ID]',
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
 etcdctl get -w json. The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply.
 
 In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
-the key db/host. Values are kept as written, so 007 and 1.10 keep their digits. A list becomes one JSON value, and a setting
-that is null is skipped. JSON may have comments. If a YAML or Spring properties file has several documents, --document 2 reads the
-second, and --document 1,2 applies the second over the first. The value "${KEPT_VALUE}", which export --format prints for
-a secret, leaves its key as it is.
+the key db/host. A list becomes one JSON value. JSON may have comments. If a YAML or Spring properties file has several documents,
+--document 2 reads the second, and --document 1,2 applies the second over the first. The value "${KEPT_VALUE}", which
+export --format prints for a secret, leaves its key as it is.
 
-With --exact, export --format prints the same document again, and schemas and settings see it too. The keys and values are the
-same, and each object also gets a key named .raftline-outline, which records types, nulls and names with slashes. Later imports
-into that prefix are exact as well. Without it, a note names the values that an export would change. A warning names any stored
-value that hides imported keys. --keep-order is --exact, and also records the order of the names, which export and render then follow.
+YAML, JSON and TOML are stored exactly: each object also gets a key named .raftline-outline, which records its types, nulls, names
+and order, so export and render print the same document again. The file is merged into the stored document. Any value but an object
+replaces what was there, except that a YAML name without a value leaves a stored section alone. An unquoted yes, no, on, off or 0644
+is refused, since YAML parsers read it differently. In the other formats, readers guess the types, but a text such as 1.10 stays a
+string. A list in a properties file replaces the stored one.
 
 A secret is a value that a policy encrypts or marks as sensitive. A blank, null or missing value leaves a stored secret alone, even
 with --prune, and a note names its key. In a list, a secret stays with the one item that has the same other members, or else the same
@@ -120,7 +116,7 @@ as .DS_Store are ignored. Binary files need --bytes, which reads what raftline e
 
 The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written and the
 error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or in batches
-of ${LIMITS.operations} if they exceed about 1 MB. Keys that had a lease are skipped, because they would never expire. Empty input is an error,
+of ${LIMITS.operations} if they exceed about 1 MB. Keys that had a lease or a Consul session are skipped, because they would never expire. Empty input is an error,
 because the command feeding it may have failed; --allow-empty accepts it.
 
 PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. With --prune, keys under PREFIX
@@ -128,13 +124,13 @@ that are not in the DIRECTORY or configuration file are removed, except those wi
 
 --compare writes nothing. It prints a line for each key that would change, and exits with 1 if there is any. Each line has the state
 ("missing", "different", "leased" if the value matches but the key has a lease, or "extra" with --prune), the key, its value in the
-cluster, and its value in the source.
+cluster, and its value in the source. A type or an order that the store has never recorded is no difference.
 
 --dry-run prints the same lines, but exits with 0, and prints the id of the diff on standard error. With
 --diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
 
   raftline import app.ndjson
-  raftline import config.yaml --prefix /app/ --exact
+  raftline import config.yaml --prefix /app/
   raftline import config/ --prefix /app/ --prune
   raftline import config/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
@@ -150,25 +146,16 @@ cluster, and its value in the source.
       throw new UsageError('import: --compare cannot be combined with --dry-run or --diff-id');
     checkDiffId('import', flags['diff-id']);
     const importer = new Importer(client, identityOptionOf(invocation));
-    const isExact = flags.exact === true || flags['keep-order'] === true;
     const source = await withNothingWrittenNote(
       openSource(from, {
         prefix: flags.prefix,
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
-        async shapesOf(prefix) {
-          const policies = await policiesOf(client);
-          return {
-            shape: shapeOfPrefix(policies, prefix),
-            legacyShape: () => legacyShapeOfPrefix(policies, prefix),
-          };
-        },
-        isExact,
-        keepsOrder: flags['keep-order'] === true,
+        rulesOf: async prefix => writingRulesOf(await policiesOf(client), prefix),
         prunes: flags.prune === true,
         hasEmptyStrings: flags['empty-strings'] === true,
-        readStored: (prefix, segments) => importer.readStored(prefix, segments, isExact),
+        readStored: (prefix, segments) => importer.readStored(prefix, segments),
       }),
     );
     const progress = new ProgressReporter(flags.progress);
@@ -177,7 +164,6 @@ cluster, and its value in the source.
       client,
       importer,
       source,
-      isExact,
       progress,
       report: findingPrinter('import', flags.quiet),
     };
@@ -200,7 +186,6 @@ interface ImportRun {
   readonly client: Client;
   readonly importer: Importer;
   readonly source: KeySource;
-  readonly isExact: boolean;
   readonly progress: ProgressReporter;
   readonly report: FindingPrinter;
 }
@@ -217,9 +202,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   if (source.warnings.size > 0) progress.end();
   if (isFirst)
     for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
-  const policies = await policiesOf(client);
-  const keyViolations = await findViolations(client, policies, plan.results());
-  const violations = [...rejectedMisfits(source.misfits, policies, invocation), ...keyViolations];
+  const violations = await findViolations(client, await policiesOf(client), plan.results());
   printFindings();
   if (violations.length > 0) return rejectViolations('import', violations);
   if (isFirst && !flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
@@ -231,7 +214,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   }
   if (isDryRun(invocation)) {
     progress.end();
-    return previewPlan(writer, invocation, client, scan.count).finally(printFindings);
+    return previewPlan(writer, run, scan.count).finally(printFindings);
   }
   const { counts } = writer.writes;
   try {
@@ -272,6 +255,12 @@ async function planImport({
   const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
   const missing = await importer.findMissing(scan.keptKeys);
   if (missing !== undefined) rejectKeptValue(missing);
+  const isListing = source.etcdRev !== undefined && !scan.hasValues;
+  const emptied = isListing ? await importer.findFilled(keysToWrite(source, scan)) : undefined;
+  if (emptied !== undefined)
+    throw new UsageError(
+      `import: ${source.name} has keys without any value, and would empty ${quoteIfNeeded(emptied)}; run etcdctl get without --keys-only; nothing was written`,
+    );
   const isReviewed = flags['dry-run'] === true || flags['diff-id'] !== undefined;
   const showsValues = isReviewed || flags.compare === true;
   const describeProgress = ({ imported, unchanged }: ImportCounts) => {
@@ -281,7 +270,7 @@ async function planImport({
   const plan = await importer.plan({
     prefix: source.prefix === undefined ? undefined : keyPrefix(source.prefix),
     keys: () => keysToWrite(source, scan),
-    segments: source.segments ?? [],
+    file: source.file,
     maskedKeys: scan.keptKeys,
     prune: prefix === undefined ? undefined : { sourceKeys: scan.keys, showsValues },
     isExport: source.isExport,
@@ -358,22 +347,6 @@ function formatCounts({ imported, unchanged, removed }: ImportCounts): string {
   return parts.join(', ');
 }
 
-/** The schema violations by nulls and empty objects that stop the import. The others are skipped with a note. */
-function rejectedMisfits(
-  misfits: readonly Violation[] = [],
-  policies: readonly ClusterPolicy[],
-  invocation: ImportInvocation,
-): Violation[] {
-  if (misfits.length === 0) return [];
-  const isRejected = rejectsEmptyValues(policies);
-  for (const { key } of misfits.filter(({ key }) => !isRejected(key)))
-    printNote(
-      invocation,
-      `import: ${quoteIfNeeded(key)} is left out: its schema does not allow an empty value`,
-    );
-  return misfits.filter(({ key }) => isRejected(key));
-}
-
 async function hasDiffId(plan: ImportWriter, id: string): Promise<boolean> {
   if (!plan.isOneRevision) throw new UsageError(`import: ${NO_DIFF_ID}; nothing was written`);
   return (await plan.diffId()) === id;
@@ -382,24 +355,26 @@ async function hasDiffId(plan: ImportWriter, id: string): Promise<boolean> {
 /** Prints what an import would change, for --compare or --dry-run, and resolves with the exit status. */
 async function previewPlan(
   plan: ImportWriter,
-  invocation: ImportInvocation,
-  client: Client,
+  { invocation, client, source }: ImportRun,
   total: number,
 ): Promise<number> {
   const { compare, json, quiet } = invocation.flags;
   const isMasked = await loadMasking(invocation, client);
   // Scripts get outlines as the keys that they are. So does an import in batches, which may not fit in memory.
   const showsMembers = process.stdout.isTTY && !json && !quiet && plan.isOneRevision;
-  const outlines = showsMembers ? await describeOutlinesOf(plan, client, isMasked) : undefined;
+  // A configuration file fits in memory.
+  const held = showsMembers || source.file !== undefined ? await collectChanges(plan) : undefined;
+  const outlines = showsMembers && held ? await describeOutlinesOf(held, client, isMasked) : undefined;
+  const unrecorded = compare && source.file && held ? findFirstRecords(held) : undefined;
   let count = 0;
-  for await (const { key, before, after } of plan.changes()) {
+  for await (const [key, { before: now, after: value }] of held ?? textChangesOf(plan)) {
+    if (unrecorded?.has(key)) continue;
     count += 1;
     const members = outlines?.get(key);
     if (members !== undefined) {
       if (members.length > 0) await print(formatMembers(key, members).join('\n'));
       continue;
     }
-    const [now, value] = [before?.value ?? null, after?.value ?? null];
     const state =
       value === null ? 'extra' : now === null ? 'missing' : now === value ? 'leased' : 'different';
     const masked = isMasked(key, now, value);
@@ -426,14 +401,22 @@ async function previewPlan(
   return 0;
 }
 
-async function describeOutlinesOf(
-  plan: ImportWriter,
+async function* textChangesOf(plan: ImportWriter): AsyncGenerator<[key: string, change: TextChange]> {
+  for await (const { key, before, after } of plan.changes())
+    yield [key, { before: before?.value ?? null, after: after?.value ?? null }];
+}
+
+async function collectChanges(plan: ImportWriter): Promise<Map<string, TextChange>> {
+  const changes = new Map<string, TextChange>();
+  for await (const [key, change] of textChangesOf(plan)) changes.set(key, change);
+  return changes;
+}
+
+function describeOutlinesOf(
+  changes: ReadonlyMap<string, TextChange>,
   client: Client,
   isMasked: Masking,
 ): Promise<Map<string, string[]>> {
-  const changes = new Map<string, TextChange>();
-  for await (const { key, before, after } of plan.changes())
-    changes.set(key, { before: before?.value ?? null, after: after?.value ?? null });
   return describeOutlines(changes, {
     read: async key => unchanged((await client.get(key)).value),
     isMasked: (key, { before, after }) => isMasked(key, before, after),

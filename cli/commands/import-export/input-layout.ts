@@ -99,12 +99,10 @@ export async function isDetectedAsSettings(json: string): Promise<boolean> {
 }
 
 /** Whether text that was parsed as JSON settings is really an export, edited to have comments or trailing commas. */
-export function isEditedExport(text: string, settings: ReadonlyMap<string, string>): boolean {
+export function isEditedExport(text: string, paths: ReadonlySet<string>): boolean {
   const isRecord =
-    settings.has('key') &&
-    settings.has('value') &&
-    [...settings.keys()].every(name => RECORD_FIELDS.includes(name));
-  const isEtcd = settings.has('kvs') && ETCD_HEADER_FIELDS.some(name => settings.has(`header/${name}`));
+    paths.has('key') && paths.has('value') && [...paths].every(name => RECORD_FIELDS.includes(name));
+  const isEtcd = paths.has('kvs') && ETCD_HEADER_FIELDS.some(name => paths.has(`header/${name}`));
   return (isRecord || isEtcd) && tryParseObject(text) === undefined;
 }
 

@@ -1,15 +1,13 @@
 import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
+import type { ConfigurationFile } from '../../../client/tooling/import-planner.ts';
 import { gunzipIfNeeded } from '../../../src/disk/backup-file.ts';
-import type { Misfit } from '../../../src/document/flatten.ts';
+import { hasOutlineName } from '../../../src/document/outline-changes.ts';
 import { decodeText, textLines } from '../../../src/files/text-stream.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../../src/wire/fields.ts';
 import { LARGE_LIMITS, LIMITS } from '../../../src/wire/limits.ts';
-import type { Violation } from '../../../src/wire/policy-ops.ts';
-import { describeJsonProperties } from '../../formats/json-properties.ts';
 import {
-  exactFlagOf,
   KEPT_VALUE,
   MAX_SETTINGS_CHARS,
   parseSettings,
@@ -17,12 +15,11 @@ import {
   type SettingFormat,
   type SettingsOptions,
   settingFormatsOf,
-  violationOf,
 } from '../../formats/settings.ts';
 import { formatTruncatedList, SettingsError } from '../../formats/tree.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../../options/prefix.ts';
 import { UsageError } from '../../program/command-spec.ts';
-import { formatCount, quoteIfNeeded } from '../../program/output.ts';
+import { quoteIfNeeded } from '../../program/output.ts';
 import { consulItems, type ExportedItem, etcdItems, lineItems, objectItems } from './exported-items.ts';
 import { detectLayout, type Format, isEditedExport } from './input-layout.ts';
 import { readKeyFiles } from './key-directory.ts';
@@ -59,10 +56,8 @@ export interface KeySource {
   readonly etcdRev?: number;
   /** Warnings about the input. The set is complete only after the input has been read. */
   readonly warnings: ReadonlySet<string>;
-  /** The nulls and empty objects that a schema rejects. They have no keys. Complete only after the input has been read. */
-  readonly misfits?: readonly Violation[];
-  /** The first segments of the paths that a configuration file names, with or without a key. Set once it has been read. */
-  readonly segments?: ReadonlySet<string>;
+  /** Set for a configuration file. It is complete only after the input has been read. */
+  readonly file?: ConfigurationFile;
   read(): AsyncIterable<SourceItem>;
   /** Makes the next `read` convert a configuration file again, since its keys depend on the stored ones. */
   reparse?(): void;
@@ -78,11 +73,8 @@ export interface SourceOptions {
   readonly documents: readonly number[] | undefined;
   /** Whether the files of a directory are binary data. */
   readonly asBytes?: boolean;
-  /** What the schemas say about the document of a prefix. It is called only for a configuration file. */
-  readonly shapesOf?: (prefix: string) => Promise<Pick<SettingsOptions, 'shape' | 'legacyShape'>>;
-  /** Whether a configuration file is stored with outlines. */
-  readonly isExact?: boolean;
-  readonly keepsOrder?: boolean;
+  /** What the policies say about the document of a prefix. It is called only for a configuration file. */
+  readonly rulesOf?: (prefix: string) => Promise<Pick<SettingsOptions, 'shape' | 'isMasked'>>;
   readonly prunes?: boolean;
   readonly hasEmptyStrings?: boolean;
   /** `SettingsOptions.readStored` for a prefix. */
@@ -106,8 +98,6 @@ export async function openSource(from: string, options: SourceOptions): Promise<
     const flag = options.format === undefined ? '--document' : '--format';
     throw new UsageError(`import: ${flag} applies only to a file; each file of a directory is a value`);
   }
-  if (options.isExact)
-    throw new UsageError(`import: ${exactFlagOf(options)} applies only to a configuration file`);
   return directorySource(from, directoryPrefix(options.prefix ?? '/'), options.asBytes === true);
 }
 
@@ -123,18 +113,12 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   const isSettings = layout.kind === 'settings';
   if (!isSettings && options.documents !== undefined)
     throw new UsageError('import: --document applies only to a configuration file');
-  if (!isSettings && options.isExact)
-    throw new UsageError(
-      `import: ${exactFlagOf(options)} applies only to a configuration file; if this is one, add --format json`,
-    );
   const prefix = options.prefix ?? (isSettings ? '/' : '');
   if ('ignoredFields' in layout)
     warnings.add(
       `fields other than "key" and "value" are ignored, such as ${quoteIfNeeded(layout.ignoredFields?.[0] ?? '')}; --format json imports each field`,
     );
   let settings: ReadonlyMap<string, string> | undefined;
-  const misfits: Violation[] = [];
-  const onMisfit = (misfit: Misfit) => misfits.push(violationOf(prefix, misfit));
   const segments = new Set<string>();
 
   async function* items(): AsyncGenerator<ExportedItem> {
@@ -144,25 +128,18 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
       case 'objects':
         return yield* objectItems(text());
       case 'consul':
-        return yield* consulItems(text());
+        return yield* consulItems(text(), message => warnings.add(message));
       case 'etcd':
         return yield* etcdItems(text(), layout, message => warnings.add(message));
       case 'settings':
         settings ??= await readSettings(text(), name, layout.formats, options, warnings, {
-          ...(await options.shapesOf?.(keyPrefix(prefix))),
-          onMisfit,
-          isExact: options.isExact,
-          keepsOrder: options.keepsOrder,
+          ...(await options.rulesOf?.(keyPrefix(prefix))),
           prunes: options.prunes,
           hasEmptyStrings: options.hasEmptyStrings,
           async readStored(names) {
             for (const name of names) segments.add(name);
             return (await options.readStored?.(keyPrefix(prefix), names)) ?? new Map();
           },
-          onLosses: paths =>
-            warnings.add(
-              `an export would change ${formatCount(paths.length, 'value')}, which --exact prevents: ${formatTruncatedList(paths)}`,
-            ),
         });
         for (const [key, value] of settings)
           yield { location: quoteIfNeeded(key.slice(0, LIMITS.key)), key, value };
@@ -175,8 +152,7 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     isZeroBytes: await isEmpty(bytes()),
     ...(layout.kind === 'etcd' && { etcdRev: layout.rev }),
     warnings,
-    misfits,
-    segments,
+    ...(isSettings && { file: { segments, isProperties } }),
     async *read() {
       for await (const { location, key, value, isLeased = false } of items())
         yield validateItem(
@@ -186,7 +162,6 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
     },
     reparse() {
       settings = undefined;
-      misfits.length = 0;
     },
     close: () => input.close(),
   };
@@ -219,14 +194,14 @@ async function readSettings(
         documents,
         warn: message => warnings.add(message),
       });
-      if (format === 'properties')
-        for (const warning of describeJsonProperties(settings, destination.shape)) warnings.add(warning);
-      const lowerCase = format === 'env' ? [...settings.keys()].filter(path => /[a-z]/.test(path)) : [];
+      const paths = [...settings.keys()].filter(path => !hasOutlineName(path));
+      const lowerCase = format === 'env' ? paths.filter(path => /[a-z]/.test(path)) : [];
       if (lowerCase.length > 0)
         warnings.add(
           `env changes names to upper case; run it with --keep-case for ${formatTruncatedList(lowerCase)}`,
         );
-      if (format !== 'json' || chosenFormat !== undefined || !isEditedExport(text, settings)) return settings;
+      if (format !== 'json' || chosenFormat !== undefined || !isEditedExport(text, new Set(paths)))
+        return settings;
       throw new UsageError(
         `import: ${name} looks like an export, which cannot have comments or trailing commas; remove them, or specify --format json`,
       );

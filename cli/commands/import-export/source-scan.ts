@@ -12,6 +12,8 @@ export interface SourceScan {
   readonly count: number;
   /** Whether there is nothing to import, except perhaps the outline of an empty document. */
   readonly isEmpty: boolean;
+  /** Whether any value is not empty, even that of a skipped key. */
+  readonly hasValues: boolean;
   readonly leased: number;
   /** All keys, if they are needed to find those to remove. */
   readonly keys: ReadonlySet<string>;
@@ -34,7 +36,9 @@ export async function scanSource(
   let keyCount = 0;
   let leased = 0;
   let isEmpty = true;
+  let hasValues = false;
   for await (const { key, value = '', fault, isLeased, isKept } of source.read()) {
+    hasValues ||= value !== '';
     if (fault !== undefined) problems.push(fault);
     else if (isLeased) leased += 1;
     else {
@@ -58,7 +62,7 @@ export async function scanSource(
       if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
       index += 1;
     }
-  return { count: keyCount, isEmpty, leased, keys, keptKeys, repeated };
+  return { count: keyCount, isEmpty, hasValues, leased, keys, keptKeys, repeated };
 }
 
 /** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */

@@ -1,6 +1,6 @@
 /* A layer as a flat list of members and policy settings. `apply` compares, shows and records this list. */
 import { layerOf, type Member, membersOf, READERS, read } from '../../../src/config/read.ts';
-import { jsonTextOf } from '../../../src/document/flatten.ts';
+import { jsonTextOf } from '../../../src/document/json-text.ts';
 import { isOutline } from '../../../src/document/outline.ts';
 import { trimName } from '../../../src/document/shape.ts';
 import { type ConfigNode, type JsonParser, Literal, unlessTooComplex } from '../../../src/document/tree.ts';

@@ -2,7 +2,7 @@
  * Works out what an import, a promotion or a rollback must write so that readers see its effect. Copying keys is not
  * enough: outlines are merged member by member, and a value can hide the keys below it.
  *
- * For example, an exact import of `{port: "80", db: {host: pg}}` over `{port: 80, db: none, debug: true}`:
+ * For example, an import of `{port: "80", db: {host: pg}}` over `{port: 80, db: none, debug: true}`:
  *
  *   key          current         goal            result
  *   (outline)    port: number    port: string    port: string      a member has the type of the side of its value
@@ -78,6 +78,8 @@ class Resolver {
   readonly #goal: OutlineIndex;
   readonly #result = new OutlineIndex();
   readonly #removedDirectories = new Set<string>();
+  /** The names without a value that leave a stored member alone. */
+  readonly #yielded = new Set<string>();
   /** The nulls of the goal's outlines that no key has replaced. */
   readonly #goalNulls: ReadonlySet<string>;
 
@@ -85,7 +87,30 @@ class Resolver {
     this.#change = change;
     this.#current = new OutlineIndex(change.current);
     this.#goal = new OutlineIndex(change.goal);
+    this.#yieldBlanks();
     this.#goalNulls = nullsOf(this.#goal);
+  }
+
+  /** A YAML name without a value leaves a stored object or `""` alone. It only gives that member its position. */
+  #yieldBlanks(): void {
+    const { members } = this.#goal;
+    const blanks = [...nullsOf(this.#goal)].filter(
+      key => members.get(key)?.blank && !this.#change.removes(key),
+    );
+    if (blanks.length === 0) return;
+    const parents = new Set(keysOf(this.#current).flatMap(key => [...this.#current.parentsOf(key)]));
+    for (const key of blanks) {
+      const [text, listed] = [this.#current.values.get(key), this.#current.members.get(key)];
+      const isObject =
+        text === undefined
+          ? parents.has(key)
+          : listed?.type !== 'string' &&
+            (isJsonObject(text) || (isCiphertext(text) && listed?.type === 'object'));
+      if (!isObject && text !== '') continue;
+      const { blank: _, ...member } = members.get(key) as ListedMember;
+      members.set(key, { ...member, type: isObject ? 'object' : 'string' });
+      this.#yielded.add(key);
+    }
   }
 
   resolve(): Map<string, string> {
@@ -139,6 +164,7 @@ class Resolver {
     const { base, removes, keeps } = this.#change;
     const [current, wanted] = [this.#current.members.get(key), this.#goal.members.get(key)];
     if (keeps(key)) return current;
+    if (this.#yielded.has(key)) return current ?? wanted;
     if (!key.startsWith(base) && this.#goal.directories.has(`${key}/`)) return this.#outerMember(key);
     const replacesOutline = removes(outlineKeyOf((current ?? (wanted as ListedMember)).directory));
     if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
@@ -243,9 +269,9 @@ class Resolver {
     );
   }
 
-  /** In an exact document, a value or a null replaces the object that was in its place. */
+  /** A value or a null that an outline lists replaces the object that was in its place. */
   #replacesMembers(key: string): boolean {
-    return this.#isWritten(key) && this.#goal.isExactAt(key);
+    return this.#isWritten(key) && this.#goal.members.has(key);
   }
 
   /** Whether a stored value is removed to make room for a key below it. A JSON object is not, or its members would be lost. */

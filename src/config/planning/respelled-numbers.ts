@@ -1,6 +1,6 @@
 /*
- * An exact document stores an unquoted `0123` as it was written, with the type of a number. So `env` and `get` give
- * `0123`, and JSON and properties give 83. Such a value is often a PIN, a postal code or a phone number.
+ * An import stores an unquoted `+4930123` as it was written, with the type of a number. So `env` and `get` give
+ * `+4930123`, and JSON and properties give 4930123. Such a value is often a phone number or an id.
  */
 import { directoriesOf, type OutlineLookup, outlinesIn } from '../../document/outline.ts';
 import { plainScalar } from '../../document/plain-scalar.ts';

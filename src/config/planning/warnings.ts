@@ -20,7 +20,7 @@ type Facts =
   | { readonly code: 'withheld' }
   /** A promotion leaves `keys` out because they are pinned, and the target has no values of its own. */
   | { readonly code: 'pin-missing' }
-  /** `keys` become numbers that JSON spells differently, such as an unquoted `0123`. */
+  /** `keys` become numbers that JSON spells differently, such as an unquoted `+4930123`. */
   | { readonly code: 'respelled-number' }
   // canary-differences.ts explains these codes.
   | { readonly code: 'lower-layers-uncovered' }
@@ -57,11 +57,11 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
   'pin-missing': ({ keys }) =>
     `the target lacks ${listKeys(keys)}, which its policy pins; give it a value of its own with raftline set`,
   'respelled-number': ({ keys }) =>
-    `the unquoted number in ${listKeys(keys)} keeps its spelling in env and get, but not in JSON or properties, where 0644 becomes 420; quote the value to keep its text, or write a plain decimal number`,
+    `the unquoted number in ${listKeys(keys)} keeps its spelling in env and get, but not in JSON or properties, where +49 becomes 49 and 0x1F becomes 31; quote the value to keep its text, or write a plain decimal number`,
   'lower-layers-uncovered': ({ keys }) =>
     `an object replaces the value of ${listKeys(keys)}, so the members that a lower layer has there will appear, although a canary did not see them; if there is such a layer, remove the unwanted members from it, or override them in the target`,
   'stale-properties': ({ keys }) =>
     `the target keeps ${listKeys(keys)}, although as properties the source has replaced that list or name; remove ${keys.length === 1 ? 'this key' : 'these keys'} from the target`,
   'unlike-source': ({ keys }) =>
-    `the source and the target describe ${listKeys(keys)} differently, so the result is not what a canary saw; check it with raftline export, and import the intended members with --exact`,
+    `the source and the target describe ${listKeys(keys)} differently, so the result is not what a canary saw; check it with raftline export, and import the intended members`,
 };

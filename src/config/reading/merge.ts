@@ -2,7 +2,7 @@
 import { type ConfigNode, Literal } from '../../document/tree.ts';
 import { isObject } from '../../wire/json.ts';
 import { isArmoured, mayHoldCiphertext, type Secret, secretsInValue } from '../secrets.ts';
-import type { LayerKey, Place, StoredValue } from './precedence.ts';
+import { isBlankName, type LayerKey, type Place, type StoredValue } from './precedence.ts';
 
 /** A member has a value, or members. It has both only for a reader that keeps the keys below a value. */
 export interface Member<Value = ConfigNode> {
@@ -39,6 +39,8 @@ export function merge<Value>(
 ): Member<Value> | undefined {
   const source = place.value;
   if (source === undefined) return mergeMembers(place, interpreter, inherited);
+  if (isBlankName(source) && place.below.value === undefined && isObjectValue(inherited?.value))
+    return mergeMembers(place, interpreter, inherited);
   const value = interpreter.parse(source, inherited?.value);
   const own = value === undefined ? merge(place.below, interpreter, inherited) : storedMember(value, source);
   if (!interpreter.keepsKeysBelow?.(source)) return mergeMembers(place, interpreter, own ?? inherited) ?? own;

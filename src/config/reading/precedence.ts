@@ -1,8 +1,10 @@
 /*
  * How layers override each other. At each path, the value of the last layer that has one replaces everything that the
  * layers up to that one have there, even if it is a JSON object. The keys of later layers replace single members.
+ * A YAML name without a value is a null that gives way to the object of an earlier layer.
  */
 import type { DocumentNode } from '../../document/document.ts';
+import { isJsonObject } from '../../document/json-members.ts';
 import { mergeOrders } from '../../document/outline.ts';
 import { rootKeyOf } from '../../document/paths.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
@@ -49,9 +51,9 @@ export class Place {
   }
 
   private constructor(sites: readonly Site[]) {
-    this.#sites = sites;
-    this.#valueIndex = sites.findLastIndex(({ value }) => value !== undefined);
-    this.value = sites[this.#valueIndex]?.value;
+    this.#sites = sites.some(({ value }) => isBlankName(value)) ? withoutBlanksOverObjects(sites) : sites;
+    this.#valueIndex = this.#sites.findLastIndex(({ value }) => value !== undefined);
+    this.value = this.#sites[this.#valueIndex]?.value;
   }
 
   /** The layers after that of `value`, whose members apply over it. */
@@ -136,6 +138,26 @@ export class Place {
       yield [name, new Place(sites)];
     }
   }
+}
+
+/** Whether a value is the null of a YAML name without a value. */
+export function isBlankName(value: StoredValue | undefined): boolean {
+  return value !== undefined && value.text === undefined && value.node.isBlank;
+}
+
+function withoutBlanksOverObjects(sites: readonly Site[]): Site[] {
+  const holdsObject = (site: Site | undefined): boolean => {
+    if (site?.value === undefined) return site !== undefined;
+    const { text = '', node } = site.value;
+    return node.type === 'object' || (node.type !== 'string' && isJsonObject(text));
+  };
+  const hasData = (site: Site): boolean =>
+    site.value === undefined ? subtreeOf(site).members !== undefined : !isBlankName(site.value);
+  return sites.map((site, index) =>
+    isBlankName(site.value) && holdsObject(sites.slice(0, index).findLast(hasData))
+      ? { ...site, value: undefined }
+      : site,
+  );
 }
 
 function subtreeOf({ layer, key, subtree }: Site): DocumentNode {

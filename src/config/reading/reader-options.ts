@@ -1,5 +1,5 @@
 /* The ways in which readers differ, and what each means for a stored text. `READERS` in ../read.ts chooses among them. */
-import { flatten } from '../../document/flatten.ts';
+import { jsonTextOf } from '../../document/json-text.ts';
 import { readValue } from '../../document/shape.ts';
 import {
   type ConfigNode,
@@ -18,11 +18,11 @@ export interface ReadOptions {
    * What becomes of `db/host` if `db` has a value.
    * - `hidden`: the reader does not see it.
    * - `kept`: the reader sees both. Only an exact null of a later layer removes it.
-   * - `kept-unless-exact`: it is hidden only in an exact document.
-   * - `kept-below-scalar`: it is kept below a string, a number or a boolean that was not imported exactly, as a logger
+   * - `kept-unless-listed`: it is hidden only if an outline lists `db`.
+   * - `kept-below-scalar`: it is kept below a string, a number or a boolean that no outline lists, as a logger
    *   keeps its children.
    */
-  readonly keysBelowValue: 'hidden' | 'kept' | 'kept-unless-exact' | 'kept-below-scalar';
+  readonly keysBelowValue: 'hidden' | 'kept' | 'kept-unless-listed' | 'kept-below-scalar';
   /**
    * How a text is read outside exact documents.
    * - `text`: as a string. A setting then parses it by the type of its default.
@@ -67,13 +67,13 @@ export function keepsKeysBelow(
   parseJson: JsonParser,
 ): boolean {
   if (text === undefined) return false;
-  if (keysBelowValue === 'kept-unless-exact') return !node.isExact;
-  if (keysBelowValue !== 'kept-below-scalar' || layer.describes(key)) return false;
+  if (keysBelowValue === 'kept-unless-listed') return !node.isTyped;
+  if (keysBelowValue !== 'kept-below-scalar' || layer.lists(key)) return false;
   const value = node.valueTree(parseJson);
   return typeof value === 'string' || value instanceof Literal;
 }
 
-/** Converts a text to a number, boolean, list or empty value only if `flatten` would return the same text. */
+/** Converts a text to a number, boolean, list or empty value only if an import would store the same text. */
 function reimportable(
   text: string,
   { node: { shape } }: StoredValue,
@@ -89,7 +89,7 @@ function reimportable(
     // Throws unless the list fits at this depth of a file, whose parser counts one more level.
     treeOf(value, depth + 1);
     const items = parseJson(text);
-    return flatten([new Map([['list', items]])]).values.get('list') === text ? items : undefined;
+    return jsonTextOf(items, '') === text ? items : undefined;
   });
   return list ?? text;
 }

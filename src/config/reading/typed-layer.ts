@@ -127,15 +127,19 @@ export class TypedLayer {
   }
 
   /** Whether the outlines of this layer itself decide the name and the type of a value. */
-  describes(key: string): boolean {
-    const directories = [
-      this.prefix,
-      ...directoriesOf(key).filter(({ length }) => length > this.prefix.length),
-    ];
-    return (
-      this.#ownOutlines(directories.at(-1) as string) !== undefined ||
-      directories.some(directory => this.#ownOutlines(directory)?.has(key.slice(directory.length)))
+  #describes(key: string): boolean {
+    return this.#ownOutlines(this.#directoriesOf(key).at(-1) as string) !== undefined || this.lists(key);
+  }
+
+  /** Whether an outline of this layer itself lists a key. */
+  lists(key: string): boolean {
+    return this.#directoriesOf(key).some(directory =>
+      this.#ownOutlines(directory)?.has(key.slice(directory.length)),
     );
+  }
+
+  #directoriesOf(key: string): string[] {
+    return [this.prefix, ...directoriesOf(key).filter(({ length }) => length > this.prefix.length)];
   }
 
   /** The text of a key in the nearest layer, from this one down, whose own outlines list it. */
@@ -226,7 +230,7 @@ export class TypedLayer {
     const between = isUpper ? [this] : this.#stack.slice(other.index + 1, this.index + 1);
     return !between.some(layer => {
       const ownKey = this.#keyIn(layer, key);
-      return layer.#textOf(ownKey) !== undefined && layer.describes(ownKey);
+      return layer.#textOf(ownKey) !== undefined && layer.#describes(ownKey);
     });
   }
 

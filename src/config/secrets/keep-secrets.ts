@@ -1,8 +1,8 @@
 /* In an import, a blank, null or missing value leaves a stored secret alone. */
 
 import type { ValuePart } from '../../document/encrypted.ts';
-import { jsonTextOf } from '../../document/flatten.ts';
 import { isJsonObject } from '../../document/json-members.ts';
+import { jsonTextOf } from '../../document/json-text.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { isSensitive } from '../../document/sensitive.ts';

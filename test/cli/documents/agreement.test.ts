@@ -53,16 +53,7 @@ function defaultsOf(value: unknown): unknown {
   return value === null ? null : { string: 'default', number: 99, boolean: !value }[typeof value as string];
 }
 
-/** Nulls and empty objects have keys only if a rule requires them. */
-function withoutEmpties(value: unknown): unknown {
-  if (!isObject(value)) return value ?? undefined;
-  const members = Object.entries(mapMembers(value, withoutEmpties)).filter(
-    ([, member]) => member !== undefined,
-  );
-  return members.length === 0 ? undefined : Object.fromEntries(members);
-}
-
-/** Drops, adds or retypes a member. No string is retyped, because any value is stored like some string. */
+/** Drops, adds or retypes a member. No string is retyped, because an unquoted value may stand for one. */
 function mutated(rng: Rng, object: JsonObject): JsonObject {
   const [name, member] = rng.pick([...Object.entries(object), ['unknown', undefined] as const]);
   if (isObject(member) && rng.chance(0.7)) return { ...object, [name]: mutated(rng, member) };
@@ -93,7 +84,8 @@ describe(
           '--prune',
           ...flags,
         );
-      const print = (value: JsonObject) => (format === 'json' ? JSON.stringify(value) : stringifyYaml(value));
+      const print = (value: JsonObject) =>
+        format === 'json' ? JSON.stringify(value) : stringifyYaml(value, { compat: 'yaml-1.1' });
       if (schema !== undefined) await client.setPolicy(prefix, { schema });
 
       const imported = await importText(print(document));
@@ -110,16 +102,12 @@ describe(
       expect((await importText(out)).status, label).to.equal(0);
       expect(await client.ping(), label).to.include({ rev });
 
+      expect(format === 'json' ? JSON.parse(out) : parseYaml(out), label).to.deep.equal(document);
+
       if (schema !== undefined) {
-        const expected = rules === 'required' ? document : (withoutEmpties(document) ?? {});
-        expect(format === 'json' ? JSON.parse(out) : parseYaml(out), label).to.deep.equal(expected);
         const edited = mutated(rng, document);
-        // --prune refuses a file without keys, whatever the schema says.
-        const status = withoutEmpties(edited) && (new Ajv().validate(schema, edited) ? 0 : 2);
-        if (status !== undefined)
-          expect(await importText(print(edited)), `${label}\n${JSON.stringify(edited)}`).to.include({
-            status,
-          });
+        const status = new Ajv().validate(schema, edited) ? 0 : 2;
+        expect(await importText(print(edited)), `${label}\n${JSON.stringify(edited)}`).to.include({ status });
         await client.request('remove-policy', { prefix });
       }
       await client.close();

@@ -73,7 +73,8 @@ describe('the text of a document', () => {
           shape: ANY_SHAPE,
           isMasked: () => false,
         });
-        expect(await parseSettings(text, format, { warn() {} }), `seed ${seed}`).to.deep.equal(values);
+        const options = { editedAs: format, prunes: true, readStored: async () => values, warn() {} };
+        expect(await parseSettings(text, format, options), `seed ${seed}`).to.deep.equal(values);
         texts.push(text);
       }
       for (const version of ['1.1', '1.2'] as const)

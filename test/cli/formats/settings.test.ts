@@ -2,14 +2,17 @@ import { expect } from 'chai';
 import { YAMLError } from 'yaml';
 import { parseSettings, type SettingFormat, settingFormatsOf } from '../../../cli/formats/settings.ts';
 import { SettingsError } from '../../../cli/formats/tree.ts';
+import { hasOutlineName } from '../../../src/document/outline-changes.ts';
 import { long } from '../../shared/long.ts';
 
+/** The texts of the values, without the outlines. */
 async function read(
   text: string,
   format: SettingFormat,
   documents?: number[],
 ): Promise<Record<string, string>> {
-  return Object.fromEntries(await parseSettings(text, format, { documents, warn() {} }));
+  const texts = await parseSettings(text, format, { documents, warn() {} });
+  return Object.fromEntries([...texts].filter(([path]) => !hasOutlineName(path)));
 }
 
 async function rejectionOf(text: string, format: SettingFormat, documents?: number[]): Promise<string> {
@@ -74,7 +77,8 @@ describe('reading settings from configuration files', () => {
       '12:30',
     ];
     for (const text of texts) {
-      expect(await read(`a: ${text}`, 'yaml')).to.deep.equal({ a: text });
+      if (!['007', 'no', 'on'].includes(text))
+        expect(await read(`a: ${text}`, 'yaml')).to.deep.equal({ a: text });
       expect(await read(`a=${text}`, 'env')).to.deep.equal({ a: text });
       expect(await read(`a=${text}`, 'properties')).to.deep.equal({ a: text });
       expect(await read(`a=${text}`, 'ini')).to.deep.equal({ a: text });
@@ -143,7 +147,7 @@ describe('reading settings from configuration files', () => {
 
   it('a list is stored as a single JSON value', async () => {
     const expected = { hosts: '[80,"007","b",{"c":true}]' };
-    expect(await read('hosts:\n  - 80\n  - 007\n  - b\n  - c: true\n', 'yaml')).to.deep.equal(expected);
+    expect(await read('hosts:\n  - 80\n  - "007"\n  - b\n  - c: true\n', 'yaml')).to.deep.equal(expected);
     expect(await read('{"hosts":[80,"007","b",{"c":true}]}', 'json')).to.deep.equal(expected);
     expect(await read('hosts = [80, "007", "b", {c = true}]', 'toml')).to.deep.equal(expected);
     expect(await read('[[a.b]]\nip = "1"\n[a.b.c]\nd = 1\n[[a.b]]\nip = "2"', 'toml')).to.deep.equal({
@@ -167,10 +171,9 @@ describe('reading settings from configuration files', () => {
     expect(await read(text, 'json')).to.deep.equal({ url: 'http://a/*b*/', list: '[1,"2,]"]' });
   });
 
-  it('a setting that is null is skipped with a warning, but a list keeps its nulls', async () => {
+  it('a setting that is null has no key, but a list keeps its nulls', async () => {
     const yaml = 'a: null\nb: {c: ~, d: "null"}\ne:\nf: [null, ~]';
-    expect(await read(yaml, 'yaml')).to.deep.equal({ 'b/d': 'null', e: '', f: '[null,null]' });
-    expect(await warningsOf(yaml, 'yaml')).to.deep.equal(['2 null settings skipped: a, b/c']);
+    expect(await read(yaml, 'yaml')).to.deep.equal({ 'b/d': 'null', f: '[null,null]' });
     expect(await read('{"a":null,"b":[null]}', 'json')).to.deep.equal({ b: '[null]' });
     expect(await read('a: &a {x: 1, y: 2}\nb: {<<: *a, x: null}', 'yaml')).to.have.keys('a/x', 'a/y', 'b/y');
   });
@@ -191,7 +194,7 @@ describe('reading settings from configuration files', () => {
 
   it('an empty section in a later document keeps the settings of an earlier one', async () => {
     const text = 'db: {host: a}\nname: shop\n---\ndb:\n  # host: b\nname:';
-    expect(await read(text, 'yaml', [1, 2])).to.deep.equal({ 'db/host': 'a', name: '' });
+    expect(await read(text, 'yaml', [1, 2])).to.deep.equal({ 'db/host': 'a' });
   });
 
   it('the error for several documents suggests merging them, unless they are Spring profiles', async () => {
@@ -254,19 +257,19 @@ describe('reading settings from configuration files', () => {
     });
   });
 
-  it('an empty setting name becomes an empty path segment in the key', async () => {
+  it('an empty setting name is escaped in the key', async () => {
     expect(await read('dirs = {"" = "src", a = "lib"}', 'toml')).to.deep.equal({
-      'dirs/': 'src',
+      'dirs/%': 'src',
       'dirs/a': 'lib',
     });
-    expect(await read('routes:\n  /: {to: web}', 'yaml')).to.deep.equal({ 'routes//to': 'web' });
+    expect(await read('routes:\n  /: {to: web}', 'yaml')).to.deep.equal({ 'routes/%2F/to': 'web' });
   });
 
   it('TOML keeps the spelling and order of names and values in every position', async () => {
     const text = [
       '1.2 = 1979-05-27 07:32:00 # = 3 "',
       `"a.b" . 'c' = [ # ]`,
-      '  [1.0, -inf], {9 = 0x1F, 1 = {true = false}}, 2e1,',
+      '  [1.0, -0.5], {9 = 0x1F, 1 = {true = false}}, 2e1,',
       `  """4 = "5"""", '''6 = \\''', "7\\" = 8", '',`,
       ']',
       '[3. 4]',
@@ -274,7 +277,7 @@ describe('reading settings from configuration files', () => {
     ].join('\n');
     expect(await read(text, 'toml')).to.deep.equal({
       '1/2': '1979-05-27 07:32:00',
-      'a.b/c': String.raw`[[1.0,"-inf"],{"9":"0x1F","1":{"true":false}},2e1,"4 = \"5\"","6 = \\","7\" = 8",""]`,
+      'a.b/c': String.raw`[[1.0,-0.5],{"9":31,"1":{"true":false}},2e1,"4 = \"5\"","6 = \\","7\" = 8",""]`,
       '3/4/__proto__': '99999999999999999999',
     });
   });
@@ -295,12 +298,29 @@ describe('reading settings from configuration files', () => {
       ['json', '{"a":"C:\\new"}'],
       ['yaml', 'a: "C:\\temp"'],
       ['toml', 'a = "C:\\bin"'],
-      ['properties', 'a=C:\\new'],
-      ['properties', 'a=C:\\data'],
     ] as const) {
       expect((await warningsOf(text, format)).join(), text).to.include('Windows path');
       expect(await warningsOf(text.replace('\\', '\\\\'), format), text).to.deep.equal([]);
     }
+  });
+
+  it('a Windows path in a properties file is rejected with its line, unless its backslashes are escaped', async () => {
+    for (const path of [
+      'C:\\temp\\new',
+      'C:\\data',
+      'C:\\\\temp\\new',
+      'C\\:\\data',
+      '-Dhome=d:\\bin',
+      'file:C:\\temp',
+    ])
+      expect(await rejectionOf(`a=1\nb=${path}`, 'properties'), path).to.include('line 2 has a Windows path');
+    const text = 'a=C:\\\\temp\\\\new\nb=C:/temp\nc=Q\\:\\nWhy\nd=Option A:\\tyes';
+    expect(await read(text, 'properties')).to.deep.equal({
+      a: 'C:\\temp\\new',
+      b: 'C:/temp',
+      c: 'Q:\nWhy',
+      d: 'Option A:\tyes',
+    });
   });
 
   long.it('deep nesting is rejected before it overflows the stack', async () => {
@@ -381,7 +401,7 @@ describe('reading settings from configuration files', () => {
     ['json', '{"a": [1,], // one\n"b": 2 "c": 3}', 'line 2, character 8: a comma is missing'],
     ['yaml', 'a: 1\na: 2', 'line 2 sets a again'],
     ['yaml', '1: a\n"1": b', 'line 2 sets 1 again'],
-    ['yaml', 'a/b: 1\na: {b: 2}', 'a/b is defined twice'],
+    ['ini', 'a/=1\na=2', 'a is defined twice'],
     ['yaml', 'a: 1\n---\nb: 2', '2 documents, at lines 1, 2; choose one with --document'],
     ['yaml', 'a:1\nb: 2', 'line 1, column 1; write NAME: VALUE, with a space after the colon'],
     ['yaml', 'a: 1\nb 2', 'line 2, column 1; write NAME: VALUE, with a space after the colon'],
@@ -395,7 +415,9 @@ describe('reading settings from configuration files', () => {
     ['yaml', 'just a text', 'the top level is not a mapping'],
     ['yaml', 'a: 1\nb:\u00a02\nc: 3', 'line 2 has an invisible character (U+00A0)'],
     ['json', '{"a":1,"a":2}', 'line 1 sets a again'],
-    ['json', '{"":1}', 'a name at the top level is empty'],
+    ['ini', '/=1', 'a name at the top level is empty'],
+    ['toml', 'a = 1\nb = [-inf]', 'line 2 has inf or nan'],
+    ['toml', 'a = nan', 'line 1 has inf or nan'],
     ['toml', 'a = 1\na = 2', 'at line 2'],
     ['toml', 'a = b', 'at line 1, character 5'],
     ['properties', 'a=1\na=2', 'line 2 sets a again'],

@@ -29,7 +29,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     const commands = {
-      import: (file: string) => ['import', file, '--prefix', '/app/', '--exact'],
+      import: (file: string) => ['import', file, '--prefix', '/app/'],
       apply: () => [
         'apply',
         '--file',
@@ -48,17 +48,17 @@ describe(
       }
 
       slow.it(`gets a warning from ${name} when it is written, and not while it is unchanged`, async () => {
-        expect(await warnedKeys('pin: 0123\nsize: 1')).to.deep.equal(['/app/pin']);
-        expect((await cluster.run('env', '/app/')).out).to.include('PIN=0123');
-        expect((await cluster.run('render', '/app/', '--format=json')).out).to.include('"pin": 83');
-        expect(await warnedKeys('pin: 0123\nsize: a')).to.deep.equal([]);
-        expect(await warnedKeys('pin: 0124')).to.deep.equal(['/app/pin']);
-        expect(await warnedKeys('pin: "0124"')).to.deep.equal([]);
-        expect(await warnedKeys('pin: 0124'), 'only its type changes').to.deep.equal(['/app/pin']);
+        expect(await warnedKeys('phone: +4912\nsize: 1')).to.deep.equal(['/app/phone']);
+        expect((await cluster.run('env', '/app/')).out).to.include('PHONE=+4912');
+        expect((await cluster.run('render', '/app/', '--format=json')).out).to.include('"phone": 4912');
+        expect(await warnedKeys('phone: +4912\nsize: a')).to.deep.equal([]);
+        expect(await warnedKeys('phone: +4913')).to.deep.equal(['/app/phone']);
+        expect(await warnedKeys('phone: "+4913"')).to.deep.equal([]);
+        expect(await warnedKeys('phone: +4913'), 'only its type changes').to.deep.equal(['/app/phone']);
       });
 
       slow.it(`is any with a sign, a zero, a base or a separator for ${name}`, async () => {
-        const respelled = 'a: { phone: +4930123 }\nb: 089\nc: 0xFF\nd: 1_000\n';
+        const respelled = 'a: { phone: +4930123 }\nb: 08.9\nc: 0xFF\nd: 1_000\n';
         const others = 'e: 0\nf: 0.50\ng: -1\nh: True\ni: 09:30\nj: 0box\nk: "007"\n';
         expect(await warnedKeys(respelled + others)).to.have.members([
           '/app/a/phone',
@@ -72,12 +72,12 @@ describe(
 );
 
 describe(
-  'the YAML export of an exact document',
+  'the YAML export of an imported document',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
     async function exportOf(name: string, text: string): Promise<string> {
-      await cluster.run('import', cluster.write(name, text), '--prefix', `/${name}/`, '--exact');
+      await cluster.run('import', cluster.write(name, text), '--prefix', `/${name}/`);
       return (await cluster.run('export', `/${name}/`, '--format', 'yaml')).out;
     }
 
@@ -107,7 +107,7 @@ describe(
 
     it('tags a number that YAML 1.1 would take for a string, but not a text that only looks like one', async () => {
       await cluster.client().set('/a.json/commit', '4512e34');
-      expect(await exportOf('a.json', '{"rate":1e-05}')).to.equal('commit: 4512e34\nrate: !!float 1e-05\n');
+      expect(await exportOf('a.json', '{"rate":1e-05}')).to.equal('rate: !!float 1e-05\ncommit: 4512e34\n');
     });
 
     const YAML =
@@ -140,14 +140,14 @@ describe(
     slow.it('a TOML time that 0.7.0 stored does not differ from its file', async () => {
       await cluster.client().set('/old/at', '17:45:00');
       await cluster.client().set('/old/.raftline-outline', '{"at":"yaml"}');
-      const flags = ['--prefix', '/old/', '--exact', '--compare'];
+      const flags = ['--prefix', '/old/', '--compare'];
       const compared = await cluster.run('import', cluster.write('a.toml', 'at = 17:45:00'), ...flags);
       expect(compared).to.include({ status: 0 });
     });
 
     it('the id of a diff does not depend on a tag, which 0.7.0 did not record', async () => {
       const dryRun = (name: string, text: string) =>
-        cluster.run('import', cluster.write(name, text), '--prefix', '/a/', '--exact', '--dry-run');
+        cluster.run('import', cluster.write(name, text), '--prefix', '/a/', '--dry-run');
       const [json, yaml] = [await dryRun('a.json', '{"rate":1e-05}'), await dryRun('a.yaml', 'rate: 1e-05')];
       expect(json.err).to.include(/--diff-id \w+/.exec(yaml.err)?.[0] ?? 'an id');
     });

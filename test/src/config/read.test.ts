@@ -17,7 +17,7 @@ type Texts = Readonly<Record<string, string>>;
 
 /** The keys of an exact import. */
 function exact(document: object): Texts {
-  return Object.fromEntries(flatten([treeOf(document) as ConfigMap], undefined, { isExact: true }).values);
+  return Object.fromEntries(flatten(treeOf(document) as ConfigMap).values);
 }
 
 /** The keys of an exact import that records the order of these names, each of which is its own value. */

@@ -1,10 +1,19 @@
 import { expect } from 'chai';
+import { parseStoredJson } from '../../../cli/formats/json.ts';
 import { Rng } from '../../../sim/core/rng.ts';
-import { layerOf, READERS, read, treeOfMembers } from '../../../src/config/read.ts';
+import {
+  isOutline,
+  layerOf,
+  READERS,
+  type ReadOptions,
+  read,
+  treeOfMembers,
+} from '../../../src/config/read.ts';
 import { Document, expandValue } from '../../../src/document/document.ts';
 import { flatten } from '../../../src/document/flatten.ts';
+import { jsonTextOf } from '../../../src/document/json-text.ts';
 import { ANY_SHAPE, type JsonType, jsonTypeOf, type Shape, trimName } from '../../../src/document/shape.ts';
-import { type ConfigMap, Literal, treeOf } from '../../../src/document/tree.ts';
+import { Literal } from '../../../src/document/tree.ts';
 import { isObject } from '../../../src/wire/json.ts';
 import { long } from '../../shared/long.ts';
 
@@ -28,7 +37,6 @@ function documentOf(keys: Record<string, string>, shape?: Shape, prefix = '/p/')
 }
 
 const jsonOf = (...args: Parameters<typeof documentOf>) => documentOf(...args).root.toJSON();
-const flatOf = (value: object, shape?: Shape) => flatten([treeOf(value) as ConfigMap], shape);
 const typed = (...types: JsonType[]): Shape => ({ ...ANY_SHAPE, types: new Set(types) });
 const mapOf = (member: Shape): Shape => ({ ...typed('object'), member: () => member });
 
@@ -88,39 +96,46 @@ describe('the document of a prefix', () => {
 });
 
 describe('the keys of a document', () => {
-  const empties = { a: null, b: {}, c: { d: null } };
-
-  it('a null and an empty object get a key only if the shape asks for one', () => {
-    expect(flatOf(empties)).to.deep.include({ values: new Map(), omittedNulls: ['a', 'c/d'], misfits: [] });
-    const stored = flatOf(empties, mapOf({ ...ANY_SHAPE, whenEmpty: () => 'store' }));
-    expect(Object.fromEntries(stored.values)).to.deep.equal({ a: 'null', b: '{}', c: '{}' });
-    const rejected = flatOf(empties, mapOf({ ...ANY_SHAPE, whenEmpty: () => 'reject' }));
-    expect(rejected.misfits.map(({ path }) => path)).to.deep.equal(['a', 'b', 'c']);
+  it('a YAML name without a value is the empty string only where the schema allows a string but no null', () => {
+    const valueWith = (shape: Shape) =>
+      flatten(new Map([['a', new Literal('')]]), mapOf(shape)).values.get('a');
+    expect({
+      unknown: valueWith(ANY_SHAPE),
+      string: valueWith(typed('string')),
+      nullable: valueWith(typed('string', 'null')),
+    }).to.deep.equal({ unknown: undefined, string: '', nullable: undefined });
   });
 
-  it('a YAML name without a value is null where a null is expected, and an empty string elsewhere', () => {
-    const valueWith = (shape: Shape) => flatten([new Map([['a', new Literal('')]])], shape).values.get('a');
-    expect([ANY_SHAPE, typed('string'), typed('string', 'null')].map(mapOf).map(valueWith)).to.deep.equal([
-      '',
-      '',
-      undefined,
-    ]);
-  });
-
-  long.it('flattening the tree of any keys returns those keys', () => {
+  long.it('the export of any keys, saved or imported, gives the same keys and the same document', () => {
     const texts = ['', 'x', '1.10', ' 1', 'true', 'null', '{}', '{"a":1}', '[1,"ü"]', '[1.0]', '[ ]', '"a"'];
     const storing: Shape = { ...ANY_SHAPE, member: () => storing, whenEmpty: () => 'store' };
     const shapes = [ANY_SHAPE, storing, mapOf(typed('string')), shapeOfExample({ 'a/b': 1, '/b': {} })];
     for (let seed = 1; seed <= 300; seed += 1) {
       const rng = new Rng(seed);
-      const segments = () => Array.from({ length: rng.between(0, 3) }, () => rng.pick(['a', 'b', '', '1']));
+      const shape = rng.pick(shapes);
+      // A schema cannot tell a name with an empty segment from a member of its sibling.
+      const names = shapes.indexOf(shape) < 2 ? ['a', 'b', '', '1'] : ['a', 'b', '1'];
+      const segments = () => Array.from({ length: rng.between(0, 3) }, () => rng.pick(names));
       const values = new Map(
         Array.from({ length: 6 }, () => [[rng.pick(['a', 'b']), ...segments()].join('/'), rng.pick(texts)]),
       );
-      const shape = rng.pick(shapes);
-      const entries = [...values].map(([path, value]) => ({ key: `/p/${path}`, value }));
-      const tree = treeOfMembers(read([layerOf('/p/', entries, shape)], READERS.export).document());
-      expect(flatten([tree], shape).values, `seed ${seed}`).to.deep.equal(values);
+      const treeOfKeys = (texts: ReadonlyMap<string, string>, reader: ReadOptions) => {
+        const entries = [...texts].map(([path, value]) => ({ key: `/p/${path}`, value }));
+        return treeOfMembers(read([layerOf('/p/', entries, shape)], reader, parseStoredJson).document());
+      };
+      const exported = treeOfKeys(values, READERS.export);
+      const destination = { stored: values, parseJson: parseStoredJson };
+      const saved = flatten(exported, shape, { ...destination, editedAs: 'yaml', prunes: true }).values;
+      expect(Object.fromEntries(saved), `saved, seed ${seed}`).to.deep.equal(Object.fromEntries(values));
+      const imported = flatten(exported, shape, destination).values;
+      const withoutOutlines = new Map([...imported].filter(([path, text]) => !isOutline(path, text)));
+      expect(withoutOutlines, `imported, seed ${seed}`).to.deep.equal(values);
+      // An outline below a value decides the name of that value too, in place of the schema.
+      if (shape === shapes.at(-1)) continue;
+      const [before, after] = [values, imported].map(texts =>
+        JSON.parse(jsonTextOf(treeOfKeys(texts, READERS.render), '')),
+      );
+      expect(after, `rendered, seed ${seed}`).to.deep.equal(before);
     }
   });
 });

@@ -1,11 +1,12 @@
 import { schemaOf } from '../../../cli/review/schemas.ts';
-import { flatten } from '../../../src/document/flatten.ts';
-import { type ConfigMap, treeOf } from '../../../src/document/tree.ts';
+import { shapeAt } from '../../../src/document/paths.ts';
+import { trimName } from '../../../src/document/shape.ts';
 import { addedViolations } from '../../../src/schema/document-validation.ts';
 import type { KeyView } from '../../../src/schema/key-view.ts';
 import type { SchemaPolicy } from '../../../src/schema/policy-schemas.ts';
 import { checkValue } from '../../../src/schema/write-validation.ts';
 import { runToCompletion } from '../../../src/state/work.ts';
+import { isObject } from '../../../src/wire/json.ts';
 
 export const property = (schema: unknown): object => ({ properties: { a: schema } });
 
@@ -42,9 +43,24 @@ export function addedBy(policy: SchemaPolicy, before: Keys, after: Keys): string
   return runToCompletion(addedViolations(policy, change)).map(({ key, rule }) => `${key} ${rule}`);
 }
 
-/** Whether a file can be imported into an empty prefix. */
-export function accepts(policy: SchemaPolicy, file: object): boolean {
-  const { values, misfits } = flatten([treeOf(file) as ConfigMap], schemaOf(policy).shape);
+/** Whether a document can be written to an empty prefix as keys without outlines, with placeholders where rules need them. */
+export function accepts(policy: SchemaPolicy, document: object): boolean {
+  const { shape } = schemaOf(policy);
+  const values = new Map<string, string>();
+  let hasForbiddenEmpty = false;
+  function addMembers(object: object, directory: string): void {
+    for (const [name, member] of Object.entries(object)) {
+      const [path, { size }] = [directory + trimName(name), values];
+      if (isObject(member)) addMembers(member, `${path}/`);
+      else if (member !== null)
+        values.set(path, typeof member === 'string' ? member : JSON.stringify(member));
+      if (values.size > size) continue;
+      const treatment = shapeAt(path, shape).whenEmpty(member === null ? 'null' : 'object');
+      if (treatment === 'store') values.set(path, member === null ? 'null' : '{}');
+      hasForbiddenEmpty ||= treatment === 'reject';
+    }
+  }
+  addMembers(document, '');
   const areKeysValid = [...values].every(([path, value]) => ruleOf(policy, path, value) === 'valid');
-  return misfits.length === 0 && areKeysValid && addedBy(policy, {}, Object.fromEntries(values)).length === 0;
+  return !hasForbiddenEmpty && areKeysValid && addedBy(policy, {}, Object.fromEntries(values)).length === 0;
 }

@@ -20,18 +20,6 @@ describe(
     const writePassword = (text: string) =>
       repo.write({ 'prod.yaml': `db:\n  host: pg\n  password: ${text}\n` });
 
-    slow.it('warns of a property with JSON, until the schema makes it a string', async () => {
-      repo.write({ 'app.properties': 'credentials.gcp={"id":"7"}' });
-      repo.replace('raftline.yaml', 'canary.yaml', 'app.properties');
-      const { status, err } = await repo.run(['apply', '--check']);
-      expect(err).to.include('the type "string" in the schema: credentials/gcp');
-      expect(status).to.equal(0);
-      repo.write({
-        'schema.json': '{"properties": {"credentials": {"properties": {"gcp": {"type": "string"}}}}}',
-      });
-      await repo.apply('--check');
-    });
-
     slow.it('accepts a token or null at a secret path', async () => {
       const token = await repo.token('hunter2');
       repo.write({ 'canary.yaml': `password: null\nnote: "encrypted: no"` });
@@ -163,7 +151,7 @@ describe(
         'a bare name over members of a base',
         'canary.yaml',
         'db:\n#  host: x',
-        'canary.yaml:1: /canary/db has no value, which would erase what prod.yaml has',
+        'canary.yaml:1: /canary/db has no value, but prod.yaml has data there',
       ],
       [
         'the mask of an export',

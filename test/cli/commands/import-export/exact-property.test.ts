@@ -6,6 +6,7 @@ import type { Client } from '../../../../client/client.ts';
 import { Rng } from '../../../../sim/core/rng.ts';
 import { OUTLINE_NAME } from '../../../../src/document/outline.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
+import { plainKeysOf } from '../../../shared/documents.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -165,7 +166,7 @@ describe(
       // Ajv, which checks that a schema is valid, does not support a property named __proto__.
       const hasSchema = rng.chance(0.5) && !JSON.stringify(document).includes('__proto__');
       if (hasSchema) await client.setPolicy('/p/', { schema: schemaOf(document) });
-      expect(await importInto('/p/', document, rng, '--exact'), `seed ${seed}`).to.equal('');
+      expect(await importInto('/p/', document, rng), `seed ${seed}`).to.equal('');
       expect(await exported('/p/', 'yaml'), `seed ${seed}`).to.deep.equal(document);
       await importInto('/p/', await exported('/p/'), rng, '--prune', '--compare');
       await expectExactly('/p/', document, `seed ${seed}`);
@@ -185,8 +186,8 @@ describe(
       const rng = new Rng(seed);
       const random = () => randomObject(rng, MERGED_NAMES, LEAVES);
       let [source, target] = [random(), random()];
-      await importInto('/s/', source, rng, '--exact');
-      await importInto('/p/', target, rng, '--exact');
+      await importInto('/s/', source, rng);
+      await importInto('/p/', target, rng);
       const versions: { rev: number; document: Json }[] = [];
       for (let step = 0; step < 8; step += 1) {
         versions.push({ rev: (await client.ping()).rev, document: target });
@@ -252,6 +253,15 @@ describe(
       await clear();
     }
 
+    /** Imports the keys of a document without outlines, from an export. */
+    async function importKeys(prefix: string, document: Json, replacesAll: boolean): Promise<string> {
+      if (replacesAll) await client.request('remove', { prefix });
+      const lines = [...plainKeysOf(document)].map(([path, value]) =>
+        JSON.stringify({ key: prefix + path, value }),
+      );
+      return succeed('import', cluster.write('keys.ndjson', lines.join('\n')));
+    }
+
     /** Changes a prefix without outlines, in which placeholders and JSON objects may hide keys. */
     async function checkPlainChanges(seed: number): Promise<void> {
       const rng = new Rng(seed);
@@ -273,11 +283,11 @@ describe(
         const command = rng.pick(step === 0 ? ['import'] : ['import', 'promote', 'rollback']);
         const prunes = rng.chance(0.3) ? ['--prune'] : [];
         let err: string;
-        if (command === 'import') err = await importInto('/p/', file, rng, ...prunes);
+        if (command === 'import') err = await importKeys('/p/', file, prunes.length > 0);
         else if (command === 'rollback')
           err = await succeed('rollback', '/p/', '--rev', String(rng.pick(revs)));
         else {
-          await importInto('/s/', file, rng, '--prune');
+          await importKeys('/s/', file, true);
           err = await succeed('promote', '/s/', '/p/', ...prunes);
         }
         revs.push((await client.ping()).rev);
@@ -300,7 +310,7 @@ describe(
     }
 
     const properties = [
-      ['see the file that was imported exactly', checkRoundTrip, 100],
+      ['see the file that was imported', checkRoundTrip, 100],
       ['see the expected document after each change of an exact one', checkExactChanges, 25],
       ['agree after an import, promotion or rollback that gave no warning', checkPlainChanges, 30],
     ] as const;

@@ -44,26 +44,42 @@ describe(
       return settings;
     }
 
-    describe('an exact import', () => {
+    describe('an import', () => {
       it('stores plain texts, from which the export gives the file back', async () => {
-        expect(await importText(VALUES, '--exact')).to.include({ status: 0, err: '' });
+        expect(await importText(VALUES)).to.include({ status: 0, err: '' });
         expect(await exported()).to.deep.equal(parseYaml(VALUES));
         const keys = ['python', 'annotations/example.com/scrape', 'routes/api/search', 'user', 'labels'];
         const texts = await Promise.all(keys.map(path => textAt(`/p/${path}`)));
         expect(texts).to.deep.equal(['3.10', 'true', '20', null, null]);
       });
 
-      long.it(
-        'keeps the spelling of the values on which YAML versions disagree, and warns of those in a list',
+      long.it('keeps the spelling of unquoted values', async () => {
+        const text =
+          'a: True\nb: y\nc: 0o644\nd: 0x1F\ne: 2024-01-02\nf: "yes"\ng: -.5\nh: 12345678901234567890\n';
+        await importText(text);
+        expect((await cluster.run('export', '/p/', '--format', 'yaml')).out).to.equal(text);
+        expect(await exported()).to.include({ a: true, b: 'y', c: 420, d: 31, e: '2024-01-02', g: -0.5 });
+        expect({ ...(await settingsOf('/p/', { a: false, c: 0 })) }).to.deep.equal({ a: true, c: 420 });
+      });
+
+      slow.it(
+        'stores an unquoted value as its text where the schema allows a string, but not its type',
         async () => {
-          const text =
-            'a: True\nb: yes\nc: 0644\nd: 0x1F\ne: 2024-01-02\nf: "yes"\ng: -.5\nh: 12345678901234567890\n';
-          await importText(text, '--exact');
-          expect((await cluster.run('export', '/p/', '--format', 'yaml')).out).to.equal(text);
-          expect(await exported()).to.include({ a: true, b: 'yes', c: 420, d: 31, e: '2024-01-02', g: -0.5 });
-          expect({ ...(await settingsOf('/p/', { b: false, c: 0 })) }).to.deep.equal({ b: true, c: 420 });
-          expect((await importText('list: [0644, FALSE]\n')).err).to.match(/0644 becomes 420: list\n$/);
-          expect(await textAt('/p/list')).to.equal('[420,false]');
+          const [text, either] = [{ type: 'string' }, { type: ['string', 'number'] }];
+          const properties = {
+            tag: text,
+            flag: text,
+            size: either,
+            env: { items: { properties: { value: text } } },
+          };
+          await client.setPolicy('/p/', { schema: { properties } });
+          await importText('tag: 1.10\nflag: True\nsize: 5\nenv: [{value: 80, on: True}]');
+          expect(await exported()).to.deep.equal({
+            tag: '1.10',
+            flag: 'True',
+            size: 5,
+            env: [{ value: '80', on: true }],
+          });
         },
       );
 
@@ -75,8 +91,8 @@ describe(
         };
         await client.setPolicy('/p/', { schema: { properties, additionalProperties: false } });
         for (const text of ['port: "80"', 'port: null', 'port: {}', 'other: null', 'hosts: {a: 1}'])
-          expect(await importText(text, '--exact'), text).to.include({ status: 2 });
-        expect(await importText('port: 80\nsize: "6"\nhosts: {/a/b: 1}', '--exact')).to.include({
+          expect(await importText(text), text).to.include({ status: 2 });
+        expect(await importText('port: 80\nsize: "6"\nhosts: {/a/b: 1}')).to.include({
           status: 0,
         });
         await client.set('/p/hosts/a/b', '2');
@@ -97,7 +113,7 @@ describe(
 
       long.it('keeps the type of a masked value through an edit and an import', async () => {
         await client.setPolicy('/p/', { sensitive: ['db/*'] });
-        await importText('db: {port: 5432, pin: "1234"}\nname: a\n', '--exact');
+        await importText('db: {port: 5432, pin: "1234"}\nname: a\n');
         const origin = await readDocument(client, '/p/', { format: 'yaml' });
         expect(parseYaml(origin.text).db).to.deep.equal({ port: KEPT_VALUE, pin: KEPT_VALUE });
         const { plan } = await planDocument(client, origin, origin.text.replace('name: a', 'name: b'));
@@ -107,7 +123,7 @@ describe(
 
       long.it('updates an object that is stored as one JSON value in place', async () => {
         await client.set('/p/db', '{"host":"a","pool":5}');
-        expect(await importText('db: {pool: 9}', '--exact')).to.include({ err: '' });
+        expect(await importText('db: {pool: 9}')).to.include({ err: '' });
         expect(await textAt('/p/db')).to.equal('{"host":"a","pool":9}');
         expect(await exported()).to.deep.equal({ db: { host: 'a', pool: 9 } });
       });
@@ -120,7 +136,7 @@ describe(
           await client.set('/p/db', '{"host":"b","pool":5}');
           return this.plan(request);
         };
-        expect(await importText('db: {pool: 9}', '--exact')).to.include({ status: 0, err: '' });
+        expect(await importText('db: {pool: 9}')).to.include({ status: 0, err: '' });
         expect(await textAt('/p/db')).to.equal('{"host":"b","pool":9}');
       });
 
@@ -128,20 +144,20 @@ describe(
         await client.set('/p/db', '{"auth":{"password":"real"},"pool":5}');
         const text = (name: string) => `db: {auth: {${name}: "${KEPT_VALUE}"}, pool: 9}`;
         for (const flags of [[], ['--prune']]) {
-          expect(await importText(text('password'), '--exact', ...flags)).to.include({ status: 0 });
+          expect(await importText(text('password'), ...flags)).to.include({ status: 0 });
           expect(await textAt('/p/db')).to.equal('{"auth":{"password":"real"},"pool":9}');
         }
-        const { status, err } = await importText(text('token'), '--exact');
+        const { status, err } = await importText(text('token'));
         expect(status).to.equal(2);
         expect(err).to.include('db/auth/token');
       });
 
       long.it('keeps the name of an object when only its members are changed', async () => {
-        await importText('routes: {/api: {port: 1}}\nexample.com/db: {port: 1}\n/user: null', '--exact');
+        await importText('routes: {/api: {port: 1}}\nexample.com/db: {port: 1}\n/user: null');
         const { rev } = await client.get('/p/routes/api/port');
         const file = cluster.write('port.yaml', 'port: 2');
         for (const prefix of ['/p/routes/api/', '/p/user/', '/staging/'])
-          await cluster.run('import', file, '--prefix', prefix, '--exact');
+          await cluster.run('import', file, '--prefix', prefix);
         await cluster.run('promote', '/staging/', '/p/example.com/db/');
         const expected = (port: number) => ({
           routes: { '/api': { port } },
@@ -154,7 +170,7 @@ describe(
       });
 
       long.it('comes back from an export of all keys, also if some do not start with a slash', async () => {
-        await importText('a: 1', '--exact');
+        await importText('a: 1');
         await client.set('other', '1');
         const file = cluster.write('all.ndjson', (await cluster.run('export')).out);
         await importText('a: "1"');
@@ -162,15 +178,10 @@ describe(
         expect(await exported()).to.deep.equal({ a: 1 });
       });
 
-      long.it('is exported in the order of its names, nulls included', async () => {
-        await importText('c: null\nb: {z: null, y: 1}\na: 1', '--exact');
-        expect(JSON.stringify(await exported())).to.equal('{"a":1,"b":{"y":1,"z":null},"c":null}');
-      });
-
       long.it(
         'stays exact in a subtree, in a backup, and when it is moved into another document',
         async () => {
-          await importText(VALUES, '--exact');
+          await importText(VALUES);
           expect(await exported('/p/annotations/')).to.deep.equal({ 'example.com/scrape': 'true' });
           await cluster.run('backup', cluster.path('all.ndjson'));
           const { out } = await cluster.run(
@@ -182,7 +193,7 @@ describe(
             cluster.path('all.ndjson'),
           );
           expect(JSON.parse(out)).to.deep.equal(parseYaml(VALUES));
-          await cluster.run('import', cluster.write('q.json', '{"zip":"10"}'), '--prefix', '/q/', '--exact');
+          await cluster.run('import', cluster.write('q.json', '{"zip":"10"}'), '--prefix', '/q/');
           expect(await cluster.run('move', '/p/', '/q/')).to.include({ status: 0 });
           expect(await exported('/q/')).to.deep.equal({ ...parseYaml(VALUES), zip: '10' });
           expect(await exported()).to.deep.equal({});
@@ -192,8 +203,8 @@ describe(
       long.it(
         'reaches running settings, also if only a type changes, and a layer keeps its types',
         async () => {
-          await importText('app: {tag: 1, size: 2}\nuser: 5', '--exact');
-          const settings = await settingsOf(['/p/', '/canary/'], { app: {}, user: null });
+          await importText('app: {tag: 1, size: 2}\nuser: 5');
+          const settings = await settingsOf(['/p/', 'optional:/canary/'], { app: {}, user: null });
           await importText('app: {tag: "1"}\nuser: "5"');
           await advance(100);
           expect({ ...settings }).to.deep.equal({ app: { tag: '1', size: 2 }, user: '5' });
@@ -205,61 +216,22 @@ describe(
         },
       );
 
-      long.it('refuses a source without types, and an empty file with --prune', async () => {
-        await importText('a: 1', '--exact');
+      long.it('accepts --exact and --keep-order for any source', async () => {
         for (const source of [
           cluster.write('.env', 'A=1'),
           cluster.write('keys.ndjson', '{"key":"a","value":"1"}'),
-        ]) {
-          const { status, err } = await cluster.run('import', source, '--exact');
-          expect([status, /--exact/.test(err)]).to.deep.equal([2, true]);
-        }
+        ])
+          expect(await cluster.run('import', source, '--exact', '--keep-order')).to.include({
+            status: 0,
+            err: '',
+          });
+      });
+
+      long.it('refuses an empty file with --prune', async () => {
+        await importText('a: 1');
         expect(await importText('# nothing\n', '--prune')).to.include({ status: 2 });
         expect(await exported()).to.deep.equal({ a: 1 });
       });
-    });
-
-    describe('an ordinary import', () => {
-      slow.it('writes no outline, and names the values that an export would change', async () => {
-        const { err } = await importText(VALUES.replace(/routes:.*/s, ''));
-        expect(err).to.contain(
-          'would change 4 values, which --exact prevents: python, user, labels, annotations/example.com/scrape\n',
-        );
-        expect(await textAt('/p/.raftline-outline')).to.equal(null);
-      });
-
-      long.it(
-        'stores True as a boolean in a list and where the schema expects one, and otherwise as written',
-        async () => {
-          await client.setPolicy('/p/', { schema: { properties: { on: { type: 'boolean' } } } });
-          await importText('on: True\nother: True\nlist: [{readOnly: FALSE}, 007]');
-          const texts = await Promise.all(['on', 'other', 'list'].map(path => textAt(`/p/${path}`)));
-          expect(texts).to.deep.equal(['true', 'True', '[{"readOnly":false},"007"]']);
-        },
-      );
-
-      long.it('True stays a string in a list where the schema expects one', async () => {
-        const variable = { properties: { value: { type: 'string' } } };
-        const properties = { env: { items: { allOf: [variable] } }, modes: { items: { enum: ['True'] } } };
-        await client.setPolicy('/p/', { schema: { properties } });
-        await importText('env: [{value: True, on: True}]\nmodes: [True]');
-        const texts = await Promise.all(['env', 'modes'].map(path => textAt(`/p/${path}`)));
-        expect(texts).to.deep.equal(['[{"value":"True","on":true}]', '["True"]']);
-      });
-
-      long.it(
-        'warns if a name without a value becomes null, unless --empty-strings makes it a string',
-        async () => {
-          await client.setPolicy('/p/', { schema: { properties: { banner: { type: ['string', 'null'] } } } });
-          await client.set('/p/banner', 'sale');
-          expect((await importText('a: 1\nbanner:\n')).err).to.match(
-            /keeps its value.*--empty-strings.*: banner\n/,
-          );
-          expect(await textAt('/p/banner')).to.equal('sale');
-          expect(await importText('a: 1\nbanner:\n', '--empty-strings')).to.include({ err: '' });
-          expect(await textAt('/p/banner')).to.equal('');
-        },
-      );
     });
 
     describe('a hidden key', () => {
@@ -270,7 +242,7 @@ describe(
             await client.setPolicy('/p/', {
               schema: { required: ['flags'], properties: { flags: { type: 'object' } } },
             });
-            await importText('flags: {}');
+            await client.set('/p/flags', '{}');
             const { rev } = await client.set('/s/flags/checkout', 'new');
             const result =
               command === 'import'
@@ -295,7 +267,9 @@ describe(
         const { hidden } = await client.planPromote('/canary/db/', '/p/db/');
         expect(hidden).to.deep.equal([{ key: '/p/db/pool', hiddenBy: '/p/db' }]);
         expect((await cluster.run('promote', '/canary/', '/p/')).err).to.contain(warning);
-        expect((await importText('db: {pool: 7}')).err).to.contain(warning);
+        expect(
+          (await cluster.run('import', cluster.write('a.ini', '[db]\npool=7'), '--prefix', '/p/')).err,
+        ).to.contain(warning);
         await settingsOf('/p/', { db: { pool: 1 } });
         await advance(1);
         expect(warnings.map(text => text.includes(warning))).to.deep.equal([true, true]);

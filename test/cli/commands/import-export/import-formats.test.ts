@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Format } from '../../../../cli/commands/import-export/input-layout.ts';
 import { openSource } from '../../../../cli/commands/import-export/key-sources.ts';
+import { hasOutlineName } from '../../../../src/document/outline-changes.ts';
 import { long, slow } from '../../../shared/long.ts';
 
 describe('detecting and reading the input of import', () => {
@@ -21,7 +22,7 @@ describe('detecting and reading the input of import', () => {
     );
     const source = await openSource(file, { prefix: '', format, documents: undefined });
     const keys: Record<string, string | undefined> = {};
-    for await (const { key, value } of source.read()) keys[key] = value;
+    for await (const { key, value } of source.read()) if (!hasOutlineName(key)) keys[key] = value;
     await source.close();
     return { keys, warnings: [...source.warnings].join('\n') };
   }

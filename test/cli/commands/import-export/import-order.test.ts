@@ -1,4 +1,6 @@
 import { expect } from 'chai';
+import { parse as parseYaml } from 'yaml';
+import { unorderedKeysOf } from '../../../shared/documents.ts';
 import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -7,7 +9,7 @@ const RULES =
   'title: shop\nchains:\n  "[/admin/**]": authc\n  "404": skip\n  "[/**]": anon\nauth:\n  user: x\n';
 
 describe(
-  'the order of an import with --keep-order',
+  'the order of an import',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
 
@@ -18,6 +20,11 @@ describe(
     }
     const importText = (text: string, prefix: string, ...flags: string[]) =>
       run('import', cluster.write('rules.yaml', text), '--prefix', prefix, ...flags);
+    /** Stores a file as releases up to 0.14.0 did with --exact. */
+    async function importUnordered(text: string, prefix: string): Promise<void> {
+      for (const [path, value] of unorderedKeysOf(parseYaml(text)))
+        await cluster.client().set(prefix + path, value);
+    }
     /** All names of the export, in its order. */
     async function namesIn(prefix: string): Promise<string> {
       const text = await run('export', prefix, '--format', 'json');
@@ -25,17 +32,17 @@ describe(
     }
     const ORDER = 'title chains [/admin/**] 404 [/**] auth user';
 
-    beforeEach(() => importText(RULES, '/p/', '--keep-order'));
+    beforeEach(() => importText(RULES, '/p/'));
 
     it('is that of the export, and importing the file again writes nothing', async () => {
       expect(await namesIn('/p/')).to.equal(ORDER);
-      for (const flags of [[], ['--keep-order'], ['--prune']])
+      for (const flags of [[], ['--keep-order'], ['--exact'], ['--prune']])
         expect(await importText(RULES, '/p/', ...flags)).to.match(/^0 keys imported/);
     });
 
-    long.it('takes in the names of a later import, even without the flag', async () => {
+    long.it('takes in the names of a later import', async () => {
       await importText('chains: {"[/api/**]": token, "[/**]": anon}\nnew: {z: 1, a: 2}', '/p/');
-      await importText('user: y', '/p/auth/', '--exact');
+      await importText('user: y', '/p/auth/');
       expect(await namesIn('/p/')).to.equal('title chains [/admin/**] 404 [/api/**] [/**] auth user new z a');
     });
 
@@ -50,7 +57,7 @@ describe(
 
     long.it('is promoted, and survives a promotion from a source without an order', async () => {
       await run('promote', '/p/', '/q/');
-      await importText(RULES.replace('anon', 'deny'), '/sorted/', '--exact');
+      await importUnordered(RULES.replace('anon', 'deny'), '/sorted/');
       for (const flags of [[], ['--prune']]) {
         await run('promote', '/sorted/', '/q/', ...flags);
         await run('promote', '/sorted/title', '/q/title');
@@ -59,7 +66,7 @@ describe(
     });
 
     long.it('is rolled back with the values', async () => {
-      await importText(RULES, '/q/', '--exact');
+      await importUnordered(RULES, '/q/');
       const [sorted, { rev }] = [await namesIn('/q/'), await cluster.client().ping()];
       await run('promote', '/p/', '/q/');
       expect(await namesIn('/q/')).to.equal(ORDER);

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { long, slow } from '../../../shared/long.ts';
+import { long } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
@@ -21,24 +21,11 @@ describe(
     }
 
     it('a .env file causes one warning for its references, and one for its names in lower case', async () => {
-      const text = `smtp__host=mx\nSHOP=Corner\nSENDER="\${SHOP}"\nTitle=\${SHOP:-x}\nPATTERN='\${SHOP}'\nPRICE=$5\n`;
+      const text = `smtp__host=mx\nSHOP=Corner\nSENDER="\${SHOP}"\nTitle=\${SHOP:-x}\nPATTERN='\${SHOP}'\nPRICE=$5\nURL=http://$HOST/\nWORD='$HOST'\n`;
       const [references, names, ...others] = await warningsOf('app.env', text);
-      expect(references).to.match(/never expanded.*: SENDER, Title$/);
+      expect(references).to.match(/never expanded.*: SENDER, Title, URL$/);
       expect(names).to.match(/--keep-case for smtp__host, Title$/);
       expect(others).to.deep.equal([]);
-    });
-
-    slow.it('a property with JSON causes a warning, until the schema makes it a string', async () => {
-      const text = 'gcp.credentials={"id":"7"}\ngcp.none=null\ngcp.zones=[1]\nlog=[%d]\nport=80\n';
-      const render = async () => (await cluster.run('render', '/app/', '--format=properties')).out;
-      expect((await warningsOf('app.properties', text)).join()).to.match(
-        /the type "string" in the schema: gcp.credentials, gcp.none, gcp.zones$/,
-      );
-      expect(await render()).to.include('gcp.credentials.id=7');
-      const schema = { properties: { gcp: { additionalProperties: { type: 'string' } } } };
-      await cluster.client().setPolicy('/app/', { schema });
-      expect(await warningsOf('app.properties', text)).to.deep.equal([]);
-      expect((await render()).replace('\\:', ':')).to.equal(text);
     });
 
     it('env --keep-case passes the names as they are, so that they override only the same spelling', async () => {

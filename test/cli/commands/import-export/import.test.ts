@@ -59,13 +59,10 @@ describe(
         expect(await valuesOf('/docs/')).to.deep.equal({ name: 'a', port: '2' });
       });
 
-      slow.it('a null setting is reported, and its key is removed only with --prune', async () => {
+      slow.it('a null removes the stored key', async () => {
         await client.set('/helm/port', '80');
         const file = write('values.yaml', 'name: a\nport: null\n');
-        const { err } = await run('import', file, '--prefix', '/helm/');
-        expect(err).to.contain(`raftline: import: ${file}: 1 null setting skipped: port\n`);
-        expect(await valuesOf('/helm/')).to.have.keys('name', 'port');
-        expect(await run('import', file, '--prefix', '/helm/', '--prune', '--quiet')).to.include({ err: '' });
+        expect(await run('import', file, '--prefix', '/helm/')).to.include({ status: 0, err: '' });
         expect(await valuesOf('/helm/')).to.have.keys('name');
       });
 
@@ -234,7 +231,7 @@ describe(
           salt: encodeBinaryValue(Buffer.from([0, 0xff])),
         });
         expect((await run('import', file, '--prefix', '/past/')).out).to.equal(
-          '0 keys imported, 2 keys unchanged\n',
+          '0 keys imported, 3 keys unchanged\n',
         );
       }
 

@@ -180,7 +180,7 @@ describe(
           `db[0].name=new\ndb[1].name=main\n${user(1, 0, 'bob')}${user(1, 1, 'ann')}`,
           '--prune',
         );
-        expect(await importText('properties', 'db[1].users[0].role=admin')).to.equal('');
+        expect(await importText('properties', 'db[1].users[1].role=admin')).to.equal('');
         expect({
           bob: await stored('db[1]/users[0]/password'),
           ann: await stored('db[1]/users[1]/password'),

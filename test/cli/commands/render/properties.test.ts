@@ -72,7 +72,7 @@ const CASES: readonly Case[] = [
       'shop:\n  hosts: [a, b]',
       'shop:\n  errors: {"[0]": fine}\n  hosts: {"[0]": x}',
     ],
-    rendered: 'shop.errors[1]=failed\nshop.hosts[0]=x\nshop.errors[0]=fine',
+    rendered: 'shop.errors[1]=failed\nshop.errors[0]=fine\nshop.hosts[0]=x',
   },
   {
     rule: 'items and a text with commas replace each other',

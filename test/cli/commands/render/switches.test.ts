@@ -45,6 +45,7 @@ describe(
     });
 
     slow.it('gets none for another word, or where an import has text', async () => {
+      await write({ '/base/country': 'no', '/prod/bare': 'off' });
       await importExactly(
         '/base/',
         'auto: true\nquoted: true\nbare: true\nmode: "on"\ncountry: no\nflag: True',

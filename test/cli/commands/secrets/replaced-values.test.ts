@@ -34,7 +34,7 @@ describe('a command that meets more secrets than fit in its heap', function () {
     await storeSecrets();
     const file = cluster.write('app.json', '{"size":1}');
     const { status, out, err } = await runWithSmallHeap('import', file, '--prefix', '/certs/', '--prune');
-    expect({ status, out }, err).to.deep.equal({ status: 0, out: '1 key imported\n' });
+    expect({ status, out }, err).to.deep.equal({ status: 0, out: '2 keys imported\n' });
     expect(err.match(/(?<="\/certs\/)key\d+/g)).to.have.members(KEYS);
   });
 });

@@ -118,10 +118,10 @@ describe('the rules about secrets in commands', function () {
 
   long.it('edit and import keep a secret that is a JSON object in one key', async () => {
     const account = '{\n  "type": "service", "id": 1.0, "key": "k"\n}';
-    await importText('values.yaml', 'size: 1', '--exact');
+    await importText('values.yaml', 'size: 1');
     const { rev } = await client.set('/p/account', account);
     expect(await edit('s/size: 1/size: 2/', '/p/', '--format', 'yaml')).to.include({
-      out: `/p/: 1 key changed in revision ${rev + 1}\n`,
+      out: `/p/: 2 keys changed in revision ${rev + 1}\n`,
       err: '',
     });
     const { out } = await cluster.run('export', '/p/', '--format', 'yaml', '--identity', identity);

@@ -1,0 +1,36 @@
+/* Stops `apply` at an unquoted value such as `no` or `0644`, unless the layer has that value already. */
+import type { MemberChange } from '../../client/tooling/apply/members.ts';
+import { type Ambiguity, describeAmbiguity, storedJsonOf } from '../../src/document/unquoted.ts';
+import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import { parseJson } from '../../src/wire/json.ts';
+import { writingRulesOf } from '../review/schemas.ts';
+import type { LayerFile } from './layer-files.ts';
+import type { Problems } from './problems.ts';
+
+/** What only a cluster knows about a layer. */
+interface StoredLayer {
+  /** What the run would change. */
+  readonly changes: readonly MemberChange[];
+  readonly policies: readonly SchemaPolicy[];
+}
+
+export function checkAmbiguousValues(file: LayerFile, problems: Problems, stored?: StoredLayer): void {
+  const { prefix, source, policy } = file;
+  if (source.ambiguities.length === 0) return;
+  const { isMasked } = writingRulesOf([policy, ...(stored?.policies ?? [])], prefix);
+  const changes = new Map(stored?.changes.map(change => [change.after?.key, change]));
+  for (const ambiguity of source.ambiguities) {
+    const { literal, path, text } = ambiguity;
+    if (stored !== undefined && !isNew(ambiguity, changes.get(prefix + path))) continue;
+    const advice = describeAmbiguity(ambiguity, isMasked(path, text));
+    problems.add(`${source.path}:${literal.line}`, `${prefix}${path} ${advice}`);
+  }
+}
+
+/** `apply` does not adapt a file to the store, so a stored string `"0644"` would become a number. */
+function isNew({ literal, place }: Ambiguity, change: MemberChange | undefined): boolean {
+  if (change === undefined) return false;
+  const text = change.before?.text ?? '';
+  if (place.length === 0) return !(literal.isWord && text === literal.spelling);
+  return storedJsonOf(literal, parseJson(text), place) !== literal.text;
+}

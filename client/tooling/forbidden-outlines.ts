@@ -1,0 +1,28 @@
+/* Lets a user import a file who may write its keys, but not the outlines of the objects around them. */
+import type { Plan } from '../../src/config/plan.ts';
+import { findFirstRecords, hasOutlineName } from '../../src/document/outline-changes.ts';
+import type { ClientContext } from '../context/context.ts';
+import { ignoring } from '../errors.ts';
+
+/** An outline stays in the plan if it contradicts the stored one, since the import would otherwise do less in silence. */
+export async function withoutForbiddenOutlines(
+  context: ClientContext,
+  plan: Plan,
+  fileKeys: readonly string[],
+): Promise<Plan> {
+  const optional = findFirstRecords(
+    new Map(
+      plan.writes.map(({ key, before, after }) => [
+        key,
+        { before: before?.value ?? null, after: after?.value ?? null },
+      ]),
+    ),
+  );
+  if (optional.size === 0) return plan;
+  const user = await context.request('whoami', {}).catch(ignoring('UNKNOWN_OP', 'WRONG_STAGE'));
+  if (user === undefined || !user.access || user.all) return plan;
+  const mayWrite = (key: string): boolean => user.write.some(prefix => key.startsWith(prefix));
+  // A reviewer who may only read needs the diff of whoever will write it, with the same id.
+  if (!fileKeys.some(key => !hasOutlineName(key) && mayWrite(key))) return plan;
+  return { ...plan, writes: plan.writes.filter(({ key }) => mayWrite(key) || !optional.has(key)) };
+}

@@ -1,0 +1,38 @@
+/* What an unquoted value of a file stands for. The schema and the stored value may decide that it is a string. */
+import type { Place } from './json-text.ts';
+import { allowsType, jsonTypeOf, type Shape } from './shape.ts';
+import { AmbiguousLiteral, isBlank, type Literal } from './tree.ts';
+
+/** A value such as `no` or `0644` that needs another spelling, since nothing says what it means. */
+export interface Ambiguity {
+  readonly literal: AmbiguousLiteral;
+  /** The path of its key, and the text of that key. */
+  readonly path: string;
+  readonly text: string;
+  /** Where it is in that text. Empty if it is the whole value. */
+  readonly place: Place;
+}
+
+/** Whether the schema allows a string, but not the type that the literal has without quotes. */
+export function isTextBySchema(literal: Literal, { types }: Shape): boolean {
+  if (!types?.has('string')) return false;
+  if (isBlank(literal)) return !types.has('null');
+  if (literal instanceof AmbiguousLiteral && literal.isWord) return !types.has('boolean');
+  // A date is a string already, and its literal spares it the quotes in a YAML export.
+  return !literal.text.startsWith('"') && !allowsType(types, jsonTypeOf(JSON.parse(literal.text)));
+}
+
+/** The JSON text that a stored list or object has for a literal. Undefined if it has another value in that place. */
+export function storedJsonOf({ text, spelling }: Literal, stored: unknown, place: Place): string | undefined {
+  const value = place.reduce((parent, name) => (parent as Record<string, unknown> | null)?.[name], stored);
+  if (value === spelling) return JSON.stringify(spelling);
+  return value === JSON.parse(text) ? text : undefined;
+}
+
+/** The advice to a user, which has both spellings unless the value must not be shown. */
+export function describeAmbiguity({ literal }: Ambiguity, isMasked: boolean): string {
+  const { spelling, text, isWord } = literal;
+  if (isMasked) return 'has an unquoted value that YAML parsers read differently; put it in quotes';
+  const typed = isWord ? String(/^(?:yes|on)$/i.test(spelling)) : text;
+  return `has an unquoted ${spelling}, which YAML parsers read differently; write ${typed} or "${spelling}"`;
+}
