@@ -135,8 +135,8 @@ export class NodeProcess implements LabNode {
   }
 
   /** The report that a line of standard output stands for, for a program that sends none. */
-  protected parseBanner(line: string): ListeningReport | undefined {
-    return this.program === PROGRAM ? undefined : parseReleasedBanner(line);
+  protected parseBanner(_line: string): ListeningReport | undefined {
+    return undefined;
   }
 
   /** Called when the process has begun to listen, and when it has exited. */
@@ -266,16 +266,6 @@ export class NodeProcess implements LabNode {
   #notRunningError(): Error {
     return new Error(`${this.id} is not running: it is ${this.#state}`);
   }
-}
-
-/**
- * Nodes before 0.6.0 send no `ListeningReport`, but the upgrade tests and benchmarks run them. Their banner can no
- * longer change.
- */
-function parseReleasedBanner(line: string): ListeningReport | undefined {
-  if (!line.includes(' listens on ')) return undefined;
-  const httpAddress = /for HTTP on ([^\s,]+)/.exec(line)?.[1];
-  return { raftline: 'listening', httpAddress, etcdAddress: /for clients of etcd on (\S+)/.exec(line)?.[1] };
 }
 
 /** A node reads from this pipe while it is paused on Windows. */

@@ -16,8 +16,6 @@ const PLACEHOLDER_IMPORT = "import { notWritten } from '../../lab/exercises/not-
 /** A method that the learner writes. */
 export interface MethodTask {
   readonly method: string;
-  /** The method that has this task in a file that was started with an earlier release. */
-  readonly formerMethod?: string;
   /** What the method must achieve. */
   readonly rule: string;
   /** The statements that are given, before and after the learner's code. Each is named by a part of its text. */
@@ -72,19 +70,12 @@ function findMethod(source: string, { method, before = [], after = [] }: MethodT
   return { signature, body, offset, before: before.map(statementWith), after: after.map(statementWith) };
 }
 
-/**
- * The tasks whose placeholders are still in the learner's file, each with its line number. The name and the rule are
- * those in the file, since an earlier release may have given it other methods to call.
- */
+/** The tasks whose placeholders are still in the learner's file, each with its line number. */
 export function openTasks(text: string, tasks: readonly MethodTask[]): (MethodTask & { line: number })[] {
+  const lines = text.split('\n');
   return tasks.flatMap(task => {
-    const names = [task.method, task.formerMethod ?? task.method].join('|');
-    const comment = `^[ \\t]*// ${RULE_MARKER}: (?<rule>.*\\r?\\n(?:[ \\t]*//.*\\r?\\n)*)`;
-    const placeholder = `^[ \\t]*(?:return )?notWritten\\(.(?<method>${names}).\\)`;
-    const match = new RegExp(`(?:${comment})?${placeholder}`, 'm').exec(text);
-    if (match === null) return [];
-    const { method = task.method, rule = task.rule } = match.groups ?? {};
-    const line = text.slice(0, match.index + match[0].length).split('\n').length;
-    return [{ ...task, method, rule: rule.replace(/\s*\n\s*\/\/ ?/g, ' ').trim(), line }];
+    const placeholder = new RegExp(`^\\s*(return )?notWritten\\(.${task.method}.\\)`);
+    const line = lines.findIndex(code => placeholder.test(code)) + 1;
+    return line === 0 ? [] : [{ ...task, line }];
   });
 }

@@ -21,10 +21,6 @@ export type TestSelection =
 interface BaseExercise {
   /** The stage number and a short name for the rule: `6/up-to-date`. */
   readonly name: string;
-  /** The name in 0.5.0 and earlier, which still works on the command line and in existing workspaces. */
-  readonly formerName?: string;
-  /** The file that had the rule in 0.12.0. A saved copy of it is still tested, in that file's place. */
-  readonly formerFile?: string;
   /** The task, in one line. */
   readonly title: string;
   /** The section of the paper that states the rule. */

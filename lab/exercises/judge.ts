@@ -50,8 +50,6 @@ export interface Attempt {
   readonly directory: string;
   /** The path that error messages show. */
   readonly path: string;
-  /** The project's file that it is a copy of; by default that of the exercise. */
-  readonly original?: string;
   /** The directory of the tsconfig.json for the learner's file. Without it, types are not checked. */
   readonly tsconfigDir?: string;
 }
@@ -76,7 +74,7 @@ export async function withAttempt<T>(
     // Some tests read scenario files or a schema from the source tree.
     for (const directory of ['test', 'stages'])
       symlinkSync(join(PROJECT_ROOT, directory), join(root, directory), 'junction');
-    const target = join(tree, (attempt.original ?? fileOf(exercise)).replace(/\.ts$/, '.js'));
+    const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
     rmSync(target); // the target is a link to the project's own file, which must not be overwritten
     writeFileSync(target, code);
     return await use(tree);
@@ -87,7 +85,7 @@ export async function withAttempt<T>(
 
 export async function compileAttempt(
   exercise: Exercise,
-  { text, directory, path, original = fileOf(exercise) }: Attempt,
+  { text, directory, path }: Attempt,
 ): Promise<string> {
   const options = { target: 'es2023', verbatimModuleSyntax: true, useDefineForClassFields: true };
   try {
@@ -99,7 +97,10 @@ export async function compileAttempt(
       tsconfigRaw: { compilerOptions: options },
       logLevel: 'silent',
     });
-    return rebaseImports(code, directory, dirname(original)).replace(/(\bfrom\s*"\.[^"\n]*)\.ts"/g, '$1.js"');
+    return rebaseImports(code, directory, dirname(fileOf(exercise))).replace(
+      /(\bfrom\s*"\.[^"\n]*)\.ts"/g,
+      '$1.js"',
+    );
   } catch (error) {
     const [first] = (error as TransformFailure).errors ?? [];
     if (first === undefined) throw error;

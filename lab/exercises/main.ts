@@ -23,8 +23,7 @@ const USAGE = `usage: npm run learn                   lists the exercises and yo
   --hint     shows the next hint
   --replay   shows in the browser how your code violates the rule
   --again    restarts the exercise, and keeps your file with the suffix .old`;
-/** `film` is the former name of `replay`. */
-const FLAGS = ['--once', '--hint', '--replay', '--film', '--again', '--help'];
+const FLAGS = ['--once', '--hint', '--replay', '--again', '--help'];
 
 /** Unlike `fs.watch`, polling also sees a file that an editor replaces. */
 const POLL_INTERVAL_MS = 150;
@@ -190,7 +189,7 @@ async function watchAndJudge(exercise: Exercise): Promise<void> {
     input.on('line', async line => {
       const word = line.trim();
       if (word === 'hint') openHint(exercise);
-      else if (word === 'replay' || word === 'film') {
+      else if (word === 'replay') {
         const last = replayServer;
         replayServer =
           last?.then(replay => replay?.close()).then(() => startReplay(exercise)) ?? startReplay(exercise);
@@ -226,7 +225,7 @@ async function main(args: readonly string[]): Promise<number> {
     return 0;
   }
   const fullName = name.replace(/^[^/]+/, word => String(stageNumberOf(word) ?? word));
-  const exercise = EXERCISES.find(other => other.name === fullName || other.formerName === fullName);
+  const exercise = EXERCISES.find(other => other.name === fullName);
   if (exercise === undefined) {
     console.error(`raftline: unknown exercise ${name}; npm run learn lists them`);
     return 2;
@@ -238,7 +237,7 @@ async function main(args: readonly string[]): Promise<number> {
   }
   printIntroduction(exercise);
   if (flags.includes('--once')) return (await judgeOnce(exercise)) === 'solved' ? 0 : 1;
-  if (flags.includes('--replay') || flags.includes('--film')) {
+  if (flags.includes('--replay')) {
     const replay = await startReplay(exercise);
     if (replay === undefined) return 0;
     await new Promise(() => {}); // Ctrl-C ends the process

@@ -35,26 +35,11 @@ export class Workspace {
 
   /** The file to edit, relative to the project. */
   pathOf(exercise: Exercise): string {
-    return `${this.#directoryOf(exercise)}/${basename(this.#originalOf(exercise))}`;
-  }
-
-  /** The project's file that the learner has a copy of. */
-  #originalOf(exercise: Exercise): string {
-    const { formerFile } = exercise;
-    const isSaved = (file: string) =>
-      existsSync(join(PROJECT_ROOT, this.#directoryOf(exercise), basename(file)));
-    return formerFile !== undefined && isSaved(formerFile) && !isSaved(fileOf(exercise))
-      ? formerFile
-      : fileOf(exercise);
+    return `${this.#directoryOf(exercise)}/${basename(fileOf(exercise))}`;
   }
 
   #directoryOf(exercise: Exercise): string {
-    return `${this.#root}/${this.#storedNameOf(exercise).replace('/', '-')}`;
-  }
-
-  /** An exercise that was started under its former name keeps its directory and its progress. */
-  #storedNameOf({ name, formerName }: Exercise): string {
-    return formerName !== undefined && Object.hasOwn(this.#progress, formerName) ? formerName : name;
+    return `${this.#root}/${exercise.name.replace('/', '-')}`;
   }
 
   fileOf(exercise: Exercise): string {
@@ -93,13 +78,12 @@ export class Workspace {
       text,
       directory,
       path: this.pathOf(exercise),
-      original: this.#originalOf(exercise),
       tsconfigDir,
     };
   }
 
   isDone(exercise: Exercise): boolean {
-    return this.#progress[this.#storedNameOf(exercise)]?.isDone === true;
+    return this.#progress[exercise.name]?.isDone === true;
   }
 
   markDone(exercise: Exercise): void {
@@ -108,16 +92,13 @@ export class Workspace {
 
   /** Whether the original has changed since the learner's file was made from it. */
   isOutdated(exercise: Exercise): boolean {
-    const { source } = this.#progress[this.#storedNameOf(exercise)] ?? {};
+    const { source } = this.#progress[exercise.name] ?? {};
     return source !== undefined && source !== hashOf(exercise);
   }
 
   /** Reveals one more hint, and returns all revealed hints. */
   revealHint(exercise: Exercise): readonly string[] {
-    const hints = Math.min(
-      exercise.hints.length,
-      (this.#progress[this.#storedNameOf(exercise)]?.hints ?? 0) + 1,
-    );
+    const hints = Math.min(exercise.hints.length, (this.#progress[exercise.name]?.hints ?? 0) + 1);
     this.#saveProgress(exercise, { hints });
     return exercise.hints.slice(0, hints);
   }
@@ -136,7 +117,7 @@ export class Workspace {
 
   #saveProgress(exercise: Exercise, update: Partial<ExerciseProgress>): void {
     const progress = this.#progress;
-    const name = this.#storedNameOf(exercise);
+    const name = exercise.name;
     const before = progress[name] ?? { isDone: false, hints: 0, source: hashOf(exercise) };
     const updated = { ...progress, [name]: { ...before, ...update } };
     writeFileSync(this.#progressFile, `${JSON.stringify(updated, undefined, 2)}\n`);

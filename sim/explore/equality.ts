@@ -16,8 +16,6 @@ export const IGNORED_FIELDS: ReadonlySet<string> = new Set([
   ...['_state', '_replication', '_election', '_membership', '_timing', '_termRuns', '_peers', 'nodes'],
   // Timers. A node may time out at any step.
   ...['_electionElapsed', '_electionTimeout', '_backoff', '_ticksSinceLeader'],
-  // The backoff, in a student's copy of election.ts from 0.13.0 or earlier.
-  ...['_termsWithoutLeader', '_ticksAsLeader'],
   // The numbers of disk batches. Each batch is durable by the end of its step.
   ...['_mark', '_voteMark', '_durableMark'],
   // The numbers of heartbeat rounds, which matter only to reads.

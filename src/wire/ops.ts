@@ -564,9 +564,6 @@ export function opsOfStage(stage: number): OpName[] {
 
 type CommonFields = { readonly [K in keyof typeof COMMON_FIELDS]?: FieldValue<(typeof COMMON_FIELDS)[K]> };
 
-// The copies of server.ts that students have saved as exercises with 0.12.0 import this from here.
-export type { RequestId };
-
 /** A checked request of one operation. */
 export type RequestOf<Name extends OpName> = { readonly op: Name; readonly id?: RequestId } & CommonFields &
   CheckedFields<(typeof OPS)[Name]>;

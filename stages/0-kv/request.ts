@@ -15,9 +15,6 @@ import { isObject } from '../../src/wire/json.ts';
 import { LIMITS } from '../../src/wire/request-limits.ts';
 import { quotingAdvice } from '../../src/wire/text.ts';
 
-// The copies of server.ts that students have saved as exercises with 0.12.0 import these from here.
-export { OPERATIONS, type Request };
-
 type Fields = Record<string, unknown>;
 
 const CONDITION = {

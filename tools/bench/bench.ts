@@ -118,9 +118,7 @@ function selectTables(
 
 function selectRows({ rows }: Table, only: readonly string[] | undefined): Table['rows'] {
   if (only === undefined) return rows;
-  const matching = rows.filter(({ name, formerName }) =>
-    only.some(word => name.includes(word) || formerName?.includes(word)),
-  );
+  const matching = rows.filter(({ name }) => only.some(word => name.includes(word)));
   const needed = new Set(matching.flatMap(row => [row.name, row.baseline, row.rateOf]));
   return rows.filter(({ name }) => needed.has(name));
 }

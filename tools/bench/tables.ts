@@ -24,8 +24,6 @@ export interface Load {
 
 export interface Row {
   readonly name: string;
-  /** The name in 0.5.0 and earlier, which `--only` still matches. */
-  readonly formerName?: string;
   readonly subject: Subject;
   readonly clientKind: ClientKind;
   readonly op: Operation;
@@ -83,11 +81,10 @@ export function comparedWith(other: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({ ...row, baseline: `${OP_LABELS[row.op]}, ${other}` }));
 }
 
-function withLabel(label: string, rows: readonly Row[], formerLabel = label): Row[] {
+function withLabel(label: string, rows: readonly Row[]): Row[] {
   return rows.map(row => ({
     ...row,
     name: `${row.name}, ${label}`,
-    formerName: `${row.name}, ${formerLabel}`,
   }));
 }
 
@@ -142,7 +139,7 @@ function etcdTable(etcd: Etcd): Table {
     rows: [
       ...rowsOf(other, etcdClientKind(etcd)),
       ...compared(rowsOf(raftline, 'raftline')),
-      ...compared(withLabel('session: false', withoutSessions, 'unnumbered')),
+      ...compared(withLabel('session: false', withoutSessions)),
     ],
   };
 }
@@ -268,7 +265,7 @@ export function transportsTable(): Table {
       ...rowsOf(lines, 'raftline'),
       ...comparedWith(lines.name, [
         ...rowsOf(grpc, 'raftline'),
-        ...withLabel('gRPC client', rowsOf(grpc, 'grpc'), 'client too'),
+        ...withLabel('gRPC client', rowsOf(grpc, 'grpc')),
       ]),
     ],
   };

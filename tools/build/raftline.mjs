@@ -165,7 +165,6 @@ const FLAGS_CONSUMED_BY_NPM = [
   'once',
   'hint',
   'again',
-  'film',
   'list',
   'etcd',
   'check',

@@ -127,7 +127,6 @@ const ELECTION: ChapterExercise = {
     },
     {
       method: '#compareTerms',
-      formerMethod: 'checkTerm',
       rule: 'the message has an earlier, the same or a later term. `#rejectStaleTerm` is given. If the message comes from the current leader (see `isFromLeader`), call `#acceptLeader`.',
       before: ['const { term'],
     },

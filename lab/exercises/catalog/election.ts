@@ -28,7 +28,6 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '6/election-timeout',
-    formerName: '6/patience',
     kind: 'write the rule',
     title: 'randomize the election timeout',
     paper: '§5.2, the paragraph on randomized election timeouts',
@@ -90,7 +89,6 @@ export const ELECTION_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '6/current-term',
-    formerName: '6/own-term',
     kind: 'write the rule',
     title: 'count replicas only for entries of the current term',
     paper: '§5.4.2 and Figure 8',

@@ -9,7 +9,6 @@ const MEMBERSHIP_SCHEDULE_TESTS = { file: 'stages/8-membership/schedules' };
 export const MEMBER_EXERCISES: readonly Exercise[] = [
   {
     name: '7/log-after-snapshot',
-    formerName: '7/what-stays',
     kind: 'write the rule',
     title: 'keep the entries after a snapshot only if the log matches it',
     paper: '§7, the paragraph on InstallSnapshot; Figure 13, steps 6 and 7',
@@ -34,7 +33,6 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '7/log-retention',
-    formerName: '7/for-the-others',
     kind: 'write the rule',
     title: 'retain the log for a follower that is catching up',
     paper: '§7, second half',
@@ -60,7 +58,6 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '7/stale-snapshot',
-    formerName: '7/back-in-time',
     kind: 'find the bug',
     title: 'the state of a node goes backwards',
     paper: '§7; Figure 13',
@@ -127,7 +124,6 @@ export const MEMBER_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '8/truncated-configuration',
-    formerName: '8/taken-back',
     kind: 'find the bug',
     title: 'a truncated configuration stays in effect',
     paper: '§6',

@@ -10,7 +10,6 @@ const SCHEDULE_TESTS = { file: 'stages/6-election/schedules' };
 export const REPLICATION_EXERCISES: readonly Exercise[] = [
   {
     name: '4/consistency-check',
-    formerName: '4/entry-before',
     kind: 'write the rule',
     title: 'implement the AppendEntries consistency check',
     paper: '§5.3, the paragraph on the consistency check; Figure 2, AppendEntries 2',
@@ -95,7 +94,6 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '4/lost-write',
-    formerName: '4/acknowledged-and-lost',
     kind: 'find the bug',
     title: 'a power failure destroys an acknowledged write',
     paper: '§5.3; Figure 2',
@@ -113,7 +111,6 @@ export const REPLICATION_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '5/check-quorum',
-    formerName: '5/count-answers',
     kind: 'write the rule',
     title: 'detect the loss of the quorum',
     paper: '§8, last paragraph; thesis §6.2',

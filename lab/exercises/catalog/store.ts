@@ -15,7 +15,6 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     story:
       'A client sends {"op":"get","key":"/app/db"}. The reply has the value, and three numbers that describe when the key was written. The small servers of all later stages answer their reads with this same code.',
     file: 'src/kv/operations.ts',
-    formerFile: 'stages/0-kv/server.ts',
     rule: 'the reply has the revision of the store, the key, its value, and its `create`, `mod` and `version`. For a key that does not exist, the value is null and the three numbers are 0.',
     code: `      const { value, create, mod, version } = keys.get(request.key) ?? ABSENT_ENTRY;
       return { ok: true, rev: keys.rev, key: request.key, value, create, mod, version };`,
@@ -37,7 +36,6 @@ export const STORE_EXERCISES: readonly Exercise[] = [
     story:
       'Two programs read a key at revision 41, and both want to update it. Both send "if":{"mod":41}. The first write succeeds, and moves the key to revision 42. The second must be rejected, or it silently overwrites the first.',
     file: 'src/kv/operations.ts',
-    formerFile: 'stages/0-kv/server.ts',
     rule: 'write only if all conditions in `request.if` hold. A condition that names no key is about the key of the request. A rejected write gets the error CONFLICT, and changes nothing, not even the revision.',
     code: `      const conflict = checkConditions(keys, request.if, request.key);
       if (conflict) return renderOutcome(conflict);
@@ -54,7 +52,6 @@ export const STORE_EXERCISES: readonly Exercise[] = [
   },
   {
     name: '1/retry',
-    formerName: '1/send-again',
     kind: 'write the rule',
     title: 'retry only idempotent requests',
     paper: '§8: "if the leader crashes after committing the log entry but before responding to the client"',

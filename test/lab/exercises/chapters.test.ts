@@ -10,7 +10,6 @@ import { full, long } from '../../shared/long.ts';
 import { CHAPTER_MISTAKES, type ChapterMistake } from './chapter-mistakes.ts';
 import { OTHER_SOLUTIONS } from './other-solutions.ts';
 import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
-import { savedCopyOf } from './saved-copies.ts';
 
 const REPLICATION = CHAPTER_EXERCISES[0] as ChapterExercise;
 const ELECTION = CHAPTER_EXERCISES[2] as ChapterExercise;
@@ -54,21 +53,6 @@ describe('a whole chapter as an exercise', function () {
     expect(linesToWrite(source, [{ method: '#vote', rule: '', before: ['skip'] }])).to.deep.equal([4]);
   });
 
-  it('a chapter that was started with 0.13.0 keeps the names and the rules of its open tasks', () => {
-    const tasks = [
-      { method: 'checkTerm', rule: 'compare the terms.' },
-      { method: '#recordVote', rule: `${'count the response, '.repeat(8)}and call \`#onMajority\`.` },
-    ];
-    const text = withoutMethods(savedCopyOf(ELECTION.file, '0.13.0'), tasks);
-    const open = openTasks(text, ELECTION.tasks);
-    expect(open.map(({ method, rule }) => ({ method, rule }))).to.deep.equal(tasks);
-  });
-
-  it('an open task whose comment was deleted still has a rule', () => {
-    const open = openTasks("// My note.\nnotWritten('tick');", [{ method: 'tick', rule: 'count.' }]);
-    expect(open).to.deep.equal([{ method: 'tick', rule: 'count.', line: 2 }]);
-  });
-
   for (const exercise of CHAPTER_EXERCISES) {
     it(`${exercise.name} starts with every task open`, () => {
       expect(openTasks(brokenSourceOf(exercise), exercise.tasks)).to.have.length(exercise.tasks.length);
@@ -89,19 +73,6 @@ describe('a whole chapter as an exercise', function () {
         expect(isSolved, output).to.equal(true);
       });
     }
-  }
-
-  for (const [chapter, release] of [
-    ['6/chapter', '0.12.0'],
-    ['6/chapter', '0.13.0'],
-    ['8/chapter', '0.13.0'],
-  ] as const) {
-    full.it(`${chapter} accepts a solution that was saved with ${release}`, async () => {
-      const exercise = exerciseNamed(chapter);
-      const attempt = { ...attemptWith(exercise), text: savedCopyOf(exercise.file, release) };
-      const { isSolved, output } = await grade(exercise, attempt);
-      expect(isSolved, output).to.equal(true);
-    });
   }
 
   it('every planted mistake fits the plain solution of its chapter', () => {

@@ -1,14 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
-import { PROJECT_ROOT, type RuleExercise, rebaseImports } from '../../../lab/exercises/exercise.ts';
-import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
+import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
-import { savedCopyOf } from './saved-copies.ts';
 
 const DIRECTORY = `.raftline/exercises-${process.pid}`;
 const FILE = join(PROJECT_ROOT, DIRECTORY, '2-majority', 'naive-replication.ts');
@@ -153,20 +151,6 @@ long.describe('npm run learn', function () {
     });
   });
 
-  it('the former name of an exercise still works, and so does a workspace that uses it', async () => {
-    const root = join(PROJECT_ROOT, DIRECTORY);
-    expect(await learn('6/patience', '--hint').exit).to.equal(0);
-    renameSync(join(root, '6-election-timeout'), join(root, '6-patience'));
-    writeFileSync(join(root, 'progress.json'), JSON.stringify({ '6/patience': { isDone: true, hints: 1 } }));
-    const list = learn();
-    await list.exit;
-    const hint = learn('6/election-timeout', '--hint');
-    await hint.exit;
-    expect(list.output).to.match(/done +6\/election-timeout/);
-    expect(hint.output).to.include('Hint 2 of 3');
-    expect(existsSync(join(root, '6-election-timeout'))).to.equal(false);
-  });
-
   it('an exercise that was solved in another file stays solved, and that file is kept', async () => {
     const root = join(PROJECT_ROOT, DIRECTORY);
     mkdirSync(join(root, '0-get'), { recursive: true });
@@ -178,54 +162,6 @@ long.describe('npm run learn', function () {
     expect(list.output).to.match(/done +0\/get/);
     expect(readdirSync(join(root, '0-get'))).to.include.members(['replies.ts', 'operations.ts']);
   });
-
-  for (const name of ['0/get', '0/compare-and-set']) {
-    it(`a copy of server.ts that was saved for ${name} with 0.12.0 is still graded`, async () => {
-      const { code, stub } = EXERCISES.find(exercise => exercise.name === name) as RuleExercise;
-      const directory = `${DIRECTORY}/${name.replace('/', '-')}`;
-      const root = join(PROJECT_ROOT, directory);
-      const released = savedCopyOf('stages/0-kv/server.ts', '0.12.0');
-      const solved = rebaseImports(released, 'stages/0-kv', directory);
-      mkdirSync(root, { recursive: true });
-      // Without a tsconfig.json, the types of the wrong solution are not checked, which saves time.
-      writeFileSync(join(root, 'server.ts'), solved.replace(code, stub));
-      const wrong = learn(name, '--once');
-      expect(await wrong.exit, wrong.output).to.equal(1);
-      expect(wrong.output).to.match(/\d+ of \d+ tests fail/);
-
-      writeFileSync(join(root, 'server.ts'), solved);
-      if (name === '0/get') writeFileSync(join(root, 'tsconfig.json'), tsconfigFor('server.ts'));
-      const right = learn(name, '--once');
-      expect(await right.exit, right.output).to.equal(0);
-
-      await learn(name, '--again', '--hint').exit;
-      expect(readdirSync(root)).to.have.members(['operations.ts', 'server.ts.old', 'tsconfig.json']);
-    });
-  }
-
-  for (const [name, release] of [
-    ['6/one-vote', '0.12.0'],
-    ['6/one-vote', '0.13.0'],
-    ['6/no-op', '0.13.0'],
-  ] as const) {
-    const { file, code, stub } = EXERCISES.find(exercise => exercise.name === name) as RuleExercise;
-
-    it(`a copy of ${basename(file)} that was saved for ${name} with ${release} is still graded`, async () => {
-      const directory = `${DIRECTORY}/${name.replace('/', '-')}`;
-      const root = join(PROJECT_ROOT, directory);
-      const solved = rebaseImports(savedCopyOf(file, release), dirname(file), directory);
-      mkdirSync(root, { recursive: true });
-      writeFileSync(join(root, basename(file)), solved.replace(code, stub));
-      const wrong = learn(name, '--once');
-      expect(await wrong.exit, wrong.output).to.equal(1);
-      expect(wrong.output).to.match(/\d+ of \d+ tests fail/);
-
-      writeFileSync(join(root, basename(file)), solved);
-      writeFileSync(join(root, 'tsconfig.json'), tsconfigFor(basename(file)));
-      const right = learn(name, '--once');
-      expect(await right.exit, right.output).to.equal(0);
-    });
-  }
 
   it('an unknown exercise or flag is rejected, and no file is created', async () => {
     for (const args of [['9/nothing'], ['2/majority', '--solve']]) {
