@@ -35,7 +35,7 @@ import { filterUpdates, keyFilterOf } from './context/outlines.ts';
 import { warnOfUnknownOptions } from './context/report.ts';
 import type { Instance } from './coordination/instance.ts';
 import { lead, type Turn } from './coordination/lead.ts';
-import { Lease, setWithTtl } from './coordination/lease.ts';
+import { Lease } from './coordination/lease.ts';
 import {
   elect,
   type Leader,
@@ -248,10 +248,16 @@ export class Client implements StoreMethods {
    */
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, message, ...rest } = options;
-    const fields = { key, value, if: conditions, prev, lease, keep, message } satisfies WithEvery<
-      Omit<SetOptions, 'ttl'>
-    >;
-    if (ttl !== undefined) return this.#decrypt(setWithTtl(this.#context, fields, ttl, rest), key);
+    const fields = {
+      key,
+      value,
+      if: conditions,
+      prev,
+      lease,
+      keep,
+      ttl,
+      message,
+    } satisfies WithEvery<SetOptions>;
     return this.#send('set', fields, rest);
   }
 

@@ -1,11 +1,10 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
-import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs, refusalBackoffMs } from '../connection/backoff.ts';
 import { backOff, type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { ClientError, closedError, hasCode, isDenial, localError } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
-import type { LeaseReply, SetReply } from '../results.ts';
+import type { LeaseReply } from '../results.ts';
 
 /** Renewing several times per TTL leaves time to retry a failed renewal before the lease expires. */
 const RENEWALS_PER_TTL = 3;
@@ -318,15 +317,6 @@ export class Lease {
 
 export function renewalIntervalMs(ttl: number): number {
   return (ttl * 1_000) / RENEWALS_PER_TTL;
-}
-
-export function setWithTtl(
-  context: ClientContext,
-  fields: FieldsOf<'set'>,
-  ttl: number,
-  options: CallOptions,
-): Promise<SetReply> {
-  return context.request('set', { ...fields, ttl }, options);
 }
 
 /** Whether a failed revocation is worth retrying. One that the caller aborted is retried too. */

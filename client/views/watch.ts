@@ -215,7 +215,7 @@ export async function followLeader(
 interface WatchMessage extends Attribution {
   readonly isReply?: true;
   /**
-   * Set only on the reply. gRPC and nodes before 0.3.0 have no `progress` operation. There, this calls `onReopen` and
+   * Set only on the reply. gRPC has no `progress` operation. There, this calls `onReopen` and
    * ends the stream, because a resumed watch reports its progress when it has caught up.
    */
   readonly requestProgress?: (onReopen: () => void) => void;

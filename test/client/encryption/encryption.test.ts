@@ -361,20 +361,6 @@ describe(
         const firstRead = sent.split('\n').find(line => line.includes('"op":"policies"'));
         expectWholeTimeouts([JSON.parse(firstRead ?? '').timeout]);
       });
-
-      long.it('a node that does not know omitSchemas is asked for it only once', async () => {
-        const write = async (client: Client) => {
-          await client.set('/app/password', 'hunter2');
-          expect((await failureOf(client.set('/app/password', 'far too long'))).failure.rule).to.equal(
-            'maxLength',
-          );
-        };
-        const { sent } = await trafficOf({}, write, undefined, text =>
-          text.replaceAll('omitSchemas', 'unknownField'),
-        );
-        expect(sent.match(/omitSchemas/g)).to.have.length(1);
-        expect(sent).to.include('AGE ENCRYPTED').and.not.include('hunter2');
-      });
     });
 
     for (const session of [true, false])
