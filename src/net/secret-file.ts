@@ -1,10 +1,8 @@
 /**
  * Parses the file of the cluster secret.
  *
- * During a rolling upgrade, nodes of earlier releases read the same file and must get the same secrets from it. 0.3.0
- * reads text and skips comments. 0.2.0 decodes any bytes as UTF-8, with U+FFFD for invalid sequences, and has no
- * comments. This parser follows 0.3.0 for the files that 0.3.0 accepts, and 0.2.0 for all others, except that a
- * comment that could be guessed never becomes a secret.
+ * The file is text with comments, or random bytes. Nodes of different versions read the same file during a rolling
+ * upgrade, so the secrets that a file yields must never change.
  */
 
 import { type NamedFile, rejectFile } from '../files/pem.ts';
@@ -29,7 +27,7 @@ export function parseSecretFile({ name, content }: NamedFile): readonly string[]
   if (text === undefined && looksBinary(bytes.toString()) && !lines.some(isProseComment)) {
     const secrets = lines.filter(line => line !== '');
     if (secrets.every(({ length }) => length >= MIN_SECRET_CHARS)) return secrets;
-    // A random binary secret may contain line feeds. Earlier releases reject the short lines; use the whole file.
+    // A random binary secret may contain line feeds, so the whole file counts.
     if (bytes.length >= MIN_SECRET_CHARS) return [bytes.toString('base64')];
   }
 

@@ -24,7 +24,7 @@ export const LIMITS = {
    * raising it would break them against older nodes unless they read the node's limit from `hello`.
    */
   operations: 128,
-  /** Seconds in the TTL of a key or a session, and of a lease at every feature level: a year. */
+  /** Seconds in the TTL of a key or a session: a year. */
   ttl: 31_536_000,
   /** Characters in the name of a user or a role. */
   name: 64,
