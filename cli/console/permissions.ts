@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import { RECORD_PREFIX } from '../../client/tooling/apply/record.ts';
+import { RECORD_PREFIX } from '../../client/config/layer-records.ts';
 import { hasPrefix } from '../../src/wire/binary-key.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { sendRequest } from '../program/command-context.ts';

@@ -1,7 +1,6 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
 import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/tooling/apply/tokens.ts';
 import { isSwitch } from '../../src/config/secrets.ts';
-import { EMPTY_OUTLINE, outlineKeyOf } from '../../src/document/outline.ts';
 import { type ConfigNode, isBlank, Literal } from '../../src/document/tree.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
@@ -55,8 +54,6 @@ export function locateKey({ prefix, source }: Pick<LayerFile, 'prefix' | 'source
 
 function valuesOf(layer: Layer, source: SourceFile, problems: Problems): Map<string, string> {
   const { prefix, recipients } = layer;
-  // Readers take a layer without any key for a missing one.
-  if (source.texts.size === 0) return new Map([[outlineKeyOf(prefix), EMPTY_OUTLINE]]);
   const values = new Map<string, string>();
   for (const [path, text] of source.texts) {
     const key = prefix + path;

@@ -1,6 +1,6 @@
 /* Reads raftline.yaml. raftline.schema.json describes the same settings for editors. */
 import { dirname, isAbsolute, join } from 'node:path';
-import { RECORD_PREFIX } from '../../client/tooling/apply/record.ts';
+import { RECORD_PREFIX } from '../../client/config/layer-records.ts';
 import { jsonTextOf } from '../../src/document/json-text.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { type ConfigNode, isBlank } from '../../src/document/tree.ts';

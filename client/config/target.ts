@@ -1,7 +1,7 @@
 /* Loads what `plan` compares a goal with: the stored keys, their surroundings and the policies. */
 
 import { describeFindings, type Finding, isRefusal } from '../../src/config/findings.ts';
-import type { Target, Version } from '../../src/config/plan.ts';
+import type { PlanPolicy, Target, Version } from '../../src/config/plan.ts';
 import { mayHoldToken, unwrapTokens } from '../../src/document/token.ts';
 import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { Identity } from '../age/identity.ts';
@@ -13,6 +13,7 @@ import { type KeyState, readState } from '../keys/key-state.ts';
 import { readSurroundings } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
+import { withForbiddenSecrets } from './layer-records.ts';
 import { listPolicies, type Policy } from './policies.ts';
 
 export interface IdentityOption {
@@ -33,6 +34,15 @@ export async function loadPolicies(context: ClientContext, options: CallOptions 
   return (await listPolicies(context, options).catch(ignoreUnsupported)) ?? [];
 }
 
+/** The policies for a plan that writes keys with this prefix. */
+export async function loadWritePolicies(
+  context: ClientContext,
+  prefix: string,
+  options: CallOptions = {},
+): Promise<(Policy & PlanPolicy)[]> {
+  return withForbiddenSecrets(context, await loadPolicies(context, options), [prefix], options);
+}
+
 /** Reads all keys with a prefix at one revision. The targets of several prefixes share one list of policies. */
 export async function loadTarget(
   context: ClientContext,
@@ -50,7 +60,7 @@ export async function targetOf(
   options: CallOptions,
   exclusion?: Exclusion,
 ): Promise<Target> {
-  const policies = await loadPolicies(context, options);
+  const policies = await loadWritePolicies(context, state.base, options);
   return { policies, ...(await guardedKeysOf(context, state, options, exclusion)) };
 }
 

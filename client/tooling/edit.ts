@@ -6,7 +6,7 @@ import {
   contextOfClient,
   type IdentityOption,
   identityFrom,
-  loadPolicies,
+  loadWritePolicies,
   rejectRefusals,
   targetOf,
 } from '../config/target.ts';
@@ -36,7 +36,7 @@ export async function loadValue(
   const context = contextOfClient(client);
   const identity = identityFrom(context, options);
   const entry: Entry = { ...(await context.request('get', { key })), key };
-  const policies = await loadPolicies(context);
+  const policies = await loadWritePolicies(context, key);
   // A lease is no reason to leave a key alone that the user has named.
   const stored = await decrypted(identity, policies, key, { value: entry.value, mod: entry.mod });
   const target = { base: key, entries: new Map(entry.value === null ? [] : [[key, stored]]), policies };

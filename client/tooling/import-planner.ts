@@ -206,7 +206,8 @@ export class ImportPlanner {
   /** Only the removals are planned at once. */
   async #planBulkData(base: string): Promise<ImportPlan> {
     // A refusal must come before the first batch is written.
-    if (!this.#request.isExport) for await (const _ of this.#planBatches(this.#suspects()));
+    const mayRefuse = !this.#request.isExport || this.#basis.policies.some(({ forbidden }) => forbidden);
+    if (mayRefuse) for await (const _ of this.#planBatches(this.#suspects()));
     const pruned = await this.#findPruned(base, []);
     const goal = { values: new Map(), ...this.#pruningGoal(base, pruned), isVerbatim: true };
     const planned = await this.#planGoal({ base, entries: new Map(pruned?.planned) }, goal);

@@ -5,7 +5,14 @@ import { isJsonObject } from '../../src/document/json-members.ts';
 import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import type { ApplyOptions } from '../config/commit.ts';
-import { byKey, contextOfClient, type IdentityOption, identityFrom, loadPolicies } from '../config/target.ts';
+import {
+  byKey,
+  contextOfClient,
+  type IdentityOption,
+  identityFrom,
+  loadPolicies,
+  loadWritePolicies,
+} from '../config/target.ts';
 import { backOff, type ClientContext } from '../context/context.ts';
 import { hasCode, ignoring } from '../errors.ts';
 import { batchesOf } from '../keys/batches.ts';
@@ -79,7 +86,7 @@ export class Importer {
   }
 
   async plan(request: ImportRequest): Promise<ImportPlan> {
-    const policies = await loadPolicies(this.#context);
+    const policies = await loadWritePolicies(this.#context, request.prefix ?? '');
     const basis = { policies, identity: this.#identity, parsedAgainst: this.#parsedAgainst };
     return new ImportPlanner(this.#client, request, basis).plan();
   }

@@ -9,7 +9,7 @@ import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';
 import type { Client } from '../client.ts';
 import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../config/commit.ts';
 import type { Policy } from '../config/policies.ts';
-import { byKey, contextOfClient, loadPolicies, rejectRefusals } from '../config/target.ts';
+import { byKey, contextOfClient, loadWritePolicies, rejectRefusals } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
 import { WITH_OUTLINES } from '../context/outlines.ts';
 import { ClientError, localError } from '../errors.ts';
@@ -99,7 +99,7 @@ export class KeyMover {
   /** Plans the whole move without writing, and resolves with its findings. Rejects if a rule forbids it. */
   async review(): Promise<Finding[]> {
     const context = this.#context;
-    this.#policies = await loadPolicies(context);
+    this.#policies = await loadWritePolicies(context, this.#to);
     const outer = [
       ...(await readOuterOutlines(context, this.#from, {})),
       ...(await readSurroundings(context, this.#to, {})),

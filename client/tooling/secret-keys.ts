@@ -5,7 +5,13 @@
 
 import type { Finding } from '../../src/config/findings.ts';
 import { plan } from '../../src/config/plan.ts';
-import { isLineWithNewline, leavesOf, looksSecret, mayHoldCiphertext } from '../../src/config/secrets.ts';
+import {
+  forbiddenPartsOf,
+  isLineWithNewline,
+  leavesOf,
+  looksSecret,
+  mayHoldCiphertext,
+} from '../../src/config/secrets.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { mayHoldToken } from '../../src/document/token.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
@@ -13,9 +19,10 @@ import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { generateKeyPair } from '../age/age.ts';
 import { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
+import { withForbiddenSecrets } from '../config/layer-records.ts';
 import { contextOfClient, type IdentityOption, isStoredAlready } from '../config/target.ts';
 import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
-import { PolicyLoader } from '../encryption/policy-loader.ts';
+import { distinctPolicies, PolicyLoader } from '../encryption/policy-loader.ts';
 import { valueFieldsOf } from '../encryption/value-fields.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
@@ -96,23 +103,29 @@ export async function reviewRequest<Op extends 'set' | 'txn'>(
   op: Op,
   fields: FieldsOf<Op>,
 ): Promise<Finding[]> {
-  const suspects = valueFieldsOf(op, fields).filter(
-    ({ key, value, isCondition }) =>
-      !isCondition &&
-      (leavesOf(key, value, looksSecret).length > 0 || mayBeEncrypted(value) || isLineWithNewline(value)),
-  );
-  if (suspects.length === 0) return [];
-  const keys = suspects.map(({ key }) => key);
+  const written = valueFieldsOf(op, fields).filter(({ isCondition }) => !isCondition);
+  const keys = written.map(({ key }) => key);
   const own = await policiesAround(client, keys).catch(ignoring('DENIED'));
   if (own === undefined) return [];
+  const layers = await withForbiddenSecrets(contextOfClient(client), own, keys);
+  const isForbidden = (key: string, value: string) => forbiddenPartsOf(layers, key, value).length > 0;
+  const suspects = written.filter(
+    ({ key, value }) =>
+      leavesOf(key, value, looksSecret).length > 0 ||
+      mayBeEncrypted(value) ||
+      isLineWithNewline(value) ||
+      isForbidden(key, value),
+  );
   // A partial layer is compared with the prefixes that it may override.
-  const policies = own.some(({ partial }) => partial) ? await policiesAround(client, ['']) : own;
+  const needsAll = suspects.length > 0 && own.some(({ partial }) => partial);
+  const policies = needsAll ? distinctPolicies([...(await policiesAround(client, [''])), ...layers]) : layers;
   const findings: Finding[] = [];
   for (const { key, value } of suspects) {
-    // A ciphertext or a token that the key has already is no finding. The write itself reports an invalid key.
-    const stored = mayBeEncrypted(value)
-      ? await client.get(key).catch(ignoring('DENIED', 'BAD_REQUEST'))
-      : undefined;
+    // A secret that the key has already is no finding. The write itself reports an invalid key.
+    const stored =
+      mayBeEncrypted(value) || isForbidden(key, value)
+        ? await client.get(key).catch(ignoring('DENIED', 'BAD_REQUEST'))
+        : undefined;
     const entries = new Map(stored?.value ? [[key, { value: stored.value }]] : []);
     const values = new Map([[key, { value }]]);
     findings.push(

@@ -15,6 +15,7 @@ const REFUSALS: ReadonlySet<Finding['code']> = new Set([
   'secret-hidden',
   'secret-unprotected',
   'secret-split',
+  'no-recipients',
   'near-miss',
   'unusable-token',
 ] as const);

@@ -8,6 +8,7 @@ import {
   encryptedParts,
   encryptsKey,
   isCiphertext,
+  plainParts,
   recipientsOf,
   type ValuePart,
 } from '../document/encrypted.ts';
@@ -230,9 +231,24 @@ export function nearMissOf(policies: readonly EncryptionPolicy[], key: string): 
     })[0];
 }
 
+/** The parts of a value that would stay plain text although the manifest of their layer encrypts them. */
+export function forbiddenPartsOf(
+  policies: readonly PlanPolicy[],
+  key: string,
+  value: string | null | undefined,
+): (ValuePart & { readonly prefix: string })[] {
+  return policies.flatMap(({ prefix, forbidden }) =>
+    forbidden === undefined
+      ? []
+      : plainParts([{ prefix, encrypt: forbidden }], key, value ?? '')
+          .filter(part => !isBlankText(part.text) && !encryptsKey(policies, part.key))
+          .map(part => ({ ...part, prefix })),
+  );
+}
+
 /** False if no rule refuses the import of a value as bulk data, whatever is stored. */
-export function mayBeRefused(policies: readonly EncryptionPolicy[], key: string, value: string): boolean {
-  if (mayHoldToken(value)) return true;
+export function mayBeRefused(policies: readonly PlanPolicy[], key: string, value: string): boolean {
+  if (mayHoldToken(value) || forbiddenPartsOf(policies, key, value).length > 0) return true;
   return (
     policies.some(({ encrypt }) => encrypt !== undefined) && leavesOf(key, value, looksSecret).length > 0
   );

@@ -1,4 +1,5 @@
 import type { Client } from '../../../client/client.ts';
+import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/config/layer-records.ts';
 import { hasCode, ignoring } from '../../../client/errors.ts';
 import {
   changesPolicy,
@@ -9,7 +10,6 @@ import {
   writesOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
 import { type LayerPlan, planLayers } from '../../../client/tooling/apply/plan-layers.ts';
-import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/tooling/apply/record.ts';
 import type { RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';

@@ -1,8 +1,8 @@
 /* Finds the layers that `apply` manages, among those whose records the user may read. */
 import type { Client } from '../../client.ts';
+import { prefixOfRecord, provenanceKeyOf, RECORD_PREFIX, recordKeyOf } from '../../config/layer-records.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { parseProvenance } from './provenance.ts';
-import { prefixOfRecord, provenanceKeyOf, RECORD_PREFIX, recordKeyOf } from './record.ts';
 
 /** A layer, and as much of its source as the record has. */
 export interface AppliedLayer {

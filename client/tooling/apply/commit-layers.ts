@@ -11,12 +11,12 @@ import { LIMITS } from '../../../src/wire/limits.ts';
 import type { Client } from '../../client.ts';
 import { type ApplyOptions, commit, dryRun, fitsOneRevision } from '../../config/commit.ts';
 import { DIFF_ID_LENGTH } from '../../config/diff-id.ts';
+import { lockKeyOf } from '../../config/layer-records.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { localError } from '../../errors.ts';
 import { flatSettingsOf, MANAGED_SETTINGS } from './members.ts';
 import type { LayerPlan } from './plan-layers.ts';
 import { withoutFiles } from './provenance.ts';
-import { lockKeyOf } from './record.ts';
 
 /** Each layer takes one condition for its keys, and one for its record. */
 export const MAX_LAYERS_PER_RUN = LIMITS.conditions / 2;

@@ -3,6 +3,7 @@
  *
  * Each file is classified once, as seen, unseen or unknown. The conflict and the next provenance both follow from that.
  */
+import { isDeepStrictEqual } from 'node:util';
 import {
   type ClassifiedFile,
   classify,
@@ -40,16 +41,19 @@ export class LayerSource {
   readonly isForeign: boolean;
   readonly #run: RunSource;
   readonly #recorded: Provenance;
+  readonly #encrypt: Provenance['encrypt'];
   /** Undefined without a checkout, or if no commit is recorded. */
   readonly #relation: CommitRelation['is'] | undefined;
   readonly #hasSeenCommit: boolean;
   readonly #files: Readonly<Record<FileRole, ClassifiedFile>>;
 
-  constructor(run: RunSource, prefix: string, recorded: Provenance) {
+  /** `encrypt` has the patterns that the next provenance should note. */
+  constructor(run: RunSource, prefix: string, recorded: Provenance, encrypt?: Provenance['encrypt']) {
     const { name, commit, files } = recorded;
     this.isForeign = name !== undefined && name !== run.name;
     this.#run = run;
     this.#recorded = recorded;
+    this.#encrypt = encrypt;
     const relation = commit && run.checkout?.compareWith(commit);
     const ofCommit = run.failure ?? knowledgeOf(commit, relation);
     this.#relation = relation?.is;
@@ -76,7 +80,7 @@ export class LayerSource {
   /** `drifted` has the roles whose part of the layer was changed in the store. */
   provenanceAfterChange(changed: readonly FileRole[], drifted: readonly FileRole[]): Provenance {
     const { name, checkout } = this.#run;
-    const earlier = this.#commitWithoutCheckout();
+    const earlier = this.#keptCommit();
     const replaced = this.isForeign ? FILE_ROLES : this.#withManifestIfMoved(changed);
     return {
       name,
@@ -84,29 +88,33 @@ export class LayerSource {
       files: mapRoles(role =>
         replaced.includes(role) ? versionOf(this.#files[role]) : this.#adoptedVersion(role, drifted),
       ),
+      encrypt: this.#encrypt,
+    };
+  }
+
+  /** For a layer that already equals its files. It `isOutdated` if it has got that content since the recorded commit. */
+  provenanceAfterMatch(drifted: readonly FileRole[], isOutdated: boolean): Provenance {
+    const { name, checkout } = this.#run;
+    return {
+      name,
+      commit: checkout && this.#advances(isOutdated) ? checkout.head : this.#keptCommit(),
+      files: mapRoles(role => this.#adoptedVersion(role, drifted)),
+      encrypt: this.#mayBeOlder() ? this.#recorded.encrypt : this.#encrypt,
     };
   }
 
   /**
-   * For a layer that already equals its files. The commit never moves back. It moves forward if the history lacks it, as
-   * after a squash merge, or if it does not stand for the layer's content: that is newer (`isOutdated`), was not committed,
-   * or was changed and reverted since.
+   * The commit never moves back. It moves forward if the history lacks it, as after a squash merge, or if it does not
+   * stand for the layer as it is.
    */
-  provenanceAfterMatch(drifted: readonly FileRole[], isOutdated: boolean): Provenance {
-    const { name, checkout } = this.#run;
-    const files = mapRoles(role => this.#adoptedVersion(role, drifted));
-    if (checkout === undefined) return { name, commit: this.#commitWithoutCheckout(), files };
-    const { commit } = this.#recorded;
-    const stays =
-      this.#relation === 'older' ||
-      (this.#relation === 'contains' &&
-        !(
-          isOutdated ||
-          commit?.isDirty ||
-          commit?.isOutside ||
-          Object.values(this.#files).some(hasNewRevert)
-        ));
-    return { name, commit: stays ? commit : checkout.head, files };
+  #advances(isOutdated: boolean): boolean {
+    if (this.#relation !== 'contains') return this.#relation !== 'older';
+    const { commit, encrypt } = this.#recorded;
+    return (
+      Boolean(isOutdated || commit?.isDirty || commit?.isOutside) ||
+      !isDeepStrictEqual(encrypt, this.#encrypt) ||
+      Object.values(this.#files).some(hasNewRevert)
+    );
   }
 
   #findNotSeen(roles: readonly FileRole[]): ClassifiedFile | undefined {
@@ -117,14 +125,15 @@ export class LayerSource {
   #mayBeOlder(): boolean {
     const { checkout, overwrites } = this.#run;
     if (checkout !== undefined) return this.#relation === 'older';
-    return this.#recorded.commit !== undefined && !overwrites;
+    return this.#recorded.commit !== undefined && !this.#hasSeenCommit && !overwrites;
   }
 
-  /** The recorded commit stays, since the versions of the files are stored with it. */
-  #commitWithoutCheckout(): Commit | undefined {
+  /** A run without a checkout keeps the recorded commit too, since the versions of the files are stored with it. */
+  #keptCommit(): Commit | undefined {
     const { commit } = this.#recorded;
-    const { overwrites, failure } = this.#run;
-    return commit && overwrites && failure === undefined ? { ...commit, isOutside: true } : commit;
+    const { checkout, failure, overwrites } = this.#run;
+    const isOutside = checkout === undefined && failure === undefined;
+    return commit && isOutside && overwrites ? { ...commit, isOutside } : commit;
   }
 
   /** For a file that equals the store. An old file must not be recorded as if it were new: everybody has seen it. */

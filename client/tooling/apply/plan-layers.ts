@@ -1,9 +1,11 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 
 import { type Plan, plan, type Target, type Write } from '../../../src/config/plan.ts';
+import { EMPTY_OUTLINE, outlineKeyOf } from '../../../src/document/outline.ts';
 import type { JsonParser } from '../../../src/document/tree.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
+import { lockKeyOf, provenanceKeyOf, recordKeyOf } from '../../config/layer-records.ts';
 import { contextOfClient, loadPolicies, loadTarget } from '../../config/target.ts';
 import { backOff, type ClientContext } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
@@ -18,15 +20,7 @@ import {
   type LayerState,
 } from './members.ts';
 import { type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
-import {
-  driftOf,
-  isRecorded,
-  lockKeyOf,
-  provenanceKeyOf,
-  recordKeyOf,
-  recordWriteOf,
-  unrecordedRolesOf,
-} from './record.ts';
+import { driftOf, isRecorded, recordWriteOf, unrecordedRolesOf } from './record.ts';
 import type { FileRole, RunSource } from './run-source.ts';
 
 export interface WantedLayer {
@@ -34,6 +28,8 @@ export interface WantedLayer {
   /** The layers that it has been validated over. */
   readonly bases: readonly { readonly prefix: string }[];
   readonly policy: ListedPolicy;
+  /** The patterns of its secrets, which `policy` has only if it has recipients. */
+  readonly encrypt?: readonly string[];
   /** By key, with the outlines. */
   readonly values: ReadonlyMap<string, string>;
   /** Set if its keys, its policy and its record are to be removed. `except` has the overlapping layers, whose keys stay. */
@@ -138,6 +134,8 @@ function planLayer<Layer extends WantedLayer>(
     { ...policy, sensitive: storedPolicy?.sensitive },
   ];
   const values = new Map([...layer.values].map(([key, value]) => [key, { value }]));
+  // Readers take a layer without any key for a missing one.
+  if (values.size === 0 && !removal) values.set(outlineKeyOf(prefix), { value: EMPTY_OUTLINE });
   const planned = plan({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
   const writes = planned.writes.filter(({ key }) => isInLayer(key));
 
@@ -163,7 +161,9 @@ function planLayer<Layer extends WantedLayer>(
     changes,
     drift: driftOf(record, stored, wanted),
     appliedRev: record.mod,
-    ...(removal ? planRecordRemoval(storedLayer, source) : planRecord(storedLayer, source, wanted, roles)),
+    ...(removal
+      ? planRecordRemoval(storedLayer, source)
+      : planRecord(storedLayer, source, layer, wanted, roles)),
     noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
   };
 }
@@ -183,6 +183,7 @@ const KEEP_RECORD: RecordPlan = { recordWrite: undefined, provenanceWrites: [] }
 function planRecord(
   { target, record, provenance }: StoredLayer,
   run: RunSource,
+  { policy, encrypt = [] }: WantedLayer,
   wanted: LayerState,
   { changed, drifted }: Readonly<Record<'changed' | 'drifted', readonly FileRole[]>>,
 ): RecordPlan {
@@ -191,6 +192,7 @@ function planRecord(
     run,
     target.base,
     isFirstRun ? {} : parseProvenance(provenance, record.version),
+    policy.encrypt === undefined && encrypt.length > 0 ? encrypt : undefined,
   );
   const rewrite = (next: Provenance): RecordPlan => ({
     recordWrite: recordWriteOf(record, wanted),

@@ -7,6 +7,7 @@
  */
 import type { Write } from '../../../src/config/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
+import { patternsIn } from '../../config/layer-records.ts';
 import type { Entry } from '../../results.ts';
 import { type FileVersion, isFileVersion, isObjectId } from './file-versions.ts';
 import { type ByRole, type Commit, FILE_ROLES, type FileRole } from './run-source.ts';
@@ -15,6 +16,8 @@ export interface Provenance {
   readonly name?: string | undefined;
   readonly commit?: Commit | undefined;
   readonly files?: ByRole<FileVersion> | undefined;
+  /** The patterns of a layer without recipients. Its policy cannot have them, so other writers look for them here. */
+  readonly encrypt?: readonly string[] | undefined;
 }
 
 /** Undefined if no role has a value. */
@@ -23,33 +26,38 @@ export function mapRoles<Value>(valueFor: (role: FileRole) => Value | undefined)
   return pairs.length === 0 ? undefined : Object.fromEntries(pairs);
 }
 
-/** `recordVersion` is the version of the record's key after this run. A provenance with neither a name nor a commit has no key. */
+/** `recordVersion` is the version of the record's key after this run. An empty provenance has no key. */
 export function provenanceWritesOf(
   entry: Entry,
-  { name, commit, files }: Provenance,
+  { name, commit, files, encrypt }: Provenance,
   recordVersion: number,
 ): Write[] {
-  const isEmpty = name === undefined && commit === undefined;
+  const isEmpty = name === undefined && commit === undefined && encrypt === undefined;
   if (isEmpty && entry.value === null) return [];
-  const json = { name, commit: commit && { ...commit, files: files && { recordVersion, ...files } } };
+  const json = {
+    name,
+    commit: commit && { ...commit, files: files && { recordVersion, ...files } },
+    encrypt,
+  };
   const after = isEmpty ? undefined : { value: JSON.stringify(json) };
   return [{ key: entry.key, before: entry, after, guard: entry.mod }];
 }
 
-/** The same write with only the name and the commit. */
+/** The same write without the versions of the files. */
 export function withoutFiles(write: Write): Write {
   if (write.after === undefined) return write;
-  const { name, commit } = parseProvenance(write.after);
-  return { ...write, after: { value: JSON.stringify({ name, commit }) } };
+  const { name, commit, encrypt } = parseProvenance(write.after);
+  return { ...write, after: { value: JSON.stringify({ name, commit, encrypt }) } };
 }
 
 /** Leaves out what is malformed, and the files if an earlier release has written the record since. */
 export function parseProvenance({ value }: Pick<Entry, 'value'>, recordVersion?: number): Provenance {
   const json = fieldsOf(parseJson(value ?? ''));
   const name = typeof json.name === 'string' ? json.name : undefined;
+  const encrypt = patternsIn(value);
   const { id, time, isDirty, isOutside, files } = fieldsOf(json.commit);
   // The id becomes an argument of git.
-  if (!isObjectId(id) || typeof time !== 'string') return { name };
+  if (!isObjectId(id) || typeof time !== 'string') return { name, encrypt };
   const commit: Commit = {
     id,
     time,
@@ -57,10 +65,11 @@ export function parseProvenance({ value }: Pick<Entry, 'value'>, recordVersion?:
     ...(isOutside === true && { isOutside }),
   };
   const versions = fieldsOf(files);
-  if (versions.recordVersion !== recordVersion) return { name, commit };
+  if (versions.recordVersion !== recordVersion) return { name, commit, encrypt };
   return {
     name,
     commit,
+    encrypt,
     files: mapRoles(role => (isFileVersion(versions[role]) ? versions[role] : undefined)),
   };
 }

@@ -21,8 +21,6 @@ import {
 } from './members.ts';
 import { type ByRole, FILE_ROLES, type FileRole } from './run-source.ts';
 
-export const RECORD_PREFIX = '/.raftline-apply/';
-
 /** 48 bits. The digests detect accidents, and the record must fit in one revision with the data. */
 const DIGEST_CHARS = 8;
 
@@ -34,31 +32,6 @@ interface LayerRecord {
   readonly version: number;
   readonly members: Digests;
   readonly settings: Digests;
-}
-
-/** Records are arranged like their layers, so that a role can cover those of one team or environment. */
-export function recordDirectoryOf(prefix: string): string {
-  return RECORD_PREFIX + (prefix.startsWith('/') ? prefix.slice(1) : `./${prefix}`);
-}
-
-export function recordKeyOf(prefix: string): string {
-  return `${recordDirectoryOf(prefix)}record`;
-}
-
-/** The inverse of `recordKeyOf`. Undefined for any other key under `RECORD_PREFIX`. */
-export function prefixOfRecord(key: string): string | undefined {
-  const path = /^(.+\/)record$/s.exec(key.slice(RECORD_PREFIX.length))?.[1];
-  return path && (path.startsWith('./') ? path.slice('./'.length) : `/${path}`);
-}
-
-/** It sorts between the record and the lock, so one condition covers all three. */
-export function provenanceKeyOf(prefix: string): string {
-  return `${recordKeyOf(prefix)}.from`;
-}
-
-/** Exists, with a lease, while a run changes policies. */
-export function lockKeyOf(prefix: string): string {
-  return `${recordKeyOf(prefix)}.lock`;
 }
 
 export function isRecorded(entry: Entry, state: LayerState): boolean {

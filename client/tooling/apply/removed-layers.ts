@@ -1,9 +1,9 @@
 /* Finds the layers that were applied under a name, and have since left its manifest. */
 import type { Client } from '../../client.ts';
+import { provenanceKeyOf } from '../../config/layer-records.ts';
 import { listRecordedPrefixes } from './applied-layers.ts';
 import type { WantedLayer } from './plan-layers.ts';
 import { parseProvenance } from './provenance.ts';
-import { provenanceKeyOf } from './record.ts';
 
 export type RemovedLayer = Required<WantedLayer>;
 
@@ -26,6 +26,7 @@ export async function findRemovedLayers(
       prefix,
       bases: [],
       policy: { prefix },
+      encrypt: [],
       values: new Map(),
       removal: { except: [...outer, ...inner] },
     };

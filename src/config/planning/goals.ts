@@ -10,6 +10,8 @@ import type { HiddenKey, PlanFinding } from './warnings.ts';
 export interface PlanPolicy extends EncryptionPolicy {
   readonly sensitive?: readonly string[] | undefined;
   readonly partial?: boolean | undefined;
+  /** The patterns that a manifest encrypts in a layer without recipients. No secret can be stored there. */
+  readonly forbidden?: readonly string[] | undefined;
 }
 
 /** A value. It has a `key` and a `mod` revision if it was read from the store. */

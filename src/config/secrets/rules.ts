@@ -16,6 +16,7 @@ import {
   areSameRecipients,
   ciphertextsOf,
   filledKeysOf,
+  forbiddenPartsOf,
   hasEncryptedPart,
   isBlankText,
   isContainer,
@@ -47,6 +48,7 @@ const RULES: readonly Rule[] = [
   exposedSecrets,
   hiddenSecrets,
   unprotectedMoves,
+  forbiddenSecrets,
   nearMisses,
   plainSecrets,
   plainSources,
@@ -204,6 +206,17 @@ function* unprotectedMoves({ goal, policies, base }: Change): Iterable<SecretFin
   for (const [key, { value }] of goal.moved) {
     const to = { key: base + key.slice(goal.from.length), policies };
     yield { code: 'secret-unprotected', keys: unprotectedSecrets(value, { key, policies }, to), by: 'move' };
+  }
+}
+
+/** A layer without recipients gets a new secret. A rollback brings back only what its history has in plain text anyway. */
+function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
+  if (goal.kind === 'rollback' || goal.kind === 'rotate') return;
+  if (!policies.some(({ forbidden }) => forbidden !== undefined)) return;
+  for (const { key, before, after } of writes) {
+    const known = new Set(forbiddenPartsOf(policies, key, before?.value).map(({ text }) => text));
+    for (const part of forbiddenPartsOf(policies, key, after?.value))
+      if (!known.has(part.text)) yield { code: 'no-recipients', keys: [part.key], prefix: part.prefix };
   }
 }
 
