@@ -4,7 +4,7 @@ import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
 import type { Ambiguity } from '../../src/document/unquoted.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
-import { decodeTextFile, findBom } from '../../src/files/text-file.ts';
+import { decodeTextFile, encodingOf } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import {
   MAX_SETTINGS_CHARS,
@@ -90,7 +90,7 @@ export async function parseSourceFile(
   return {
     path,
     bytes,
-    encoding: latin1 === undefined ? (findBom(bytes)?.[0] ?? 'utf-8') : 'latin1',
+    encoding: latin1 === undefined ? encodingOf(bytes) : 'latin1',
     text,
     isBlank: text.trim() === '',
     root,

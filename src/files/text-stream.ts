@@ -1,7 +1,6 @@
 /* Decodes text as it arrives, by the rules of `text-file.ts`. */
-import { lineAt } from '../text/json-fault.ts';
 import { rejectRequest } from '../wire/errors.ts';
-import { BYTE_ORDER_MARKS, decodeChunk, detectEncoding, findBom } from './text-file.ts';
+import { decodeTextFile, encodingOf, textDecoder } from './text-file.ts';
 
 /** Longer than any command with the largest value, however it is escaped. */
 const DEFAULT_MAX_LINE_CHARS = 16 * 1_048_576;
@@ -11,26 +10,20 @@ const DEFAULT_MAX_LINE_CHARS = 16 * 1_048_576;
  * character. `name` identifies the input in error messages.
  */
 export async function* decodeText(input: AsyncIterable<Uint8Array>, name: string): AsyncGenerator<string> {
-  let encoding: string | undefined;
-  /** Bytes that are not decoded yet: the byte-order mark or a character has not arrived completely. */
-  let undecoded: Uint8Array = new Uint8Array();
-  let line = 1;
-  for await (const chunk of input) {
-    undecoded = undecoded.length === 0 ? chunk : Buffer.concat([undecoded, chunk]);
-    if (encoding === undefined) {
-      if (isIncompleteBom(undecoded)) continue;
-      ({ encoding, content: undecoded } = detectEncoding(undecoded, name));
+  let decode: ReturnType<typeof textDecoder> | undefined;
+  /** The encoding is known after two bytes. */
+  let head: Uint8Array = new Uint8Array();
+  for await (let chunk of input) {
+    if (decode === undefined) {
+      head = chunk = Buffer.concat([head, chunk]);
+      if (head.length < 2) continue;
+      decode = textDecoder(encodingOf(head), name);
     }
-    const end = undecoded.length - incompleteCharacterBytes(undecoded, encoding);
-    const text = decodeChunk(undecoded.subarray(0, end), encoding, name, line);
-    undecoded = undecoded.subarray(end);
-    if (text === '') continue;
-    line += lineAt(text, text.length) - 1;
-    yield text;
+    const text = decode(chunk, { stream: true });
+    if (text !== '') yield text;
   }
-  if (undecoded.length === 0) return;
-  if (encoding === undefined) ({ encoding, content: undecoded } = detectEncoding(undecoded, name));
-  yield decodeChunk(undecoded, encoding, name, line);
+  const rest = decode?.() ?? decodeTextFile(head, name);
+  if (rest !== '') yield rest;
 }
 
 /**
@@ -61,29 +54,4 @@ export async function* textLines(
 
 function stripCarriageReturn(line: string): string {
   return line.endsWith('\r') ? line.slice(0, -1) : line;
-}
-
-/** Whether more bytes are needed to identify the byte-order mark. The UTF-32LE mark starts with the UTF-16LE mark. */
-function isIncompleteBom(bytes: Uint8Array): boolean {
-  const isBomPrefix = BYTE_ORDER_MARKS.some(
-    ([, ...bom]) => bytes.length < bom.length && bytes.every((byte, index) => byte === bom[index]),
-  );
-  return isBomPrefix || (bytes.length < 4 && findBom(bytes)?.length === 3);
-}
-
-/** How many bytes at the end belong to a character that is not complete. */
-function incompleteCharacterBytes(bytes: Uint8Array, encoding: string): number {
-  if (encoding !== 'utf-8') {
-    const oddByte = bytes.length % 2;
-    const highByte = bytes[bytes.length - oddByte - (encoding === 'utf-16le' ? 1 : 2)] ?? 0;
-    return oddByte + (highByte >= 0xd8 && highByte <= 0xdb ? 2 : 0);
-  }
-  for (let fromEnd = 1; fromEnd <= Math.min(3, bytes.length); fromEnd += 1) {
-    const byte = bytes[bytes.length - fromEnd] ?? 0;
-    if (byte < 0x80) return 0;
-    if (byte < 0xc0) continue; // not the first byte of its character
-    const length = byte < 0xe0 ? 2 : byte < 0xf0 ? 3 : 4;
-    return length > fromEnd ? fromEnd : 0;
-  }
-  return 0;
 }

@@ -190,10 +190,10 @@ describe(
       const latin1 = Buffer.from('Grün\n', 'latin1');
       const rejected = await set(latin1);
       expect(rejected.status).to.equal(2);
-      expect(rejected.err).to.include('standard input, line 1, has bytes that are not UTF-8');
+      expect(rejected.err).to.include('standard input has bytes that are not UTF-8');
       writeFileSync(file, latin1);
       const unread = { ...env, RAFTLINE_PASSWORD: '', RAFTLINE_PASSWORD_FILE: file };
-      expect((await run(['whoami'], { env: unread })).err).to.include('saved-password, line 1, has bytes');
+      expect((await run(['whoami'], { env: unread })).err).to.include('saved-password has bytes');
       expect((await run(['user', 'remove', 'saved'], { env })).status).to.equal(0);
     });
 

@@ -117,7 +117,7 @@ describe(
         Buffer.from('get /saved\nset /saved ö\n', 'latin1'),
       );
       expect(rejected.status).to.equal(2);
-      expect(rejected.err).to.include('standard input, line 2, has bytes that are not UTF-8');
+      expect(rejected.err).to.include('standard input has bytes that are not UTF-8');
     });
 
     it('an incomplete reply is an error, and is not printed', async () => {

@@ -27,28 +27,33 @@ describe('decoding text files', () => {
     expect(decodeTextFile(utf16(''), 'a.conf')).to.equal('');
   });
 
-  it('NUL and a second byte-order mark are kept as characters', () => {
-    expect(decodeTextFile(Buffer.from('\ufeff\ufeffa\0b'), 'a.conf')).to.equal('\ufeffa\0b');
+  it('a second byte-order mark is kept as a character', () => {
+    expect(decodeTextFile(Buffer.from('\ufeff\ufeffab'), 'a.conf')).to.equal('\ufeffab');
   });
 
   const rejected: [title: string, bytes: Uint8Array, message: string][] = [
     [
-      'a file in Latin-1 is rejected with its line',
+      'a file in Latin-1 is rejected',
       Buffer.from('a\nname = Grö\nc', 'latin1'),
-      'a.conf, line 2, has bytes that are not UTF-8',
+      'a.conf has bytes that are not UTF-8',
     ],
     [
       'a file that ends within a character is rejected',
       Buffer.from('a\nö').subarray(0, 3),
-      'a.conf, line 2, has bytes that are not UTF-8',
+      'a.conf has bytes that are not UTF-8',
     ],
     [
       'a file in UTF-16 without a byte-order mark is rejected',
       Buffer.from('name', 'utf16le'),
-      'a.conf is UTF-16 without a byte-order mark',
+      'UTF-16 without a byte-order mark',
     ],
-    ['a file in UTF-16 with a lone surrogate is rejected', utf16('a\ud800b'), 'a.conf is invalid UTF-16'],
-    ['a file in UTF-32 is rejected', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
+    [
+      'a file in UTF-16 with a lone surrogate is rejected',
+      utf16('a\ud800b'),
+      'a.conf has bytes that are not UTF-16LE',
+    ],
+    ['a file with a NUL far from its start is rejected', Buffer.from(`${'a'.repeat(1_000)}\0`), 'NUL'],
+    ['a file in UTF-32 is rejected', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'UTF-32'],
   ];
   for (const [title, bytes, message] of rejected)
     it(title, () => {
@@ -83,12 +88,12 @@ describe('decoding text that arrives in chunks', () => {
       }
   });
 
-  it('an invalid character is rejected with its line number, whichever chunk contains it', async () => {
+  it('an invalid character is rejected, whichever chunk contains it', async () => {
     for (const [bytes, message] of [
-      [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf, line 3, has bytes that are not UTF-8'],
-      [Buffer.from('a\nö').subarray(0, 3), 'a.conf, line 2, has bytes that are not UTF-8'],
-      [utf16('a\ud800b'), 'a.conf is invalid UTF-16'],
-      [Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'a.conf is UTF-32'],
+      [Buffer.from('a\nb\nGrö\nc', 'latin1'), 'a.conf has bytes that are not UTF-8'],
+      [Buffer.from('a\nö').subarray(0, 3), 'a.conf has bytes that are not UTF-8'],
+      [utf16('a\ud800b'), 'a.conf has bytes that are not UTF-16LE'],
+      [Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), 'UTF-32'],
     ] as const)
       for (let length = 1; length < 9; length += 1) {
         const failure = await collectChunks(decodeText(inChunks(bytes, length), 'a.conf')).catch(

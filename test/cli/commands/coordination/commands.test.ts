@@ -79,7 +79,7 @@ describe(
         for (const [input, message] of [
           ['{', 'invalid JSON at character 2'],
           ['{\n"then": [1,]\n}', 'invalid JSON at line 2, character 11: trailing comma'],
-          [Buffer.from('{"é":1}', 'latin1'), 'standard input, line 1, has bytes that are not UTF-8'],
+          [Buffer.from('{"é":1}', 'latin1'), 'standard input has bytes that are not UTF-8'],
           ['[]', 'an object with "then"'],
           ['{"op":"set"}', 'not the operation "set": wrap it as {"then":[{"op":…}]}'],
           ['{"than":[]}', 'did you mean "then"?'],

@@ -166,7 +166,7 @@ describe(
         const { status, err } = await run('import', pathOf('pictures'), '--prefix', '/pictures/');
         expect(status).to.equal(2);
         expect(err)
-          .to.include('logo.png, line 1, has bytes that are not UTF-8')
+          .to.include('logo.png has bytes that are not UTF-8')
           .and.include('broken has a name that is not UTF-8, or is a broken link')
           .and.include('disk is not a file');
         expect(await collect(client.list('/pictures/'))).to.deep.equal([]);
@@ -656,7 +656,7 @@ describe(
         for (const template of ['latin.liquid', 'whole.liquid']) {
           const rejected = await run('render', pathOf(template), '--out', out);
           expect(rejected).to.include({ status: 2, out: '' });
-          expect(rejected.err).to.include('latin.liquid, line 2, has bytes that are not UTF-8');
+          expect(rejected.err).to.include('latin.liquid has bytes that are not UTF-8');
           expect(rejected.err).not.to.include('\ufffd');
         }
         expect(readFileSync(out, 'utf8')).to.equal('old');

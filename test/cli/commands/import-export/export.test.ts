@@ -145,7 +145,7 @@ describe(
         [`${validLine(1)}\n{"key":"","value":""}\n`, /line 2: .*BAD_REQUEST/],
         [
           Buffer.concat([Buffer.from(`${validLine(1)}\n`), Buffer.from([0x22, 0xff, 0x0a])]),
-          /line 2, has bytes that are not UTF-8/,
+          /has bytes that are not UTF-8/,
         ],
         [`${validLine(1)}\n{"key":"/x","value":"${'x'.repeat(4_200_000)}"}\n`, /line 2, is longer than/],
         [`${validLine(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /requires feature level 8/],

@@ -91,7 +91,7 @@ describe(
         for (const [name, bytes] of Object.entries(files)) write(`bytes/${name}`, bytes);
         const args = ['import', cluster.path('bytes'), '--prefix', '/bytes/'];
         expect((await run(...args)).err)
-          .to.include('png, line 1, has bytes that are not UTF-8')
+          .to.include('png has bytes that are not UTF-8')
           .and.include('--bytes');
         expect(await run(...args, '--bytes')).to.include({ status: 0, out: '3 keys imported\n' });
         expect(Object.values(await valuesOf('/bytes/'))).to.deep.equal(

@@ -117,7 +117,7 @@ describe('the settings of serve', () => {
       /line 4: unknown option idd: did you mean id\?/,
     ],
     ['insecure = maybe', /line 1: insecure must be true or false, not "maybe"/],
-    [Buffer.from('id = n1\ndata = ./Größe', 'latin1'), /line 2, has bytes that are not UTF-8/],
+    [Buffer.from('id = n1\ndata = ./Größe', 'latin1'), /has bytes that are not UTF-8/],
   ] as const)
     it(`an ambiguous line in a settings file is rejected: ${JSON.stringify(String(text))}`, () => {
       writeFileSync(file, text);
