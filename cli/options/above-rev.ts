@@ -1,15 +1,13 @@
 import { MAX_ABOVE_REV } from '../../src/state/new-cluster.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 
-/** The option of `restore` and `recover` that keeps revisions and fencing tokens increasing. */
+/** The option of `restore` and `recover` for data whose successor is ahead of the clock. */
 export const ABOVE_REV_FLAG = {
   type: 'integer',
   value: 'REV',
-  about: 'continue above the cluster that issued revision REV, so that fencing tokens keep increasing',
+  about:
+    'start above the cluster that issued revision REV; needed only for data from before an earlier restore',
 } satisfies Flag;
-
-export const ABOVE_REV_HELP = `If the cluster has been restored or recovered since this data was written, clients have seen higher numbers than that. Pass any
-revision or fencing token of the latest cluster as --above-rev, and the numbers are raised by as many times 10^12 as it takes.`;
 
 export function parseAboveRev(
   command: string,

@@ -51,9 +51,9 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
   const { state } = loaded;
   rebaseForNewCluster(state, loaded.head.configuration.origin, aboveRev);
   const nodeListId = deriveClusterId(nodes);
-  // Another `aboveRev` or an earlier version of raftline may restore to a different revision or level. Including both
-  // in the id ensures that such a member is rejected by the others.
-  const idInput = `${loaded.hash} ${state.rev} ${state.level} ${nodeListId}`;
+  // Another `aboveRev` restores to a different revision, and an earlier version to a state that is not unstarted.
+  // Including both in the id ensures that such a member is rejected by the others.
+  const idInput = `${loaded.hash} ${state.rev} unstarted ${nodeListId}`;
   const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
   const { ancestor, firstMissing } = findExistingAncestor(target.path);
   const owner = statSync(ancestor);

@@ -6,7 +6,7 @@ import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { isConfiguration } from '../raft/configuration.ts';
 import { isNonNegativeInteger, type Position } from '../raft/log.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
-import { featureLevelOfImage, ImageReader, ImageSizer } from '../state/image.ts';
+import { featureLevelOfImage, ImageReader, ImageSizer, isUnstartedImage } from '../state/image.ts';
 import type { Store } from '../state/store.ts';
 import { runToCompletion, type Work } from '../state/work.ts';
 import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../wire/json.ts';
@@ -81,7 +81,10 @@ export class SnapshotSource implements SnapshotStream {
     if (this.#lineCount > 0) return done === true ? undefined : value;
     // The feature level is stored as `format`, so that versions that do not support it reject the file.
     this.#firstRecord = value;
-    return { format: featureLevelOfImage(value), ...this.#header };
+    const level = featureLevelOfImage(value);
+    // Version 0.14.0 would not skip revisions at the first `time` entry, so it must reject an unstarted state too.
+    const format = isUnstartedImage(value) ? { format: level + 1, unstarted: true } : { format: level };
+    return { ...format, ...this.#header };
   }
 }
 
@@ -182,8 +185,8 @@ function isFooter(record: unknown): record is SnapshotFooter {
 
 /** Throws if the record is not a valid header. */
 function parseSnapshotHeader(content: unknown): SnapshotHeader {
-  const { format, index, term, configuration, base } = (content ?? {}) as Record<string, unknown>;
-  if (typeof format === 'number' && format > MAX_FEATURE_LEVEL) {
+  const { format, index, term, configuration, base, unstarted } = (content ?? {}) as Record<string, unknown>;
+  if (typeof format === 'number' && format > MAX_FEATURE_LEVEL + Number(unstarted === true)) {
     throw new FutureFormatError(
       `it has format ${format}, but this version reads format ${MAX_FEATURE_LEVEL}`,
     );

@@ -92,8 +92,6 @@ export interface SnapshotHeader extends Position {
   readonly configuration: Configuration;
   /** The log base of the node that wrote the snapshot. It trails the snapshot, for the sake of lagging followers. */
   readonly base: Position;
-  /** The feature level that a reader needs. By default it is that of the state. */
-  readonly format?: number;
 }
 
 /** A snapshot that is being received from the leader in chunks. */

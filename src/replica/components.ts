@@ -99,7 +99,7 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
     if (entry.index === consistency.awaitedIndex) consistency.captureHash();
     compaction.onApplied(entry);
     const { command } = entry;
-    if (command === null || (isCommand(command) && command.op === 'upgrade')) {
+    if (command === null || (isCommand(command) && command.op === 'upgrade') || store.hasUnsavedStart) {
       // The level rises before the origin is chosen, so a client that knows its cluster also sees that level.
       leaderEntries.propose();
       scheduleReadyCycle(); // writes have been waiting for this entry

@@ -23,6 +23,7 @@ import {
   type WithLogin,
 } from './lease-writes.ts';
 import { retainedForm } from './legacy-messages.ts';
+import { startNewCluster } from './new-cluster.ts';
 import { changePolicy, purge, visitsManyVersions } from './policy-requests.ts';
 import type { RetainedResult, Session, WriteResult } from './sessions.ts';
 import { Store } from './store.ts';
@@ -105,6 +106,7 @@ function* applyOnCopy(store: Store, command: LongCommand): Work<Outcome> {
 export function* applyInSteps(store: Store, command: LongCommand): Work<Outcome> {
   recordTimeAndUser(store, command);
   if (command.op === 'time') {
+    if (store.isUnstarted) startNewCluster(store, (store.epoch ?? 0) + store.time);
     const outcome = yield* expireLeasesAndSessions(store, command.most);
     applyLastRenewals(store, command.renewed ?? []);
     return outcome;

@@ -13,6 +13,7 @@ import type { Gap } from './kept-gaps.ts';
 import { KeptVersionsReader, serializeKeptVersions } from './kept-versions-image.ts';
 import type { Policy } from './policies.ts';
 import { objectBytesOfResult } from './result-budget.ts';
+import { type Skip, SkippedRevisions } from './skipped-revisions.ts';
 import { Store } from './store.ts';
 import { StringPool, shareIfEqual } from './string-pool.ts';
 import { runToCompletion } from './work.ts';
@@ -22,7 +23,8 @@ import { runToCompletion } from './work.ts';
  * request that created it. The caller may pause between records, so it must pass a copy of the store, which is O(1).
  *
  * 1. The header, `{rev, keys, hash, time, leases, sessions}`, where the last two are the last assigned ids. Optional:
- *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, `tokenKey`, from level 6 on `quickAfter`
+ *    `level` if above 1, `backedUp` (`Store.lastBackupAt`), `ancestors`, `unstarted`, `tokenKey`,
+ *    from level 6 on `quickAfter`
  *    (`Store.fastHashAfterRev`), and `gaps` if a policy keeps versions (see `kept-gaps.ts`).
  * 2. Each lease, `{lease: [id, ttl, deadline, user?]}`, and each session, `{session: [id, ttl, used, floor, user?]}`.
  *    From level 7 on, an implicit lease has the tag `implicitLease` instead.
@@ -41,6 +43,9 @@ import { runToCompletion } from './work.ts';
  *    the entry of its last event in the image.
  *    `history` has `deletions` if the `DeletionSummary` reaches back further than the history. Otherwise a reader
  *    rebuilds the summary from the events. Versions before 0.13.0 ignore that field, and do not write it.
+ *    `history` has `skips` if there are `SkippedRevisions`. Version 0.14.0 ignores that field, and needs consecutive
+ *    revisions. So the empty revision after a skip has the first skipped number, and a second `history` record follows
+ *    it, at which 0.14.0 begins its history anew.
  */
 export function* serializeStore(
   store: Store,
@@ -52,6 +57,7 @@ export function* serializeStore(
     ...totals,
     ...(lastBackupAt !== undefined && { backedUp: lastBackupAt }),
     ...(store.ancestors.length > 0 && { ancestors: store.ancestors }),
+    ...(store.isUnstarted && { unstarted: true }),
     ...(store.tokenKey !== undefined && { tokenKey: store.tokenKey }),
     ...(level > 1 && { level }),
     ...(store.usesFastHash && { quickAfter: store.fastHashAfterRev }),
@@ -78,19 +84,24 @@ export function* serializeStore(
   const historyBaseRev = includeAuditLog ? history.compacted : Math.max(history.compacted, history.inherited);
   const { date } = history.attributionOf(historyBaseRev);
   const inherited = history.inherited > 0 ? history.inherited : undefined;
+  const auditFields = includeAuditLog && { epoch, date, inherited, access: accessLog };
+  const { skipped } = history;
   yield {
     history: historyBaseRev,
-    ...(includeAuditLog && { epoch, date, inherited, access: accessLog }),
+    ...auditFields,
+    ...(skipped.skips.length > 0 && { skips: skipped.skips }),
     ...(store.deletions.completeAfter < historyBaseRev && { deletions: store.deletions.toImage() }),
   };
   const hasReferences = level >= FEATURE_LEVEL.historyReferences;
   let previousAttribution = UNATTRIBUTED;
-  for (let historyRev = historyBaseRev + 1; historyRev <= history.lastRev; historyRev += 1) {
+  for (let lastRev = historyBaseRev; lastRev < history.lastRev; lastRev = skipped.next(lastRev)) {
+    const historyRev = skipped.next(lastRev);
     const attribution = history.attributionOf(historyRev);
     const isAnonymous = attribution.date === undefined && attribution.user === undefined;
     yield includeAuditLog && attribution !== previousAttribution
-      ? { revision: historyRev, ...attribution, anonymous: isAnonymous || undefined }
-      : { revision: historyRev };
+      ? { revision: lastRev + 1, ...attribution, anonymous: isAnonymous || undefined }
+      : { revision: lastRev + 1 };
+    if (historyRev > lastRev + 1) yield { history: historyRev - 1, ...auditFields, date: attribution.date };
     previousAttribution = attribution;
     for (const { key, entry, prev } of history.at(historyRev) ?? []) {
       if (entry === undefined) yield { removed: key };
@@ -107,6 +118,10 @@ function entryToTuple({ value, create, mod, version, lease }: Entry): unknown[] 
 
 export function featureLevelOfImage(firstRecord: unknown): number {
   return (firstRecord as Partial<ImageHeader> | undefined)?.level ?? 1;
+}
+
+export function isUnstartedImage(firstRecord: unknown): boolean {
+  return (firstRecord as { readonly unstarted?: unknown } | undefined)?.unstarted === true;
 }
 
 interface ImageHeader {
@@ -130,6 +145,7 @@ interface HistoryHeader {
   readonly epoch?: number;
   readonly date?: number;
   readonly inherited?: number;
+  readonly skips?: readonly unknown[];
   readonly access?: Pick<AccessLog, 'rights' | 'logins' | 'recipientsRev'>;
 }
 
@@ -164,6 +180,7 @@ export class ImageReader {
       this.#header = parseHeader(record);
       this.#store.lastBackupAt = this.#header.backedUp;
       this.#store.ancestors = this.#header.ancestors;
+      this.#store.isUnstarted = isUnstartedImage(record);
       this.#store.tokenKey = this.#header.tokenKey;
       this.#store.fastHashAfterRev = this.#header.quickAfter ?? Number.POSITIVE_INFINITY;
       this.#store.versions.restoreGaps(this.#header.gaps ?? []);
@@ -251,7 +268,8 @@ export class ImageReader {
         this.#readResult(content);
         return;
       case 'history':
-        this.#beginHistory(parseCount(content), record as HistoryHeader);
+        // A record among the revisions is only for version 0.14.0.
+        if (this.#revision === undefined) this.#beginHistory(parseCount(content), record as HistoryHeader);
         return;
       case 'revision':
         this.#beginRevision(parseCount(content));
@@ -263,8 +281,12 @@ export class ImageReader {
     }
   }
 
-  #beginHistory(rev: number, { date, epoch, inherited = 0, access, deletions }: HistoryHeader): void {
+  #beginHistory(
+    rev: number,
+    { date, epoch, inherited = 0, skips = [], access, deletions }: HistoryHeader,
+  ): void {
     this.#store.finishRestore();
+    this.#store.history.restoreSkipped(new SkippedRevisions(skips.map(parseSkip)));
     this.#store.history.resetTo(rev, date);
     this.#store.history.restoreInherited(inherited);
     this.#hasDeletionSummary = deletions !== undefined;
@@ -434,6 +456,11 @@ function parseHeader(record: unknown): ImageHeader {
     ...(typeof fields.tokenKey === 'string' && { tokenKey: fields.tokenKey }),
     ...(Array.isArray(fields.gaps) && { gaps: fields.gaps.map(parseGap) }),
   };
+}
+
+function parseSkip(content: unknown): Skip {
+  const [last, next] = parseCounts(content, 2);
+  return [last, next];
 }
 
 function parseGap(content: unknown): Gap {

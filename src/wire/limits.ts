@@ -219,9 +219,8 @@ export const BOOTSTRAP_DELAY_MS = 400;
 /** The longest delay of a timer. `setTimeout` would fire immediately after a longer one. */
 export const MAX_TIMER_MS = 2_147_483_647;
 /**
- * What `restore` and `recover` add to revisions, lease ids and session ids. The new cluster thus never reuses a number
- * that the old one issued after the restored state. As a power of ten it leaves the last twelve digits unchanged, and
- * 2^53 allows 9,000 such jumps.
+ * The unit in which a restore or recovery raises revisions, lease ids and session ids. As a power of ten it leaves the last
+ * twelve digits of the history unchanged, and 2^53 allows 9,000 such steps.
  */
 export const NEW_CLUSTER_OFFSET = 1_000_000_000_000;
 

@@ -9,8 +9,8 @@ export function generationOf(rev: number): number {
 }
 
 /**
- * Whether an entry with this mod revision was written at or before `rev`. A restore adds `NEW_CLUSTER_OFFSET` to the
- * revisions of the history but not to those of entries, so they are also compared without the offsets.
+ * Whether an entry with this mod revision was written at or before `rev`. A restore adds a multiple of
+ * `NEW_CLUSTER_OFFSET` to the revisions of the history but not to those of entries, so they are also compared without it.
  */
 export function wasWrittenBy(mod: number, rev: number): boolean {
   return mod <= rev && mod % NEW_CLUSTER_OFFSET <= rev % NEW_CLUSTER_OFFSET;

@@ -5,13 +5,13 @@ import { STANDALONE_COMMANDS } from '../../bin/commands.ts';
 import { CLIENT_COMMANDS } from '../../cli/commands/client-commands.ts';
 import type { Client } from '../../client/client.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
-import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { eventually } from '../shared/cluster.ts';
 import {
   backUpAndRestore,
   clientAs,
   logIn,
   PASSWORD,
+  restoreOffsetOf,
   startFromBackup,
   startFromOldState,
 } from '../shared/features.ts';
@@ -438,7 +438,7 @@ function restoredCluster(): Feature {
         revisions.set(prefixOf(index), await seed(admin, prefixOf(index), 'one'));
       return backUpAndRestore(cluster);
     },
-    seed: async prefix => NEW_CLUSTER_OFFSET + (revisions.get(prefix) ?? 0),
+    seed: async prefix => (await restoreOffsetOf(admin)) + (revisions.get(prefix) ?? 0),
     tests() {
       slow.it(
         'get --rev and export --rev read the revisions that history lists from before the restore',

@@ -1,9 +1,8 @@
 import { expect } from 'chai';
 import type { Change, Client, ClientError, Entry } from '../../client/client.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
-import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { eventually } from '../shared/cluster.ts';
-import { backUpAndRestore, clientAs, logIn } from '../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn, restoreOffsetOf } from '../shared/features.ts';
 import { long } from '../shared/long.ts';
 import { collect, failureOf } from '../shared/scripted-server.ts';
 import { simulated } from '../shared/simulated.ts';
@@ -149,7 +148,6 @@ interface Feature {
   readonly hasLeasedKeys?: boolean;
   /** Runs after the keys are written, and resolves with the client under test from then on. */
   afterSeeding?(cluster: TestCluster): Promise<Client>;
-  readonly revisionOffset?: number;
   /** The recipes that must reject, with their error code. */
   readonly errors?: Partial<Record<RecipeName, string>>;
 }
@@ -204,7 +202,6 @@ const FEATURES: Readonly<Record<string, Feature>> = {
   'a restored cluster': {
     hasLeasedKeys: true,
     afterSeeding: backUpAndRestore,
-    revisionOffset: NEW_CLUSTER_OFFSET,
   },
 };
 
@@ -213,10 +210,11 @@ describe(
   simulated(() => {
     for (const [title, feature] of Object.entries(FEATURES))
       (feature.isQuick ? describe : long.describe)(title, () => {
-        const { value = 'one', revisionOffset = 0, errors = {} } = feature;
+        const { value = 'one', errors = {} } = feature;
         const revisions: number[] = [];
         const cluster = new TestCluster();
         let client: Client;
+        let revisionOffset = 0;
 
         before(async () => {
           client = await (feature.setUp?.(cluster) ??
@@ -224,9 +222,10 @@ describe(
           const options = feature.hasLeasedKeys ? { ttl } : {};
           for (const index of NAMES.keys()) {
             await client.set(`/app/${index}/a`, value, options);
-            revisions.push((await client.set(`/app/${index}/b`, '2', options)).rev + revisionOffset);
+            revisions.push((await client.set(`/app/${index}/b`, '2', options)).rev);
           }
           client = (await feature.afterSeeding?.(cluster)) ?? client;
+          if (feature.afterSeeding === backUpAndRestore) revisionOffset = await restoreOffsetOf(client);
         });
         after(() => cluster.close());
 
@@ -238,7 +237,7 @@ describe(
               name: `name${index}`,
               prefix: `/app/${index}/`,
               value,
-              rev: revisions[index] ?? 0,
+              rev: revisionOffset + (revisions[index] ?? 0),
             };
             if (code === undefined) await RECIPES[name](given);
             else expect(await failureOf<ClientError>(RECIPES[name](given))).to.include({ code });

@@ -6,6 +6,7 @@ import { SnapshotSource } from '../../src/disk/snapshot-format.ts';
 import { initialConfiguration } from '../../src/raft/configuration.ts';
 import { serializeStore } from '../../src/state/image.ts';
 import { Store } from '../../src/state/store.ts';
+import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { write } from '../src/state/stores.ts';
 import { cheapHash } from './passwords.ts';
@@ -72,6 +73,12 @@ export async function backUpAndRestore(cluster: TestCluster, options?: TestNodeO
   const backup = cluster.path('all.ndjson');
   expect(await cluster.run('backup', backup)).to.include({ status: 0 });
   return startFromBackup(cluster, backup, options);
+}
+
+/** What a restore has added to the revisions of the history. */
+export async function restoreOffsetOf(client: Client): Promise<number> {
+  const { rev } = await client.ping();
+  return rev - (rev % NEW_CLUSTER_OFFSET);
 }
 
 /** Starts n1 from the backup of a cluster that has applied these commands at an old feature level. */

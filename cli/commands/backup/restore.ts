@@ -1,7 +1,7 @@
 import { restore as restoreTo } from '../../../src/disk/restore.ts';
 import { isNodeId, parseNodes } from '../../../src/wire/address.ts';
 import { withFileErrors } from '../../files/atomic-file.ts';
-import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from '../../options/above-rev.ts';
+import { ABOVE_REV_FLAG, parseAboveRev } from '../../options/above-rev.ts';
 import { readInput } from '../../program/arguments.ts';
 import { defineCommand, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print } from '../../program/output.ts';
@@ -29,15 +29,12 @@ export const restore = defineCommand({
   name: 'restore',
   about: 'creates the data directory of a new cluster from a backup',
   usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [--above-rev REV]',
-  details: `Run this for each member of the new cluster, with the same file, the same list of nodes, and a new directory. Then start the
+  details: `Run this for each member of the new cluster, with the same file, the same options apart from --id, and a new directory. Then start the
 nodes as usual. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
 it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
 
-Clients may have seen revisions, leases and sessions from after the backup, so the revision and the ids of new leases and sessions
-are raised by 10^12. Watches restart from the current keys, leases get their full TTL again, and all sessions expire.
-
-${ABOVE_REV_HELP}
-Use the same REV for each member.
+Revisions and the ids of new leases and sessions start at a number that rises with the first leader's clock, so that fencing tokens
+keep increasing. Watches restart from the current keys, leases get their full TTL again, and all sessions expire.
 
   raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
   raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,

@@ -25,7 +25,7 @@ import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
 import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { NodeAddress } from '../../../src/wire/address.ts';
-import { ABOVE_REV_FLAG, ABOVE_REV_HELP, parseAboveRev } from '../../options/above-rev.ts';
+import { ABOVE_REV_FLAG, parseAboveRev } from '../../options/above-rev.ts';
 import { defineCommand, UsageError } from '../../program/command-spec.ts';
 import { exitOnOutputError, formatCount, print, printError } from '../../program/output.ts';
 
@@ -59,11 +59,9 @@ and with --yes the node continues with what is left. The corrupt log files are k
 If a node stopped serving because it bootstrapped a second cluster after losing its disk, this command makes it continue with the
 data of that second cluster. Stop the nodes of the first cluster before you do that.
 
-The cluster gets a new id, so it rejects old members that come back. Clients may have seen revisions, leases and sessions that
-were lost, so the revision and the ids of new leases and sessions are raised by 10^12. Watches restart from the current keys,
-leases get their full TTL again, and all sessions expire.
-
-${ABOVE_REV_HELP}`,
+The cluster gets a new id, so it rejects old members that come back. Revisions and the ids of new leases and sessions start at
+a number that rises with the node's clock, so that fencing tokens keep increasing. Watches restart from the current keys, leases
+get their full TTL again, and all sessions expire.`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
     id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or corrupt' },
@@ -189,7 +187,7 @@ async function recoverDirectory(
   }
   await printRecoveryPlan(salvaged, identity, isOnlyVoter);
   rebaseForNewCluster(store, configuration.origin, aboveRev);
-  if (aboveRev !== undefined) await print(`The new cluster starts at revision ${store.rev}.`);
+  if (aboveRev !== undefined) await print(`The new cluster starts above revision ${store.rev}.`);
   if (!isConfirmed) {
     await print('\nNothing was changed. Run it again with --yes to recover.');
     return 0;

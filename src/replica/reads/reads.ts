@@ -238,6 +238,8 @@ export class Reads {
   /** Serves the batches whose read index has been applied. */
   serveUpTo(lastApplied: number): void {
     if (this.#revisionWaits.length > 0) this.#resolveRevisionWaits(Number.NEGATIVE_INFINITY);
+    // A restored cluster is about to renumber its revisions.
+    if (this.#context.store.isUnstarted) return;
     const isReady = ({ index }: ReadBatch) => index !== undefined && index <= lastApplied;
     if (!this.#batches.some(isReady)) return;
     const ready = this.#batches.filter(isReady);

@@ -123,11 +123,12 @@ export class WatchRegistry {
   /**
    * A watch without `from`, or from a revision beyond the next local one, needs a read barrier. With access control on,
    * every watch of keys does, since this node may not know yet that a user was removed. While reads are paused, the
-   * history is still being loaded.
+   * history is still being loaded, and that of an unstarted store is about to be renumbered.
    */
   #needsBarrier({ cluster, from }: RequestOf<'watch'>): boolean {
-    const { rev, access } = this.#context.store;
-    return !cluster && (from === undefined || from > rev + 1 || access.isOn || this.#reads.isPaused);
+    const { rev, access, isUnstarted } = this.#context.store;
+    const lacksHistory = this.#reads.isPaused || isUnstarted;
+    return !cluster && (from === undefined || from > rev + 1 || access.isOn || lacksHistory);
   }
 
   /**

@@ -48,6 +48,7 @@ export class LeaderEntries {
     const clusterTime = this.#time.dueTime(this.#renewals.openCount);
     if (!this.#time.canPropose || isInFlight(state, this.#lastProposed) || storage.isFull) return;
     const command =
+      this.#startCommand() ??
       this.#featureLevel.proposeUpgrade() ??
       this.#tokenKeyCommand() ??
       this.#timeCommand(clusterTime) ??
@@ -62,6 +63,11 @@ export class LeaderEntries {
     this.#lastProposed = { index: proposedIndex, term: state.term };
     this.#renewals.onProposed(command, proposedIndex);
     scheduleReadyCycle();
+  }
+
+  /** The first entry of a restored or recovered cluster gives it the date (see `startNewCluster`). */
+  #startCommand(): TimeCommand | undefined {
+    return this.#context.store.isUnstarted ? this.#timeCommand(this.#time.now()) : undefined;
   }
 
   #tokenKeyCommand(): TokenKeyCommand | undefined {

@@ -104,7 +104,7 @@ export class Proposer {
     // Until its no-op is applied, a new leader may have a stale cluster time, feature level and user table.
     if (this.#queue.isEmpty || !this.#time.canPropose) return;
     const { core, state, store } = this.#context;
-    if (store.level < MIN_SERVING_LEVEL) return; // the leader's first entry raises it
+    if (store.level < MIN_SERVING_LEVEL || store.isUnstarted) return; // the leader's first entry changes that
     const batch: OpenBatch = {
       clusterTime: this.#time.now(),
       proposals: [],

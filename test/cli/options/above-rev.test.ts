@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, renameSync } from 'node:fs';
 import { expect } from 'chai';
 import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
@@ -49,21 +49,17 @@ describe(
     const recover = (...flags: string[]) =>
       runInProcess(['recover', '--data', cluster.node('n1').directory, '--survivor', ...flags]);
 
-    /** Replaces the cluster, and returns the fencing token of the last of some lock holders. */
-    async function fenceAfter(replace: () => Promise<{ status: unknown }>, holders = 1): Promise<number> {
+    /** Replaces the cluster, and returns a fencing token of the new one. */
+    async function fenceAfter(replace: () => Promise<{ status: unknown }>): Promise<number> {
       await cluster.node('n1').stop();
       expect(await replace()).to.include({ status: 0 });
       await cluster.node('n1').start();
       const client = cluster.client();
-      let fence = 0;
-      for (let count = 0; count < holders; count += 1) {
-        const lock = await client.lock('/lock');
-        ({ fence } = lock);
-        await lock.release();
-      }
+      const lock = await client.lock('/lock');
+      await lock.release();
       expect(await client.get('/a')).to.include({ value: 'kept' });
       await client.close();
-      return fence;
+      return lock.fence;
     }
 
     const restore = (...flags: string[]) => {
@@ -71,21 +67,24 @@ describe(
       return restoreInto(cluster.node('n1').directory, ...flags);
     };
 
-    long.it('keeps fencing tokens increasing through restores of one backup, and a recovery', async () => {
-      const first = await fenceAfter(restore, 5);
-      const second = await fenceAfter(() => restore(`--above-rev=${first}`), 5);
-      expect(second).to.be.above(first);
-      expect(await fenceAfter(restore), 'without the option').to.be.below(first);
-      const third = await fenceAfter(() => recover(`--above-rev=${second}`, '--yes'));
-      expect(third).to.be.above(second);
-      expect(await fenceAfter(() => restore(`--above-rev=${third}`))).to.be.above(third);
+    long.it('keeps fencing tokens increasing after a return to data with fewer restores', async () => {
+      await fenceAfter(restore);
+      const older = cluster.path('older.ndjson');
+      renameSync(backup, older);
+      await cluster.run('backup', backup);
+      const running = await fenceAfter(restore);
+      backup = older;
+      expect(await fenceAfter(restore), 'without the option').to.be.below(running);
+      const recovered = await fenceAfter(() => recover(`--above-rev=${running}`, '--yes'));
+      expect(recovered).to.be.above(running);
+      expect(await fenceAfter(() => restore(`--above-rev=${recovered}`))).to.be.above(recovered);
     });
 
     it('shows the new revision in a dry run, and leaves a sole voter alone that is above it', async () => {
       await cluster.node('n1').stop();
       const { out } = await recover(`--above-rev=${NEW_CLUSTER_OFFSET + 13}`);
       expect(out)
-        .to.include(`starts at revision ${2 * NEW_CLUSTER_OFFSET + 1}.`)
+        .to.include(`starts above revision ${2 * NEW_CLUSTER_OFFSET + 1}.`)
         .and.include('Nothing was changed');
       expect((await recover('--above-rev=1', '--yes')).out).to.include('start it as usual');
     });

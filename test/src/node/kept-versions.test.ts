@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import type { Client, ClientError } from '../../../client/client.ts';
-import { LIMITS, NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { backUpAndRestore, logIn } from '../../shared/features.ts';
+import { backUpAndRestore, logIn, restoreOffsetOf } from '../../shared/features.ts';
 import { long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -72,12 +72,11 @@ describe(
 
       await admin.request('access', { on: false });
       admin = await backUpAndRestore(cluster, { history: HISTORY });
-      await expectKeptVersions(NEW_CLUSTER_OFFSET);
+      const offset = await restoreOffsetOf(admin);
+      await expectKeptVersions(offset);
 
       expect(await run('policy', 'purge', '/p/old')).to.equal('1 kept version discarded\n');
-      expect((await cluster.run('export', '/p/', `--rev=${NEW_CLUSTER_OFFSET + rev}`)).err).to.include(
-        'compacted',
-      );
+      expect((await cluster.run('export', '/p/', `--rev=${offset + rev}`)).err).to.include('compacted');
       expect((await cluster.run('policy', 'purge', '')).err).to.include('add --yes');
       expect(await admin.namespace('/p/').purge('size')).to.include({ purged: 2 });
     });

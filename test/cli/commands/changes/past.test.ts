@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import type { Client } from '../../../../client/client.ts';
-import { NEW_CLUSTER_OFFSET } from '../../../../src/wire/limits.ts';
-import { backUpAndRestore, clientAs, logIn } from '../../../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn, restoreOffsetOf } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -121,7 +120,11 @@ describe(
         await client.set('/p/a', 'bad');
         await compact();
         client = await backUpAndRestore(cluster);
-        const { status, err } = await cluster.run('rollback', '/p/', `--rev=${NEW_CLUSTER_OFFSET + rev}`);
+        const { status, err } = await cluster.run(
+          'rollback',
+          '/p/',
+          `--rev=${(await restoreOffsetOf(client)) + rev}`,
+        );
         expect([status, err.includes('2 keys left out because of a lease')], err).to.deep.equal([0, true]);
         expect([await read('/p/a'), await read('/p/counter'), await read('/p/rate')]).to.deep.equal([
           'good',

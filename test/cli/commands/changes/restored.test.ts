@@ -1,6 +1,5 @@
 import { expect } from 'chai';
-import { NEW_CLUSTER_OFFSET } from '../../../../src/wire/limits.ts';
-import { backUpAndRestore } from '../../../shared/features.ts';
+import { backUpAndRestore, restoreOffsetOf } from '../../../shared/features.ts';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -18,7 +17,7 @@ describe(
         const { rev } = await admin.set('/p/a', '1');
         await admin.set('/p/a', '2');
         admin = await backUpAndRestore(cluster);
-        const newRev = NEW_CLUSTER_OFFSET + rev;
+        const newRev = (await restoreOffsetOf(admin)) + rev;
         async function expectErrors(text: string): Promise<void> {
           for (const [command, name] of Object.entries({
             diff: '/p/',

@@ -60,7 +60,7 @@ describe(
           expect((await client.get(`/kept/${number}`)).value).to.equal(`${number}`);
         }
         const { mod } = await client.set('/kept/on', 'yes');
-        expect(mod, 'beyond what the lost members may have given out').to.equal(1_000_000_000_021);
+        expect(mod, 'beyond what the lost members may have given out').to.be.above(1_000_000_000_021);
         expect(await request('n2', { op: 'watch', prefix: '/', from: 21 })).to.have.nested.property(
           'error.code',
           'COMPACTED',
