@@ -64,6 +64,7 @@ as in Spring, such as db.hosts[0]. Sensitive values are not masked. If every PRE
 extension of FILE can stand in for --format.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
+Values are texts, but a condition takes the text false for false, and orders numeric texts as numbers.
 
   {{ "/app/port" | key }}            a value; an error if the key does not exist
   {{ "/app/port" | key: "80" }}      a value, or 80
