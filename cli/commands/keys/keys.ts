@@ -10,7 +10,7 @@ import {
   reviewRequest,
   withoutLineEndOfSecret,
 } from '../../../client/tooling/secret-keys.ts';
-import { reviewSpelling } from '../../../client/tooling/spellings.ts';
+import { checkSingleWrite } from '../../../client/tooling/single-write.ts';
 import { findingsOfKey } from '../../../src/config/read.ts';
 import { listingFilter } from '../../../src/document/listing.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
@@ -155,6 +155,9 @@ nothing is written and the exit status is 1. An empty pipe never overwrites a va
 failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
 loses its line end, if a policy masks or encrypts the key.
 
+A write that readers of a document would misread is refused: False or off for an imported boolean, a new db.url beside db/url,
+and, in a prefix with an outline or a policy, a new key that a JSON object or an imported value would hide.
+
 With --if-changed, nothing is written if the key already has this VALUE, so there is no new revision and no watch event. This
 suits scripts that run repeatedly.
 
@@ -215,6 +218,9 @@ With --ttl, the key expires after that time unless it is set again.
     }
     const findings = await reviewRequest(context.client, 'set', { key, value });
     rejectRefusals(findings);
+    findings.push(
+      ...(await checkSingleWrite(context.client, key, value).catch(error => rethrowReply(context, error))),
+    );
     const condition: FieldsOf<'set'>['if'] =
       mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const written = await sendRequest(context, 'set', {
@@ -230,7 +236,6 @@ With --ttl, the key expires after that time unless it is set again.
     findingPrinter('set')(
       findings.filter(({ code }) => !(invocation.flags.bytes && code === 'secret-newline')),
     );
-    findingPrinter('set')(await reviewSpelling(context.client, key));
     return 0;
   },
 });
@@ -448,9 +453,14 @@ async function* listedPages(context: CommandContext, fields: FieldsOf<'list'>): 
       };
     }
   } catch (error) {
-    if (context.isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
-    throw error;
+    await rethrowReply(context, error);
   }
+}
+
+/** With `--json`, prints the node's error first, as `sendRequest` does. */
+async function rethrowReply({ isJson }: CommandContext, error: unknown): Promise<never> {
+  if (isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
+  throw error;
 }
 
 async function printPage({ entries, keys = [] }: PageReply): Promise<void> {

@@ -399,7 +399,7 @@ describe(
           'app.properties': `db.password=${await repo.token('old')}`,
         });
         await repo.apply();
-        await cluster.run('set', '/app/db.password', 'hunter2');
+        await client.set('/app/db.password', 'hunter2');
         const advice =
           'spelling of /app/db/password; put its value into app.properties:1, and add --overwrite';
         const [token] = /encrypted:\S+/.exec(await expectStop(1, advice)) ?? [];

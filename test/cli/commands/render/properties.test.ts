@@ -178,7 +178,7 @@ describe(
 
     it('a key below a value gives way to another key that has its name', async () => {
       for (const [path, value] of Object.entries({ a: '1', 'a/b': '2', 'a/c': '3', 'a.b': '4' }))
-        await cluster.run('set', `/app/${path}`, value);
+        await cluster.client().set(`/app/${path}`, value);
       const { status, out } = await cluster.run('render', '/app/', '--format', 'properties');
       expect({ status, out }).to.deep.equal({ status: 0, out: 'a=1\na.c=3\na.b=4\n' });
     });
