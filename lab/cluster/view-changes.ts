@@ -127,11 +127,15 @@ export function termAt({ last, entries }: LogView, index: number): number | unde
   return entries[index - (last - entries.length + 1)]?.[0];
 }
 
-/** The first entry that was removed from the log, or replaced by one of another term. */
+/**
+ * The first entry that was removed from the log, or replaced by one of another term. A view has only the last entries,
+ * and one that has left it does not count.
+ */
 export function firstReplacedIndex(before: LogView, after: LogView): number | undefined {
   for (let index = Math.max(before.commit, after.base) + 1; index <= before.last; index += 1) {
     const term = termAt(before, index);
-    if (term !== undefined && (index > after.last || termAt(after, index) !== term)) return index;
+    const newTerm = termAt(after, index) ?? term;
+    if (term !== undefined && (index > after.last || newTerm !== term)) return index;
   }
   return undefined;
 }

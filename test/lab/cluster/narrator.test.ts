@@ -105,6 +105,13 @@ describe(
       ]);
     });
 
+    it('an uncommitted entry that has only left the last 40 of a report is not told as removed', async () => {
+      report('n3', { log: logOf([1, 1], 1) });
+      await told();
+      report('n3', { log: { ...logOf(Array(40).fill(1), 50), last: 50 } });
+      expect(await told()).to.deep.equal(['n3 stores entries 3 to 50']);
+    });
+
     it('a stream of writes is summarised when it ends, but an election is told meanwhile', async () => {
       report('n3', { role: 'pre-candidate', leader: null });
       for (let count = 2; count <= 30; count += 1) {

@@ -36,6 +36,29 @@ describe('the simulated cluster in the browser', () => {
     expect(sandbox.scene.leaders, 'nobody is killed this time').to.deep.equal([leader]);
   });
 
+  long.it('a node that catches up on many entries is not said to remove an uncommitted one', async () => {
+    const sandbox = new Sandbox({ stage: 5, size: 5, seed: 1 });
+    let now = 1_000;
+    sandbox.goTo(now);
+    for (const [line, durationMs] of [
+      ['partition n1,n5 | n2,n3,n4', 100],
+      ['@n1 set /a 1', 500],
+      ['partition n5 | n1,n2,n3,n4', 500],
+      ['load on', 4_000],
+      ['load off', 500],
+      ['heal', 3_000],
+    ] as const) {
+      void sandbox.execute(line);
+      await setImmediate();
+      now += durationMs;
+      sandbox.goTo(now);
+    }
+    expect(sandbox.scene.nodes.get('n5')?.view?.log?.commit, 'the commit index of n5').to.be.above(42);
+    expect(
+      sandbox.scene.events.map(({ text }) => text).filter(text => text.includes('removes')),
+    ).to.deep.equal([]);
+  });
+
   slow.it('a request is answered even if time was rewound meanwhile', async () => {
     const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
     sandbox.goTo(2_000);
