@@ -155,7 +155,7 @@ export class ActionBar {
     ];
     if (node === undefined || selectedId === undefined) {
       const hint = 'Click a node or a link, or draw a line across the ring to divide the cluster.';
-      this.#bar.replaceChildren(...clusterButtons, html('span', { class: 'hint' }, hint));
+      this.#show(...clusterButtons, html('span', { class: 'hint' }, hint));
       return;
     }
     const others = [...scene.nodes.keys()].filter(id => id !== selectedId).join(',');
@@ -175,13 +175,24 @@ export class ActionBar {
       ...(scene.stage >= 8 ? [actionButton('Remove', `remove ${selectedId}`, 'r')] : []),
     ];
     const gap = html('span', { class: 'gap' });
-    this.#bar.replaceChildren(html('strong', {}, selectedId), ...nodeButtons, gap, ...clusterButtons);
+    this.#show(html('strong', {}, selectedId), ...nodeButtons, gap, ...clusterButtons);
+  }
+
+  /** A button that changes its label keeps its shortcut, and by that it keeps the focus. */
+  #show(...content: readonly Node[]): void {
+    const focusedKey = this.#bar.querySelector(':focus kbd')?.textContent;
+    this.#bar.replaceChildren(...content);
+    if (focusedKey) this.#buttonFor(focusedKey)?.focus({ preventScroll: true });
+  }
+
+  #buttonFor(key: string): HTMLButtonElement | undefined {
+    return [...this.#bar.querySelectorAll('button')].find(
+      candidate => candidate.querySelector('kbd')?.textContent === key,
+    );
   }
 
   pressShortcut(key: string): boolean {
-    const pressedButton = [...this.#bar.querySelectorAll('button')].find(
-      candidate => candidate.querySelector('kbd')?.textContent === key,
-    );
+    const pressedButton = this.#buttonFor(key);
     pressedButton?.click();
     return pressedButton !== undefined;
   }

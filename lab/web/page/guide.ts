@@ -1,6 +1,7 @@
 import { elementById, html } from './dom.ts';
 
 const guide = elementById('guide');
+guide.tabIndex = -1;
 
 const LAB_HINT =
   'The picture shows the processes of your lab. Click a node, and kill it with the button below.';
@@ -10,10 +11,11 @@ export function showGuide(...content: readonly (Node | string)[]): void {
   const hadFocus = guide.contains(document.activeElement);
   guide.hidden = content.length === 0;
   guide.replaceChildren(...content);
-  const next = ['.main:not(:disabled)', '.ask button', '.button', 'select']
+  const next = ['.main:not(:disabled)', '.ask button:enabled', '.button', 'select']
     .map(selector => guide.querySelector<HTMLElement>(selector))
     .find(element => element !== null);
-  if (hadFocus) next?.focus({ preventScroll: true });
+  // While a step runs there is no such button, so the pane keeps the focus for the next one.
+  if (hadFocus) (next ?? guide).focus({ preventScroll: true });
 }
 
 /** Shows the introduction, with a button that starts the tour. */

@@ -17,7 +17,8 @@ export function showHelp(): void {
     html('tr', {}, html('th', {}, html('kbd', {}, keys)), html('td', {}, description)),
   );
   elementById('dialog-text').replaceChildren(
-    html('h2', {}, 'What you see, and what you can do'),
+    // Otherwise the dialog would focus its only button, and scroll to the end for it.
+    html('h2', { tabindex: '-1', autofocus: '' }, 'What you see, and what you can do'),
     html(
       'p',
       {},
@@ -36,5 +37,7 @@ export function showHelp(): void {
     html('ul', {}, ...Object.values(GLOSSARY).map(text => html('li', {}, text))),
     html('table', {}, ...rows),
   );
-  elementById<HTMLDialogElement>('dialog').showModal();
+  const dialog = elementById<HTMLDialogElement>('dialog');
+  dialog.showModal();
+  dialog.scrollTop = 0;
 }

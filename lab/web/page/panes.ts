@@ -166,7 +166,9 @@ export class KeysPane {
   readonly #headerRow = html('tr', {}, html('td'));
   readonly #body = html('tbody');
   readonly #table = html('table', {}, html('thead', {}, this.#headerRow), this.#body);
-  readonly #emptyNotice = html('p', { class: 'empty' });
+  readonly #emptyText = html('span');
+  readonly #promptHint = html('span', { class: 'prompt-hint' }, ' Type: set /app/db pg');
+  readonly #emptyNotice = html('p', { class: 'empty' }, this.#emptyText, this.#promptHint);
   readonly #truncationNotice = html('p', { class: 'empty' });
   readonly #rows: KeyRow[] = [];
 
@@ -185,10 +187,8 @@ export class KeysPane {
     const size = Math.max(0, ...nodes.map(({ view }) => view?.size ?? 0));
     const isDown = nodes.every(({ view }) => view === undefined);
     setText(elementById('keys-count'), size > 1 ? `${size} keys` : '');
-    const emptyText = isDown
-      ? 'No node runs, so nobody can read a key.'
-      : 'No keys yet. Type: set /app/db pg';
-    setText(this.#emptyNotice, emptyText);
+    setText(this.#emptyText, isDown ? 'No node runs, so nobody can read a key.' : 'No keys yet.');
+    this.#promptHint.hidden = isDown;
     this.#emptyNotice.hidden = keys.length > 0;
     this.#table.hidden = keys.length === 0;
     this.#truncationNotice.hidden = size <= keys.length;

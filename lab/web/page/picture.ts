@@ -32,6 +32,8 @@ interface ShowOptions {
   readonly tables?: readonly Table[];
   /** Whether the other panes are hidden, as in the tour for beginners. */
   readonly isBeginnerMode?: boolean;
+  /** Whether the guide text asks for the action buttons and the prompt, which a small screen then shows too. */
+  readonly isHandsOn?: boolean;
 }
 
 /** The cluster view, with all panes and controls. It displays one `SceneSource` at a time. */
@@ -72,7 +74,7 @@ export class Picture {
 
   show(
     source: SceneSource,
-    { onRefresh = () => {}, tables, isBeginnerMode = false }: ShowOptions = {},
+    { onRefresh = () => {}, tables, isBeginnerMode = false, isHandsOn = false }: ShowOptions = {},
   ): void {
     this.#source = source;
     this.#onRefresh = onRefresh;
@@ -80,6 +82,7 @@ export class Picture {
     this.#lastInputAt = performance.now();
     this.#timeBar.isStopped = false;
     this.#isBeginnerMode = isBeginnerMode;
+    document.body.classList.toggle('hands-on', isHandsOn);
     this.showTables(tables);
     this.#selectNode(undefined);
     this.#showReply('');

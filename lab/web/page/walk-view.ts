@@ -47,7 +47,7 @@ function showIntroduction(picture: Picture, introduction: Introduction): void {
   const { stage, text, whatBreaks } = introduction;
   const server = new Sandbox({ stage: 2, size: 1, seed: 1 });
   server.goTo(HEAD_START_MS);
-  picture.show(server, { tables: ['keys', 'replies'] });
+  picture.show(server, { tables: ['keys', 'replies'], isHandsOn: true });
   showGuide(
     renderHeader(introduction),
     paragraph(text),

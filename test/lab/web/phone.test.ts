@@ -96,6 +96,36 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
     expect(offScreen).to.deep.equal([]);
   });
 
+  it('Help opens at its title, also after it was scrolled', async () => {
+    for (let round = 0; round < 2; round += 1) {
+      await page.locator('#help').press('Enter');
+      await page.locator('#dialog h2').waitFor();
+      expect(await page.evaluate(`document.getElementById('dialog').scrollTop`)).to.equal(0);
+      await page.keyboard.press('Tab');
+      await page.keyboard.press('Enter');
+      await page.locator('#dialog').waitFor({ state: 'hidden' });
+    }
+  });
+
+  for (const stage of [0, 1])
+    it(`the buttons and the prompt that the text of stage ${stage} asks for are usable`, async () => {
+      await page.evaluate(`location.hash = 'tour-${stage}'`);
+      await page.locator(`#guide h2:has-text("Stage ${stage}:")`).waitFor();
+      expect(await page.evaluate(`(${FIND_OFF_SCREEN})(['#ring', '#actions', '#prompt'])`)).to.deep.equal([]);
+      const action = (name: string) => page.locator('#actions').getByRole('button', { name });
+      await action('Set a key').click();
+      await page.locator('#keys table').getByText('/app/db').waitFor();
+      await page.locator('#line').pressSequentially('set /typed yes\n');
+      await page.locator('#keys').getByText('/typed').waitFor();
+      await page.locator('.node[data-node=n1]').click();
+      expect((await page.locator('.node[data-node=n1]').boundingBox())?.width, 'the width of n1').to.be.above(
+        44,
+      );
+      await action('Kill').click();
+      await action('Restart').click();
+      await page.locator('#keys').getByText('No keys yet').waitFor();
+    });
+
   it('each text of the first tour fits the screen together with what it refers to', async () => {
     await page.evaluate(`location.hash = 'first-tour'`);
     for (const step of FIRST_TOUR.flatMap(({ steps }) => steps)) await playStep(step, step.tables ?? []);
