@@ -48,10 +48,18 @@ function bashScript(commands: readonly CompletionSpec[]): string {
     return `    ${name})${choiceCase} flags='${names(flags)}' valued='${valueFlags}' words='${subcommands.join(' ')}' keys=${takesKey ? 1 : ''} ;;`;
   });
   return `# Completion of raftline for bash: source <(raftline completion bash)
-_raftline_keys() { ${LIST_KEYS_COMMAND} | grep -v '["'"'"' $\\\`\\\\]'; }
+# Prints the keys that continue a word, quoted for this shell. A key that raftline prints as a JSON string is left out.
+_raftline_keys() {
+  local key
+  IFS= read key <<< "$1" # without -r, to remove the backslashes of an earlier completion
+  set -- "$key"
+  ${LIST_KEYS_COMMAND} | while IFS= read -r key; do
+    [[ $key == '"'* ]] || printf '%q\\n' "$key"
+  done
+}
 _raftline() {
   local current=\${COMP_WORDS[COMP_CWORD]} previous=\${COMP_WORDS[COMP_CWORD - 1]}
-  local verb='' count=0 at choices='' flags='--help --version' valued='' words='' keys=''
+  local verb='' count=0 at key choices='' flags='--help --version' valued='' words='' keys=''
   COMPREPLY=()
   for ((at = 1; at < COMP_CWORD; at += 1)); do
     case \${COMP_WORDS[at]} in
@@ -69,7 +77,7 @@ ${cases.join('\n')}
   elif [[ -z $verb ]]; then COMPREPLY=($(compgen -W '${commands.map(({ name }) => name).join(' ')} help' -- "$current"))
   elif [[ $count == 0 && -n $words ]]; then COMPREPLY=($(compgen -W "$words" -- "$current"))
   elif [[ $count == 0 && -n $keys ]]; then
-    COMPREPLY=($(_raftline_keys "$current"))
+    while IFS= read -r key; do COMPREPLY+=("$key"); done < <(_raftline_keys "$current")
     [[ \${COMPREPLY[0]} == */ ]] && compopt -o nospace 2>/dev/null
   else compopt -o default 2>/dev/null
   fi

@@ -10,13 +10,15 @@ import { skip } from '../../shared/skip.ts';
 
 const isInstalled = (shell: string) => spawnSync(shell, ['-c', 'true']).status === 0;
 
+const SPECIAL_KEYS = ['/x/a>notes', '/x/b c', '/x/c;ls', '/x/d$(ls)`ls`', '/x/e\'"\\', '/x/f*'];
+
 describe('shell completion', () => {
   let node: RunningNode;
 
   before(async () => {
     node = await startNode(1);
     const client = connect(node.address);
-    for (const key of ['/app/db', '/app/dx/1', '/other', '/app/with space']) await client.set(key, 'v');
+    for (const key of ['/app/db', '/app/dx/1', '/other', ...SPECIAL_KEYS]) await client.set(key, 'v');
     await client.close();
   });
 
@@ -67,6 +69,17 @@ describe('shell completion', () => {
     });
     const found = await run('bash', lines.join('\n'));
     expect(found).to.deep.equal(cases.map(([, args]) => `= ${args.join(' ')}`));
+  });
+
+  long.it('bash quotes keys, so that each is one argument, and continues a quoted word', async function () {
+    if (!isInstalled('bash')) skip(this, 'needs bash');
+    const complete = (word: string) =>
+      `COMP_WORDS=(raftline get '${word}'); COMP_CWORD=2; _raftline; eval "set -- \${COMPREPLY[*]}"; printf '%s\\n' "$@"`;
+    const found = await run(
+      'bash',
+      ['cd "$(mktemp -d)"', complete('/x/'), complete('/x/a\\>n'), 'rmdir "$PWD"'].join('\n'),
+    );
+    expect(found).to.deep.equal([...SPECIAL_KEYS, '/x/a>notes']);
   });
 
   it('fish completes with a description of each word', async function () {
