@@ -94,7 +94,7 @@ describe(
         expect(await render(TEMPLATE).exit).to.include({ status: 2 });
       });
 
-      for (const hasIdentity of [true])
+      for (const hasIdentity of [true, false])
         slow.it(`exits with 2 for a secret, with ${hasIdentity ? 'a wrong' : 'no'} identity`, async () => {
           const [own, other] = [await generateKeyPair(), await generateKeyPair()];
           await setSize(await encryptText('1', [other.recipient]));
