@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { type Channel, OutputQueue } from '../../../cli/program/output-queue.ts';
+import { LogReader } from '../../../tools/shared/log-reader.ts';
 import { slow } from '../../shared/long.ts';
 import { skipWithoutProc } from '../../shared/skip.ts';
-import { LogReader } from './log-reader.ts';
 
 slow.describe('the queue of a pipe', () => {
   let directory: string;

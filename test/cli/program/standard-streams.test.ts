@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { expect } from 'chai';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
+import { LOG_KINDS, type LogKind, LogReader } from '../../../tools/shared/log-reader.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { LOG_KINDS, type LogKind, LogReader } from './log-reader.ts';
 
 /** Notes in files that it has started and stopped. */
 const SERVER = `trap 'echo "$SIZE" >> stopped; exit 7' TERM; echo "$SIZE $RAFTLINE_LOCK_KEY" >> started

@@ -19,6 +19,8 @@ const FAULTS_OF_EACH_COMMIT: readonly HostFaultName[] = [
   'quota',
   'watch-quota',
   'restore',
+  'empty-cluster',
+  'stalled-log',
   'other-cert',
 ];
 

@@ -1,10 +1,8 @@
 /* Every way to use raftline: how it is started, and how the check can tell that it works. */
 import { execFileSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
-import { type Build, PROGRAM_SOURCES } from './build.ts';
+import { type Build, compiledProgram, PROGRAM_SOURCES } from './build.ts';
 import type { Host } from './host.ts';
 import type { Instance, Launch } from './instance.ts';
 import type { LeaseObserver } from './leases.ts';
@@ -14,7 +12,7 @@ import type { Store } from './store.ts';
 type Check = (instance: Instance, store: Store, leases: LeaseObserver) => Promise<string | undefined>;
 
 /** The reasons for an exit that the manual gives, each with its status. */
-export const EXIT_STATUS = { 'lost write': 1, 'file error': 2, 'lost lease': 3, denial: 4 };
+export const EXIT_STATUS = { 'lost write': 1, 'lost lease': 3, 'rejected certificate': 4 };
 export type ExitReason = keyof typeof EXIT_STATUS;
 
 export interface Application {
@@ -64,8 +62,6 @@ const SERVER: Check = async instance => {
   return (await instance.askServer()) === undefined ? 'its server does not answer' : undefined;
 };
 
-const compiled = (name: string) => fileURLToPath(new URL(`programs/${name}.js`, import.meta.url));
-
 export function listApplications(build: Build, store: Store, host: Host): Application[] {
   return [
     ...libraryApplications(build, store),
@@ -80,7 +76,7 @@ function libraryApplications({ library }: Build, { addresses, grpcAddresses }: S
     const launch =
       (mode: string) =>
       ({ id, cacheFile }: Instance): Launch => ({
-        argv: [process.execPath, compiled('library'), library, mode, id, cacheFile],
+        argv: [process.execPath, compiledProgram('library'), library, mode, id, cacheFile],
         env: { RAFTLINE_ADDRESS: list.join() },
         reports: true,
       });
@@ -112,18 +108,26 @@ function otherLanguages(build: Build, host: Host): Application[] {
         reports: true,
       });
     return [
-      { name: `${language} calls`, launch: launch('calls'), checks: [CALLS], endsAfter: 'denial' },
-      { name: `${language} watch`, launch: launch('watch'), checks: [WATCH], endsAfter: 'denial' },
+      {
+        name: `${language} calls`,
+        launch: launch('calls'),
+        checks: [CALLS],
+        endsAfter: 'rejected certificate',
+      },
+      {
+        name: `${language} watch`,
+        launch: launch('watch'),
+        checks: [WATCH],
+        endsAfter: 'rejected certificate',
+      },
     ];
   });
 }
 
 function commands({ program }: Build, { target }: Store, host: Host): Application[] {
-  const template = join(host.directory, 'version.liquid');
-  writeFileSync(template, '{{ "/app/version" | key }}\n');
   const raftline = (...args: string[]): Launch => ({ argv: [process.execPath, program, ...args] });
   const wrap = (instance: Instance, ...args: string[]) =>
-    raftline(...args, '--', process.execPath, compiled('server'), instance.file(''), host.serverFailureFile);
+    raftline(...args, '--', host.serverProgram, instance.file(''), host.serverFailureFile);
   const holder = (name: string): Application => ({
     name,
     launch: instance => wrap(instance, name, instance.id),
@@ -164,8 +168,8 @@ function commands({ program }: Build, { target }: Store, host: Host): Applicatio
         const fail = `echo >> '${instance.file('failed-hooks')}'; exit 1`;
         const load = `cp '${outputFile}' '${instance.file('loaded')}'`;
         return raftline(
-          ...['render', template, '--out', outputFile, '--watch', '--retry', '--cache-file', cacheFile],
-          ...['--check', 'test -s "$RAFTLINE_FILE"'],
+          ...['render', host.template, '--out', outputFile, '--watch', '--cache-file', cacheFile],
+          ...['--check', `test -s "$RAFTLINE_FILE" && test ! -e '${host.checkFailureFile}'`],
           ...['--then', `if test -e '${host.hookFailureFile}'; then ${fail}; else ${load}; fi`],
         );
       },
@@ -174,7 +178,6 @@ function commands({ program }: Build, { target }: Store, host: Host): Applicatio
         hasVersion('the file that its hook has loaded', instance => versionIn(instance.file('loaded'))),
         CACHE,
       ],
-      endsAfter: 'file error',
     },
     {
       name: 'mirror',

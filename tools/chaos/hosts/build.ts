@@ -1,10 +1,15 @@
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { PACKAGE } from '../../../src/wire/version.ts';
 
 export const PROGRAM_SOURCES = join(PACKAGE.directory, 'tools/chaos/hosts/programs');
+
+export function compiledProgram(name: string): string {
+  return fileURLToPath(new URL(`programs/${name}.js`, import.meta.url));
+}
 
 /** The build of raftline under test: its program, its library, and its Python and Go clients. */
 export class Build {
@@ -39,5 +44,7 @@ export class Build {
 
 /** The programs that the check needs, and that are not installed. */
 export function findMissingPrograms(): string[] {
-  return ['python3', 'go', 'curl', 'prlimit'].filter(name => spawnSync(name, ['--help']).error !== undefined);
+  return ['python3', 'go', 'curl', 'prlimit', 'script'].filter(
+    name => spawnSync(name, ['--help']).error !== undefined,
+  );
 }

@@ -60,7 +60,7 @@ async function withFleet(
     await startFleet(fleet);
     await action(fleet);
   } finally {
-    fleet?.kill();
+    await fleet?.stop();
     await store.stop();
     host?.close();
   }

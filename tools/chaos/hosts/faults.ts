@@ -1,8 +1,9 @@
 /* The passing faults. Each function returns once its fault is repaired. */
 import { spawnSync } from 'node:child_process';
-import { rmSync, writeFileSync } from 'node:fs';
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { poll } from '../../../lab/cluster/poll.ts';
+import type { LogKind, LogReader } from '../../shared/log-reader.ts';
 import { type ExitReason, serviceKeyOf } from './applications.ts';
 import type { Fleet } from './fleet.ts';
 import type { Disk } from './host.ts';
@@ -13,18 +14,29 @@ import { type Login, PASSWORD, ROLE, USER } from './store.ts';
 const FAULT_MS = 4_000;
 /** The limit of a wait for an application to notice a fault. If it does not, the fault goes on without that. */
 const NOTICE_TIMEOUT_MS = 30_000;
+/** Long enough for a burst to fill a socket, and shorter than three health checks. */
+const BURST_PAUSE_MS = 500;
 const HOLDERS = ['lock', 'elect'];
+const WRAPPERS = ['env', 'register', ...HOLDERS];
+const COMMANDS = [...WRAPPERS, 'render', 'mirror'];
+
+/** Judges the applications while a fault lasts. */
+export interface Probe {
+  fail(application: string, problem: string): void;
+  /** Fails those that do not have the current version, or do not renew their leases. */
+  expectWorking(applications: readonly string[]): Promise<void>;
+  /** No lease is renewed during the action, which is too short for a loss unless the machine is busy. */
+  whileRenewalsFail(action: () => Promise<void>): Promise<void>;
+}
 
 export interface HostFault {
   readonly description: string;
-  readonly apply: (fleet: Fleet) => Promise<void>;
+  readonly apply: (fleet: Fleet, probe: Probe) => Promise<void>;
   /** `password` by default. */
   readonly login?: Login;
   readonly needsMounts?: true;
   /** The reasons that it gives an application to exit. */
   readonly causes?: readonly ExitReason[];
-  /** No lease is renewed while it lasts, which is too short for a loss unless the machine is busy. */
-  readonly delaysRenewals?: true;
   /** The instance of `register` must stay registered throughout. */
   readonly keepsRegistration?: true;
 }
@@ -35,17 +47,17 @@ export const HOST_FAULTS = {
     needsMounts: true,
     async apply(fleet) {
       fleet.host.fill('log');
-      await failHealthChecks(fleet);
+      await interruptHealth(fleet);
       await changeAndWait(fleet);
       fleet.host.empty('log');
     },
   },
   'full-tmp': fullDisk('tmp', 'the temporary directory'),
   'full-cache': fullDisk('cache', 'the disk of the cache files'),
-  'full-output': { ...fullDisk('output', 'the disk of the rendered file'), causes: ['file error'] },
+  'full-output': fullDisk('output', 'the disk of the rendered file'),
   descriptors: {
     description: 'no application has a free file descriptor',
-    causes: ['file error'],
+    keepsRegistration: true,
     async apply(fleet) {
       const undoSteps = fleet.instances.map(({ pid }) => exhaustDescriptors(pid));
       await changeAndWait(fleet);
@@ -72,8 +84,36 @@ export const HOST_FAULTS = {
       await fleet.store.change();
       // The second run shows that render has seen the first one fail.
       await waitFor(() => render.lines('failed-hooks').length >= failures + 2);
-      await restart(fleet, ['env', 'register', 'lock', 'elect', 'render', 'mirror']);
+      await restart(fleet, COMMANDS);
       rmSync(fleet.host.hookFailureFile);
+    },
+  },
+  hooks: {
+    description: 'the check of render fails, and then its hook',
+    async apply(fleet) {
+      const { checkFailureFile, hookFailureFile } = fleet.host;
+      const render = fleet.instanceOf('render');
+      const failures = render.lines('failed-hooks').length;
+      for (const file of [checkFailureFile, hookFailureFile]) writeFileSync(file, '');
+      await changeAndWait(fleet);
+      rmSync(checkFailureFile);
+      await waitFor(() => render.lines('failed-hooks').length > failures);
+      rmSync(hookFailureFile);
+    },
+  },
+  deployment: {
+    description: 'the program of env, the template and the directory of the output are missing for a while',
+    keepsRegistration: true,
+    async apply(fleet, probe) {
+      const { host } = fleet;
+      for (const file of [host.serverProgram, host.template]) rmSync(file);
+      renameSync(host.outputDirectory, `${host.outputDirectory}.old`);
+      await changeAndWait(fleet);
+      if ((await fleet.instanceOf('env').askServer()) === undefined) probe.fail('env', 'its server was down');
+      host.installServer();
+      host.installTemplate();
+      await pause(FAULT_MS);
+      renameSync(`${host.outputDirectory}.old`, host.outputDirectory);
     },
   },
   'same-password': {
@@ -86,7 +126,7 @@ export const HOST_FAULTS = {
   },
   'new-user': {
     description: 'the user is removed, and created again',
-    causes: ['lost lease', 'denial'],
+    causes: ['lost lease'],
     async apply(fleet) {
       const { operator } = fleet.store;
       await operator.request('remove-user', { user: USER });
@@ -96,17 +136,22 @@ export const HOST_FAULTS = {
   },
   'wrong-role': {
     description: 'the role allows nothing, when a health check passes again',
-    causes: ['lost lease', 'denial'],
-    async apply(fleet) {
-      await failHealthChecks(fleet, () => setRole(fleet, { read: ['/other/'] }));
-      await changeAndWait(fleet);
-      await setRole(fleet, ROLE);
+    async apply(fleet, probe) {
+      const passHealthChecks = await failHealthChecks(fleet);
+      await probe.whileRenewalsFail(async () => {
+        await setRole(fleet, { read: ['/other/'] });
+        passHealthChecks();
+        await changeAndWait(fleet);
+        await setRole(fleet, ROLE);
+      });
     },
   },
   quota: {
     description: 'the quotas of keys and leases are exceeded, when a health check passes again',
     async apply(fleet) {
-      await failHealthChecks(fleet, () => setRole(fleet, { limits: { keys: 1, leases: 1 } }));
+      const passHealthChecks = await failHealthChecks(fleet);
+      await setRole(fleet, { limits: { keys: 1, leases: 1 } });
+      passHealthChecks();
       await changeAndWait(fleet);
       await setRole(fleet, { limits: { keys: 0, leases: 0 } });
     },
@@ -146,18 +191,17 @@ export const HOST_FAULTS = {
   },
   compaction: {
     description: 'the history that the watches need in order to resume is compacted',
-    causes: ['denial'],
-    delaysRenewals: true,
-    async apply(fleet) {
+    async apply(fleet, probe) {
       const { store } = fleet;
-      await whileSuspended(fleet, async () => {
+      const compact = async () => {
         // The nodes end the watches, and the applications notice that only after the compaction.
         await setRole(fleet, { write: ROLE.write });
         await setRole(fleet, ROLE);
         await store.change();
         const { rev } = await store.operator.set('/other', '');
         await store.operator.request('compact', { rev });
-      });
+      };
+      await probe.whileRenewalsFail(() => whileSuspended(fleet, compact));
     },
   },
   access: {
@@ -167,6 +211,60 @@ export const HOST_FAULTS = {
       await fleet.store.operator.request('access', { on: false });
       await changeAndWait(fleet);
       await fleet.store.operator.request('access', { on: true });
+    },
+  },
+  'empty-cluster': {
+    description: 'all nodes start without their volumes, and the keys are written again later',
+    causes: ['lost lease', 'lost write'],
+    async apply(fleet, probe) {
+      const { store } = fleet;
+      await store.loseVolumes();
+      await waitFor(() => isRegistered(fleet));
+      await pause(FAULT_MS);
+      // They must still have the last version, and not their defaults.
+      await probe.expectWorking(['lines watch', 'grpc watch', 'env', 'render']);
+      await store.provision();
+    },
+  },
+  // The commands keep the logs of these faults, so they come last.
+  'log-burst': {
+    description: 'the servers write a burst to the socket that they share with their wrappers',
+    async apply(fleet, probe) {
+      const logs = await restartWithLogs(fleet, 'socket');
+      await interruptHealth(fleet);
+      // The other wrappers lose their connections.
+      await fleet.store.restartInTurn();
+      await probe.expectWorking(WRAPPERS);
+      for (const log of logs) log.pause();
+      const replies = WRAPPERS.map(name => fleet.instanceOf(name).askServer('/burst'));
+      await pause(BURST_PAUSE_MS);
+      for (const log of logs) log.resume();
+      await Promise.all(replies);
+    },
+  },
+  'stalled-log': {
+    description: 'the terminals of the commands get Ctrl-S, while a health check fails and a lock is lost',
+    causes: ['lost lease'],
+    async apply(fleet, probe) {
+      const logs = await restartWithLogs(fleet, 'terminal');
+      await Promise.all(logs.map(log => log.stall()));
+      await interruptHealth(fleet);
+      await fleet.store.change();
+      await probe.expectWorking(COMMANDS);
+      const lock = fleet.instanceOf('lock');
+      const key = (await lock.askServer())?.lockKey;
+      if (key !== undefined) await fleet.store.operator.remove(key);
+      if (!(await waitFor(async () => (await lock.askServer()) === undefined)))
+        probe.fail('lock', 'its server ran on without the lock');
+      for (const log of logs) log.resume();
+    },
+  },
+  'closed-log': {
+    description: 'the readers of the logs have gone, while a health check fails and passes again',
+    async apply(fleet) {
+      for (const log of await restartWithLogs(fleet, 'pipe')) log.leave();
+      await interruptHealth(fleet);
+      await fleet.store.change();
     },
   },
   'renewed-cert': {
@@ -182,7 +280,7 @@ export const HOST_FAULTS = {
   'other-cert': {
     description: 'the applications get the certificate of a new user, and the old user is removed',
     login: 'certificate',
-    causes: ['lost lease', 'denial'],
+    causes: ['lost lease', 'rejected certificate'],
     async apply({ store, host }) {
       const user = 'successor';
       await store.issueCertificates('--user', user);
@@ -222,17 +320,35 @@ async function restart(fleet: Fleet, names: readonly string[]): Promise<void> {
   await Promise.all(names.map(name => fleet.instanceOf(name).restart()));
 }
 
+/** Restarts the commands, each with its own log of this kind. Resolves with the logs once the servers run. */
+async function restartWithLogs(fleet: Fleet, kind: LogKind): Promise<LogReader[]> {
+  const instances = COMMANDS.map(name => fleet.instanceOf(name));
+  await Promise.all(instances.map(instance => instance.restart(kind)));
+  for (const name of WRAPPERS) await waitFor(() => fleet.instanceOf(name).askServer());
+  await waitFor(() => isRegistered(fleet));
+  return instances.flatMap(({ logReader }) => logReader ?? []);
+}
+
 function setRole({ store }: Fleet, fields: object): Promise<unknown> {
   return store.operator.request('set-role', { role: ROLE.role, ...fields });
 }
 
-/** Fails the health checks until `register` has withdrawn its instance, and `beforeRepair` has run. */
-async function failHealthChecks(fleet: Fleet, beforeRepair?: () => Promise<unknown>): Promise<void> {
-  const key = serviceKeyOf(fleet.instanceOf('register'));
+async function isRegistered(fleet: Fleet): Promise<boolean> {
+  return (await fleet.store.operator.get(serviceKeyOf(fleet.instanceOf('register')))).value !== null;
+}
+
+/** Fails the health checks until `register` has withdrawn its instance. Resolves with the function that repairs them. */
+async function failHealthChecks(fleet: Fleet): Promise<() => void> {
   writeFileSync(fleet.host.serverFailureFile, '');
-  await waitFor(async () => (await fleet.store.operator.get(key)).value === null);
-  await beforeRepair?.();
-  rmSync(fleet.host.serverFailureFile);
+  await waitFor(async () => !(await isRegistered(fleet)));
+  return () => rmSync(fleet.host.serverFailureFile);
+}
+
+/** Makes `register` withdraw its instance and register it again, which it reports in its log. */
+async function interruptHealth(fleet: Fleet): Promise<void> {
+  const passHealthChecks = await failHealthChecks(fleet);
+  passHealthChecks();
+  await waitFor(() => isRegistered(fleet));
 }
 
 async function whileSuspended({ instances }: Fleet, action: () => Promise<void>): Promise<void> {

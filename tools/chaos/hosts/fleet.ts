@@ -47,6 +47,11 @@ export class Fleet {
     return readCpuWaits([...this.store.nodes, ...instances]);
   }
 
+  async stop(): Promise<void> {
+    this.kill();
+    await Promise.all(this.#started.map(({ logReader }) => logReader?.close()));
+  }
+
   readonly kill = (): void => {
     process.off('exit', this.kill);
     for (const instance of this.#started) instance.signal('SIGKILL');

@@ -1,6 +1,7 @@
 import { appendFileSync, copyFileSync, cpSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CAN_MOUNT, SmallDisk } from '../small-disk.ts';
+import { compiledProgram } from './build.ts';
 import { PASSWORD, type Store, USER } from './store.ts';
 
 const DISKS = ['log', 'tmp', 'cache', 'output'] as const;
@@ -17,6 +18,12 @@ export class Host {
   readonly serverFailureFile: string;
   /** While this file exists, the hook of `render` fails. */
   readonly hookFailureFile: string;
+  /** While this file exists, its `--check` fails. */
+  readonly checkFailureFile: string;
+  /** What a deployment replaces: the template of `render`, the directory of its output, and the program of `env`. */
+  readonly template: string;
+  readonly outputDirectory: string;
+  readonly serverProgram: string;
   readonly #store: Store;
   readonly #disks = new Map<Disk, SmallDisk>();
 
@@ -24,11 +31,18 @@ export class Host {
     this.directory = directory;
     this.serverFailureFile = join(directory, 'servers-fail');
     this.hookFailureFile = join(directory, 'hooks-fail');
+    this.checkFailureFile = join(directory, 'checks-fail');
+    this.template = join(directory, 'version.liquid');
+    this.outputDirectory = this.pathOn('output', 'conf');
+    this.serverProgram = join(directory, 'server');
     this.#store = store;
     for (const disk of DISKS) {
       mkdirSync(this.pathOn(disk), { recursive: true });
       if (CAN_MOUNT) this.#disks.set(disk, new SmallDisk(this.pathOn(disk), DISK_MEBIBYTES));
     }
+    mkdirSync(this.outputDirectory);
+    this.installTemplate();
+    this.installServer();
     writeFileSync(join(directory, 'password'), PASSWORD);
     if (store.login === 'certificate') this.installCertificate(USER);
   }
@@ -37,7 +51,7 @@ export class Host {
     return join(this.directory, disk, name);
   }
 
-  /** The environment that the guides recommend for production. */
+  /** The addresses and credentials, and no other option. */
   get env(): NodeJS.ProcessEnv {
     const { directory } = this;
     const store = this.#store;
@@ -53,9 +67,17 @@ export class Host {
       ...credentials,
       RAFTLINE_ADDRESS: store.addresses.join(),
       RAFTLINE_TLS_CA: store.tlsFile('ca.crt'),
-      RAFTLINE_RETRY_DENIED: '1',
       TMPDIR: this.pathOn('tmp'),
     };
+  }
+
+  installTemplate(): void {
+    writeFileSync(this.template, '{{ "/app/version" | key: "default" }}\n');
+  }
+
+  installServer(): void {
+    const script = `#!/bin/sh\nexec '${process.execPath}' '${compiledProgram('server')}' "$@"\n`;
+    writeFileSync(this.serverProgram, script, { mode: 0o755 });
   }
 
   /** Replaces the certificate files of the applications with those of a user. */

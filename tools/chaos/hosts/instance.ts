@@ -1,10 +1,11 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, mkdirSync, openSync, rmSync } from 'node:fs';
+import { appendFileSync, closeSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
+import { type LogKind, LogReader } from '../../shared/log-reader.ts';
 import type { Host } from './host.ts';
 
 const SERVER_TIMEOUT_MS = 10_000;
@@ -29,6 +30,8 @@ export class Instance {
   readonly log: string;
   readonly cacheFile: string;
   readonly outputFile: string;
+  /** Set once its log is a pipe, a socket or a terminal. The reader copies it to the file. */
+  logReader: LogReader | undefined;
   readonly #host: Host;
   readonly #launch: (instance: Instance) => Launch;
   #child: ChildProcess | undefined;
@@ -37,7 +40,7 @@ export class Instance {
     this.id = id;
     this.log = host.pathOn('log', id);
     this.cacheFile = host.pathOn('cache', id);
-    this.outputFile = host.pathOn('output', id);
+    this.outputFile = join(host.outputDirectory, id);
     this.#host = host;
     this.#launch = launch;
     mkdirSync(this.file(''));
@@ -68,16 +71,21 @@ export class Instance {
     const files = [openSync(reports ? this.file('reports') : this.log, 'a'), openSync(this.log, 'a')];
     this.#child = spawn(command, args, {
       env: { ...this.#host.env, ...env },
-      stdio: ['ignore', ...files],
+      stdio: ['ignore', ...files.map(fd => this.logReader?.fd ?? fd)],
     });
     for (const fd of files) closeSync(fd);
   }
 
-  /** Stops it as systemd would, and starts it again with the same id and files. */
-  async restart(): Promise<void> {
+  /** Stops it as systemd would, and starts it again with the same id and files, and optionally another kind of log. */
+  async restart(logKind?: LogKind): Promise<void> {
     if (this.#child === undefined || this.exit !== undefined) return;
     this.#child.kill('SIGTERM');
     await once(this.#child, 'exit', { signal: AbortSignal.timeout(STOP_TIMEOUT_MS) });
+    if (logKind !== undefined) {
+      await this.logReader?.close();
+      const path = this.file(`log.${logKind}`);
+      this.logReader = await LogReader.open(logKind, path, text => appendFileSync(this.log, text));
+    }
     this.start();
   }
 
@@ -93,11 +101,11 @@ export class Instance {
   }
 
   /** Undefined if its server does not answer. */
-  async askServer(): Promise<ServerReply | undefined> {
+  async askServer(path = '/'): Promise<ServerReply | undefined> {
     const signal = AbortSignal.timeout(SERVER_TIMEOUT_MS);
     try {
       const [response] = await once(
-        get({ socketPath: this.file('socket'), agent: false, signal }),
+        get({ socketPath: this.file('socket'), path, agent: false, signal }),
         'response',
       );
       return (await json(response as IncomingMessage)) as ServerReply;

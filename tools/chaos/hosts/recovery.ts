@@ -2,7 +2,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { maxCpuWait } from '../cpu-wait.ts';
 import { type Application, EXIT_STATUS, type ExitReason, serviceKeyOf } from './applications.ts';
-import type { HostFault } from './faults.ts';
+import type { HostFault, Probe } from './faults.ts';
 import type { Fleet } from './fleet.ts';
 import type { Instance } from './instance.ts';
 import { LeaseObserver } from './leases.ts';
@@ -46,14 +46,19 @@ export async function applyFault(fleet: Fleet, fault: HostFault): Promise<Record
   const { store } = fleet;
   const readRegistration = () => store.operator.get(serviceKeyOf(fleet.instanceOf('register')));
   const registration = await readRegistration();
-  const [startedAt, cpuWaits] = [performance.now(), fleet.readCpuWaits()];
-  await fault.apply(fleet);
+  const cpuWaits = fleet.readCpuWaits();
+  const probe = new FaultProbe(fleet);
+  await fault.apply(fleet, probe);
   const reasons = new Set(fault.causes);
-  const delayMs = fault.delaysRenewals ? performance.now() - startedAt : 0;
-  if (delayMs + maxCpuWait(cpuWaits, fleet.readCpuWaits()) > LOCK_SURVIVAL_MS) reasons.add('lost lease');
+  if (probe.renewalDelayMs + maxCpuWait(cpuWaits, fleet.readCpuWaits()) > LOCK_SURVIVAL_MS)
+    reasons.add('lost lease');
   // The promise counts from when the cluster is available.
   const leases = new LeaseObserver(store.operator, (await readRegistration()).rev);
   const trials = fleet.applications.map(application => new Trial(fleet, application, leases, reasons));
+  for (const trial of trials) {
+    const problem = probe.problems.get(trial.application.name);
+    if (problem !== undefined) trial.fail(`during the fault, ${problem}`);
+  }
   // A new change would repair an application that has missed the one during the fault, so that one comes first.
   await Promise.all(trials.map(trial => trial.compareWithTwin()));
   await store.change();
@@ -64,6 +69,48 @@ export async function applyFault(fleet: Fleet, fault: HostFault): Promise<Record
       ?.fail('its healthy server was withdrawn');
   await Promise.all(trials.map(trial => trial.removeHeldKey()));
   return Object.fromEntries(trials.map(trial => [trial.application.name, trial.finish()]));
+}
+
+class FaultProbe implements Probe {
+  /** By application. */
+  readonly problems = new Map<string, string>();
+  renewalDelayMs = 0;
+  readonly #fleet: Fleet;
+
+  constructor(fleet: Fleet) {
+    this.#fleet = fleet;
+  }
+
+  fail(name: string, problem: string): void {
+    if (!this.problems.has(name)) this.problems.set(name, problem);
+  }
+
+  async expectWorking(names: readonly string[]): Promise<void> {
+    const fleet = this.#fleet;
+    const { operator } = fleet.store;
+    const leases = new LeaseObserver(operator, (await operator.get('/app/version')).rev);
+    const applications = fleet.applications.filter(({ name }) => names.includes(name));
+    await Promise.all(
+      applications.map(async application => {
+        const instance = fleet.instanceOf(application.name);
+        const stopwatch = startStopwatch(fleet, instance);
+        const problem = await waitUntilWorking(
+          fleet,
+          application,
+          instance,
+          leases,
+          () => stopwatch() > RECOVERY_MS,
+        );
+        if (problem !== undefined) this.fail(application.name, problem);
+      }),
+    );
+  }
+
+  async whileRenewalsFail(action: () => Promise<void>): Promise<void> {
+    const startedAt = performance.now();
+    await action();
+    this.renewalDelayMs += performance.now() - startedAt;
+  }
 }
 
 /** Compares an instance that has lived through a fault with a twin that starts after the repair. */

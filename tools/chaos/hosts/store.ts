@@ -67,6 +67,11 @@ export class Store {
     await this.issueCertificates('--nodes', this.#members);
     if (this.login === 'certificate') await this.issueCertificates('--user', USER);
     await Promise.all([...this.nodes, this.target].map(node => node.start()));
+    await this.provision();
+  }
+
+  /** Creates the users, the role and the key in a new cluster. */
+  async provision(): Promise<void> {
     await using founder = this.connect('');
     await founder.request('set-user', { user: 'admin', password: PASSWORD, all: true });
     await founder.request('set-role', ROLE);
@@ -125,6 +130,13 @@ export class Store {
 
   async startNodes(): Promise<void> {
     await Promise.all(this.nodes.map(node => node.start()));
+  }
+
+  /** Starts all nodes again without their data. They form a new cluster, without access control. */
+  async loseVolumes(): Promise<void> {
+    await this.killNodes();
+    for (const { id } of this.nodes) rmSync(join(this.#directory, id), { recursive: true });
+    await this.startNodes();
   }
 
   /** Takes a backup. The returned function replaces the cluster with one that is restored from it. */

@@ -33,7 +33,7 @@ func main() {
 	}
 	for ; mode == "calls"; time.Sleep(callInterval) {
 		entry, err := db.Get("/app/version")
-		if err == nil {
+		if err == nil && entry.Value != nil {
 			_, err = db.Set("/copies/"+id, *entry.Value, nil)
 		}
 		if err != nil {

@@ -23,7 +23,7 @@ db = Raftline(
 
 while mode == "calls":
     try:
-        db.set(f"/copies/{name}", db.get("/app/version")["value"])
+        db.set(f"/copies/{name}", db.get("/app/version")["value"] or "")
     except RaftlineError as error:
         logging.warning(error)
         if error.code == "UNAUTHENTICATED" and env("RAFTLINE_TLS_CERT"):

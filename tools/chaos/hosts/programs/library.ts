@@ -5,7 +5,6 @@
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import type { ClientError } from '../../../../client/client.ts';
 
 const CALL_INTERVAL_MS = 500;
 
@@ -13,23 +12,14 @@ const [library = '', mode, id = '', cacheFile = ''] = process.argv.slice(2);
 const { connect }: typeof import('../../../../client/client.ts') = await import(pathToFileURL(library).href);
 const client = connect(process.env.RAFTLINE_ADDRESS ?? '');
 
-/** Repeats a call, also after a failure for which `isExpected` holds. */
-async function repeat(call: () => Promise<void>, isExpected: (error: unknown) => boolean): Promise<void> {
+async function copyVersion(): Promise<void> {
   for (; ; await pause(CALL_INTERVAL_MS)) {
     try {
-      await call();
+      await client.set(`/copies/${id}`, (await client.get('/app/version')).value ?? '');
     } catch (error) {
-      if (!isExpected(error)) throw error;
       console.error(String(error));
     }
   }
-}
-
-/** `lead` rejects if it is denied when it campaigns again. It must outlast every other fault. */
-const isDenial = (error: unknown) => ['DENIED', 'UNAUTHENTICATED'].includes((error as ClientError).code);
-
-async function copyVersion(): Promise<void> {
-  await client.set(`/copies/${id}`, (await client.get('/app/version')).value ?? '');
 }
 
 async function lead(): Promise<void> {
@@ -58,6 +48,6 @@ async function followSettings(): Promise<void> {
 process.once('SIGTERM', () => client.close().then(() => process.exit()));
 await Promise.all(
   mode === 'calls'
-    ? [repeat(copyVersion, () => true), repeat(lead, isDenial), client.register('web', { id, address: id })]
+    ? [copyVersion(), lead(), client.register('web', { id, address: id })]
     : [watchVersion(), followSettings()],
 );

@@ -3,10 +3,11 @@ import { once } from 'node:events';
 import { closeSync, constants, openSync, readFileSync, writeSync } from 'node:fs';
 import { connect, createServer, Socket } from 'node:net';
 import type { Readable } from 'node:stream';
-import { eventually } from '../../shared/cluster.ts';
+import { poll, until } from '../../lab/cluster/poll.ts';
 
 const { O_NOCTTY, O_NONBLOCK, O_RDONLY, O_WRONLY } = constants;
 const FILLER = '\0';
+const TIMEOUT_MS = 45_000;
 const CTRL_S = '\x13';
 const CTRL_Q = '\x11';
 
@@ -30,17 +31,22 @@ export class LogReader {
   text = '';
   readonly #ends: Ends;
 
-  private constructor(ends: Ends) {
+  private constructor(ends: Ends, onText?: (text: string) => void) {
     this.#ends = ends;
     this.fd = ends.fd;
     ends.reader.setEncoding('utf8').on('data', (chunk: string) => {
-      this.text += chunk.replaceAll(FILLER, '');
+      const text = chunk.replaceAll(FILLER, '');
+      this.text += text;
+      onText?.(text);
     });
   }
 
   /** `path` is a free name for the pipe or socket. */
-  static async open(kind: LogKind, path: string): Promise<LogReader> {
-    return new LogReader(await { pipe: openPipe, socket: openSocket, terminal: openTerminal }[kind](path));
+  static async open(kind: LogKind, path: string, onText?: (text: string) => void): Promise<LogReader> {
+    return new LogReader(
+      await { pipe: openPipe, socket: openSocket, terminal: openTerminal }[kind](path),
+      onText,
+    );
   }
 
   get isNonBlocking(): boolean {
@@ -49,15 +55,20 @@ export class LogReader {
     return (Number.parseInt(flags, 8) & O_NONBLOCK) !== 0;
   }
 
+  pause(): void {
+    this.#ends.pause();
+  }
+
   /** Stops reading, and resolves when not one more byte fits. A socket must not have been passed to a command yet. */
   async stall(): Promise<void> {
-    this.#ends.pause();
+    this.pause();
     // A paused stream still fills its own buffer, so the file must stay full between two polls.
     let fullPolls = 0;
-    await eventually('the log is full', () => {
+    const isFull = async () => {
       fullPolls = this.#fill() === 0 ? fullPolls + 1 : 0;
       return fullPolls === 2;
-    });
+    };
+    await until('the log is full', isFull, TIMEOUT_MS, 10);
   }
 
   #fill(): number {
@@ -81,11 +92,9 @@ export class LogReader {
     this.#ends.reader.destroy();
   }
 
-  waitFor(text: string): Promise<unknown> {
-    return eventually(
-      () => `the log has ${text}, and not only ${JSON.stringify(this.text.slice(-500))}`,
-      () => this.text.includes(text),
-    );
+  async waitFor(text: string): Promise<void> {
+    if (await poll(() => this.text.includes(text), TIMEOUT_MS)) return;
+    throw new Error(`the log lacks ${text}, and ends with ${JSON.stringify(this.text.slice(-500))}`);
   }
 
   async close(): Promise<void> {
