@@ -51,6 +51,8 @@ describe(
 
     long.it('refuses it from import, even late in bulk data', async () => {
       await expectRefusal(['import', '--format=yaml', '--prefix=/common/'], 'db: { password: hunter2 }');
+      // The check of a schema would read all batches first.
+      for (const { prefix } of await client.policies()) await client.setPolicy(prefix, { schema: null });
       const line = (key: string) => `${JSON.stringify({ key, value: 'hunter2'.repeat(60_000) })}\n`;
       const bulk = Array.from({ length: 42 }, (_, index) => line(`/bulk/${index}`));
       await expectRefusal(['import'], bulk.join('') + line('/common/licence'));
