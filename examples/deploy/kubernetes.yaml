@@ -38,8 +38,7 @@
 # Make the same changes in your copy of this file, or the next `kubectl apply` undoes them.
 #
 # To restore a backup, delete all pods and THEIR DATA, and start idle pods on new volumes. Restore the same file into each
-# of them, and start the nodes. REV is a revision of the cluster that you replace, such as its last raftline_revision
-# metric, so note it first. It keeps fencing tokens increasing (docs/guides/backup-and-restore.md):
+# of them, and start the nodes (docs/guides/backup-and-restore.md):
 #
 #   raftline backup --check all.ndjson.gz
 #   kubectl scale statefulset/raftline --replicas 0
@@ -47,7 +46,7 @@
 #   kubectl patch statefulset/raftline --patch '{"spec":{"replicas":3,"template":{"spec":{"containers":[{"name":"raftline","command":["tini","--","sleep","infinity"],"startupProbe":null,"livenessProbe":null,"readinessProbe":null}]}}}}'
 #   kubectl rollout status statefulset/raftline
 #   nodes=raftline-0=raftline-0.raftline-nodes:7001,raftline-1=raftline-1.raftline-nodes:7001,raftline-2=raftline-2.raftline-nodes:7001
-#   for id in raftline-0 raftline-1 raftline-2; do kubectl exec --stdin $id -- raftline restore - --data /data --id $id --nodes $nodes --above-rev REV < all.ndjson.gz; done
+#   for id in raftline-0 raftline-1 raftline-2; do kubectl exec --stdin $id -- raftline restore - --data /data --id $id --nodes $nodes < all.ndjson.gz; done
 #   kubectl delete statefulset/raftline --cascade=foreground
 #   kubectl apply --filename examples/deploy/kubernetes.yaml
 #

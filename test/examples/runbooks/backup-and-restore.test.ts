@@ -31,11 +31,11 @@ long.describe(
 
     it('a restored cluster has the keys and the users of the backup', async () => {
       await backUpThenChange();
-      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES, REV: '1000000000013' });
+      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES });
       for (const machine of site.founders) await machine.wipe();
       for (const [index, machine] of site.founders.entries())
         expect(await machine.run(restore.replace('--id n1', `--id n${index + 1}`))).to.match(
-          /revision 2\d{12} /,
+          /revision 1\d{12} /,
         );
       for (const machine of site.founders) await machine.start();
       await site.expectCluster([1, 2, 3]);

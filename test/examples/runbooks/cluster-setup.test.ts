@@ -147,7 +147,7 @@ long.describe(
       await site.machine(1).run(steps.next());
       const compose = 'docker compose --file examples/deploy/compose.yaml';
       expect(steps.next()).to.equal(`${compose} down --volumes`);
-      const restore = steps.next({ REV: '1' }).replace(`${compose} run --rm -T n1 `, 'raftline ');
+      const restore = steps.next().replace(`${compose} run --rm -T n1 `, 'raftline ');
       for (const machine of site.founders) await machine.wipe('/data');
       for (const machine of site.founders) {
         await machine.run(restore.replace('--id n1', `--id ${machine.env.RAFTLINE_ID}`));

@@ -9,8 +9,6 @@ import type { Machine } from './machine.ts';
 import { DATA, NODES, Runbook } from './runbook.ts';
 
 const GUIDE = 'disaster-recovery';
-/** A revision of a cluster that had been restored once. */
-const REV = '1000000000013';
 
 long.describe(
   'the disaster recovery guide',
@@ -55,7 +53,7 @@ long.describe(
       return Runbook.follow([GUIDE, 'Quorum loss'], async steps => {
         await survivor.stop();
         expect(await survivor.run(steps.next())).to.include('Nothing was changed');
-        expect(await survivor.run(steps.next({ REV }))).to.match(/revision [23]\d{12}\./);
+        expect(await survivor.run(steps.next())).to.include('is the only member');
         await survivor.start();
         await startOthers();
         await site.expectCluster(voters);
@@ -153,7 +151,7 @@ long.describe(
         Runbook.follow([GUIDE, 'Disk corruption', 'do not exist'], async steps => {
           await corrupt(n3, steps);
           await site.stop(1, 2);
-          const dryRun = steps.next({ REV });
+          const dryRun = steps.next();
           expect(await n3.run(dryRun)).to.include('Its log is intact up to entry');
           await n3.run(`${dryRun} ${steps.quote('--yes')}`);
           await n3.start();
@@ -209,7 +207,7 @@ long.describe(
       it('the founder continues with the second cluster', () =>
         follow('the second cluster', [1], 'mysql', async steps => {
           await site.stop(1, 2, 3);
-          await n1.run(steps.next({ REV }));
+          await n1.run(steps.next());
           await n1.start();
         }));
     });
