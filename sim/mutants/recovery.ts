@@ -15,7 +15,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: 'client/coordination/lock.js',
     find: 'wait, () => queue.hasEnqueued',
     replace: 'wait, () => false',
-    caughtBy: { run: 'recovery', property: LASTING_CAMPAIGN, fromSeed: 1 },
+    caughtBy: { run: 'recovery', property: LASTING_CAMPAIGN, fromSeed: 25 },
   },
   {
     name: 'recovery: a lost lock is left to expire',
