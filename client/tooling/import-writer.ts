@@ -138,7 +138,7 @@ export class ImportWriter {
       if (changes.length > 0) await commit(this.#context, { writes: changes, conditions }, options);
     } catch (error) {
       if (isRangeConflict(error)) return false;
-      if (isReviewed || !hasCode(error, 'WRONG_STAGE')) throw error;
+      if (isReviewed || !hasCode(error, 'WRONG_STAGE', 'UNKNOWN_OP')) throw error;
       const { message, ...callOptions } = options;
       for (const { op, ...fields } of changes.map(operationOf))
         await this.#context.request(op, { ...fields, message }, callOptions);
