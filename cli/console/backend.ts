@@ -1,6 +1,6 @@
 import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
-import { rejectRefusals } from '../../client/config/target.ts';
+import { rejectRefusals } from '../../client/config/refusals.ts';
 import { describeKey } from '../../client/tooling/reader.ts';
 import { reviewRequest } from '../../client/tooling/secret-keys.ts';
 import { describeFindings, isRefusal } from '../../src/config/findings.ts';

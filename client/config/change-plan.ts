@@ -20,7 +20,8 @@ import { type KeyState, readState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
 import { type ApplyOptions, checkFitsOneRevision, commit, dryRun, isRangeConflict } from './commit.ts';
 import { diffIdOf } from './diff-id.ts';
-import { rejectRefusals, withoutReencryptions } from './target.ts';
+import { rejectRefusals } from './refusals.ts';
+import { withoutReencryptions } from './target.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
 export interface ChangePlan extends Diff {

@@ -13,8 +13,9 @@ import { type SelectionOptions, selectScopes } from '../keys/name-neighbours.ts'
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
+import { rejectRefusals } from './refusals.ts';
 import { findSplitRevision } from './split-revision.ts';
-import { contextOfClient, identityFrom, rejectRefusals, targetOf } from './target.ts';
+import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {
   /**

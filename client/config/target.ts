@@ -1,12 +1,11 @@
 /* Loads what `plan` compares a goal with: the stored keys, their surroundings and the policies. */
 
-import { describeFindings, type Finding, isRefusal } from '../../src/config/findings.ts';
 import type { PlanPolicy, Target, Version } from '../../src/config/plan.ts';
 import { mayHoldToken, unwrapTokens } from '../../src/document/token.ts';
 import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { Identity } from '../age/identity.ts';
 import { type ClientContext, contextsByClient } from '../context/context.ts';
-import { ignoreUnsupported, localError } from '../errors.ts';
+import { ignoreUnsupported } from '../errors.ts';
 import { Exclusion } from '../keys/exclusion.ts';
 import { rangesOf } from '../keys/key-selection.ts';
 import { type KeyState, readState } from '../keys/key-state.ts';
@@ -124,17 +123,4 @@ export async function isStoredAlready(
   const unwrapped = unwrapTokens(policies, key, value);
   if (unwrapped !== value && unwrapped === stored) return true;
   return identity?.isStored(policies, key, stored, unwrapped) ?? false;
-}
-
-/** Throws if a rule forbids the plan. */
-export function rejectRefusals(findings: readonly Finding[]): void {
-  const refusals = findings.filter(isRefusal);
-  const [problem] = describeFindings(refusals, 'cli');
-  if (problem === undefined) return;
-  throw localError(
-    'BAD_REQUEST',
-    `${problem}; nothing was written`,
-    { op: 'txn' },
-    { key: refusals[0]?.keys[0] },
-  );
 }

@@ -2,12 +2,12 @@ import type { Finding } from '../../src/config/findings.ts';
 import { type PlanPolicy, plan, type Version } from '../../src/config/plan.ts';
 import type { Identity } from '../age/identity.ts';
 import { changePlanOf, type PlanWithFindings } from '../config/change-plan.ts';
+import { rejectRefusals } from '../config/refusals.ts';
 import {
   contextOfClient,
   type IdentityOption,
   identityFrom,
   loadWritePolicies,
-  rejectRefusals,
   targetOf,
 } from '../config/target.ts';
 import { readState } from '../keys/key-state.ts';

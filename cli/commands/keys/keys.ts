@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
-import { rejectRefusals } from '../../../client/config/target.ts';
+import { rejectRefusals } from '../../../client/config/refusals.ts';
 import { ClientError } from '../../../client/errors.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
 import {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../../client/client.ts';
 import type { Policy, PolicyChange } from '../../../client/config/policies.ts';
-import { rejectRefusals } from '../../../client/config/target.ts';
+import { rejectRefusals } from '../../../client/config/refusals.ts';
 import { reviewPatterns } from '../../../client/tooling/policy-change.ts';
 import { reviewRecipients } from '../../../src/config/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';

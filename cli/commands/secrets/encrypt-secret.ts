@@ -1,6 +1,6 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
-import { rejectRefusals } from '../../../client/config/target.ts';
+import { rejectRefusals } from '../../../client/config/refusals.ts';
 import { ClientError } from '../../../client/errors.ts';
 import {
   ageFileOf,
