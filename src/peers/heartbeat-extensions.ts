@@ -8,8 +8,8 @@ import type {
 import type { FailedLogins } from '../state/access-log.ts';
 
 /*
- * Fields that replicas piggyback on Raft's heartbeats, read indexes and votes. The Raft core neither sets nor reads them,
- * and earlier versions omit them. Their names are part of the peer protocol, unless `raftCodec` translates them.
+ * Fields that replicas piggyback on Raft's heartbeats, read indexes and votes. The Raft core neither sets nor reads them.
+ * Their names are part of the peer protocol, unless `raftCodec` translates them.
  */
 
 /**

@@ -23,8 +23,6 @@ export const FEATURE_LEVEL = {
   batchedExpiry: 4,
   /** Each key belongs to the user who wrote it last, and counts against that user's quota. */
   keyOwners: 4,
-  /** A client acknowledges replies with `answered`, and its session drops them. */
-  sessionAck: 4,
   /** A lease id above 2^53 is a string. */
   stringLeaseIds: 5,
   /** Long values use a faster hash function. */
@@ -57,20 +55,10 @@ export const FEATURE_LEVEL = {
   standardSchemas: 9,
   /** `keepVersions` skips a key that has had a lease in every version (see `state/kept-versions.ts`). */
   unkeptLeasedKeys: 9,
-  /** A `txn` with `dryRun` is checked like any other, and then rolled back. */
-  dryRuns: 9,
   /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */
   unloggedRenewals: 9,
   /** The closing of such a lease has no effect if the lease has changed since the leader decided on it. */
   conditionalClosing: 10,
-  /** A policy can declare its prefix a partial document. */
-  partialDocuments: 10,
-  /** The descriptions of a schema do not count toward `MAX_SCHEMA_BYTES`. */
-  describedSchemas: 10,
-  /** A policy can keep the versions of leased keys again, as below `unkeptLeasedKeys`. */
-  keptLeasedKeys: 10,
-  /** A policy can require ciphertext at some keys, and pin keys against promotions. */
-  encryptedValues: 10,
   /** The log entry of a write that violates a schema lacks its secrets (see `replica/writes/withheld-values.ts`). */
   withheldValues: 10,
 } as const;

@@ -29,7 +29,7 @@ describe('the command line at stage 0, which has neither transactions nor a feat
       await using client = connect(addressOf());
 
       const dryRun = await runInProcess([...importing, '--dry-run']);
-      expect(dryRun.out, dryRun.err).to.include('+ k199: v199');
+      expect(dryRun.out, dryRun.err).to.include('/app/k199');
       expect(await client.get('/app/k199')).to.include({ rev: 0, value: null });
 
       const imported = await runInProcess(importing);

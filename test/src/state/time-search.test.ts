@@ -5,7 +5,6 @@ import type { Command } from '../../../src/state/command-levels.ts';
 import { apply } from '../../../src/state/commands.ts';
 import { Store } from '../../../src/state/store.ts';
 import { lastBefore } from '../../../src/state/time-search.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { slow } from '../../shared/long.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -22,7 +21,7 @@ describe('the revision at a time', () => {
         const rng = new Rng(seed);
         const store = new Store(undefined, { revisions: rng.below(100), characters: 1_000_000 });
         const run = (command: object) => expect(apply(store, command as Command)).to.include({ ok: true });
-        run({ op: 'upgrade', level: FEATURE_LEVEL.encryptedValues, version: '0.10.0' });
+        run({ op: 'upgrade', level: 10, version: '0.10.0' });
         run({ op: 'set-policy', prefix: '/', keepVersions: 3, at: 0, epoch: NOON });
         const termStart = rng.between(2, 80);
         const termEnd = termStart + rng.between(1, 40);
