@@ -4,7 +4,7 @@ PATH="$(dirname "$0")/bin:$PATH"
 folder=$(mktemp -d)
 printf 'db:\n  host: db.example\n  version: "16.10"\n' > "$folder/config.yaml"
 
-raftline import "$folder/config.yaml" --prefix /example/settings/ --exact --quiet
+raftline import "$folder/config.yaml" --prefix /example/settings/ --quiet
 raftline get /example/settings/db/host
 raftline export /example/settings/ --format yaml
 rm -r "$folder"

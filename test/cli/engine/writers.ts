@@ -56,7 +56,6 @@ async function runImport(team: Team, layer: string, document: Document, flags: r
     file,
     '--prefix',
     layer,
-    ...flagIf(team.isExact, '--exact'),
     ...flags,
   );
   const hasWarning = /warning: (?!the text of the file replaces)/.test(outcome.err);
@@ -69,7 +68,6 @@ const importFile: Writer = async (team, layer, before) => {
   const prunes = rng.chance(0.3);
   const { status, err, isQuiet } = await runImport(team, layer, document, [
     ...flagIf(prunes, '--prune'),
-    ...flagIf(team.isExact && rng.chance(0.3), '--keep-order'),
     ...flagIf(rng.chance(0.5), '--identity', team.identity),
   ]);
   expect(status, err).to.equal(0);

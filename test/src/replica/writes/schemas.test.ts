@@ -213,7 +213,7 @@ describe(
       await admin.set('/p/labels/a', 'x');
     });
 
-    long.it('import stores what the schema needs of a file in one revision, or nothing', async () => {
+    long.it('import stores a valid file in one revision, and nothing of an invalid one', async () => {
       const properties = {
         digest: { type: ['string', 'null'] },
         notes: { additionalProperties: { type: 'string' } },
@@ -235,16 +235,15 @@ describe(
           '/p',
         );
       const { rev } = await admin.ping();
-      expect((await importLines('tag: null')).err)
-        .to.include('/p/app/tag must be string')
-        .and.include('/p/app/limits is required');
+      expect((await importLines('tag: null')).err).to.include('/p/app/tag must be string');
+      expect((await importLines('tag: a')).err).to.include('/p/app/limits is required');
       expect(
         await importLines('limits: {}', 'digest:', 'other: {}', 'notes: {example.com/team: shop}'),
       ).to.include({ status: 0 });
       const values = await Promise.all(
         ['limits', 'digest', 'other', 'notes/example.com/team'].map(path => admin.get(`/p/app/${path}`)),
       );
-      expect(values.map(({ value }) => value)).to.deep.equal(['{}', null, null, 'shop']);
+      expect(values.map(({ value }) => value)).to.deep.equal([null, null, null, 'shop']);
       expect(values[0]?.rev).to.equal(rev + 1);
     });
 
