@@ -582,6 +582,7 @@ export class Client implements StoreMethods {
    *     settings.pageSize;
    *
    * Several prefixes are layers, in which later ones override earlier ones. They are always read at one revision.
+   * Each must have a key, unless it is written `optional:PREFIX`.
    *
    *     client.settings(['/common/', '/production/'], { pageSize: 20 }, { cacheFile: '/var/cache/shop/settings.json' });
    */

@@ -50,6 +50,8 @@ export interface DocumentView {
   readonly shape: Shape;
   readonly isMasked: Masking;
   readonly escapeLine?: Escaper;
+  /** The keys whose values are not guessed to be numbers or booleans. */
+  readonly decryptedKeys?: ReadonlySet<string>;
 }
 
 /** Identifies the document that was read, so that an edit can be saved later. It contains no stored values. */
@@ -89,8 +91,9 @@ export async function documentOf(
   const parseJson = await loadJsonParser();
   // A reading takes far more memory than its tree, so it is dropped before printing.
   const readShown = () => {
-    const reading = read([layerOf('/', shown, view.shape)], READERS.export, parseJson);
     const storedKeyOf = (key: string) => prefix + key.slice(1);
+    const isSecret = (key: string) => view.decryptedKeys?.has(storedKeyOf(key)) === true;
+    const reading = read([{ ...layerOf('/', shown, view.shape), isSecret }], READERS.export, parseJson);
     const hidden = [...reading.hiddenKeys().keys()].map(storedKeyOf);
     const findings = reading.typeFindings().map(each => ({ ...each, keys: each.keys.map(storedKeyOf) }));
     return { tree: fileTreeOf(reading.document(), view.format), hidden, findings };

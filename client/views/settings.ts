@@ -1,7 +1,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
-import { isOutline, type Layer, mayAffectAnyMember, READERS, read } from '../../src/config/read.ts';
+import {
+  isOutline,
+  type Layer,
+  mayAffectAnyMember,
+  READERS,
+  type Reading,
+  read,
+} from '../../src/config/read.ts';
 import { parentsOf } from '../../src/document/paths.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -95,9 +102,13 @@ export function settings<Values extends object>(
     readers.set(name, new SettingReader(name, value, getOwn(validators, name), requiredIn));
   }
 
-  const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined) =>
+  const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined): Reading =>
     read(
-      directories.map((prefix, index) => ({ prefix, entries: entriesOf(prefix, index) ?? new Map() })),
+      directories.map((prefix, index) => ({
+        prefix,
+        entries: entriesOf(prefix, index) ?? new Map(),
+        isSecret: (key: string) => view.isDecrypted(prefix, key),
+      })),
       READERS.settings,
     );
   const view = new View(context, {

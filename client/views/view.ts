@@ -181,6 +181,12 @@ export class View implements SyncableView {
     return this.#decryption?.decryptedKeys ?? [];
   }
 
+  /** Whether the published value of a key with this prefix has been decrypted. */
+  isDecrypted(prefix: string, key: string): boolean {
+    const feed = this.#feeds.get(idOfTarget({ prefix }));
+    return feed?.entries.get(key)?.value !== feed?.storedEntries.get(key)?.value;
+  }
+
   /** The keys of a prefix whose latest value was left out, each with the reason why it cannot be decrypted. */
   ignoredKeysOf(prefix: string): ReadonlyMap<string, Error> {
     return this.#feeds.get(idOfTarget({ prefix }))?.ignoredKeys ?? new Map();

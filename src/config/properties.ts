@@ -1,7 +1,7 @@
 /* Chooses the properties of a rendered file, so that Spring binds it as it would bind the layers. */
 
 import { trimName } from '../document/shape.ts';
-import { allMembers, findUndecrypted, type Reading } from './read.ts';
+import { allMembers, type Reading } from './read.ts';
 import { secretsIn } from './reading/merge.ts';
 import {
   findOverridden,
@@ -35,7 +35,7 @@ export function readProperties(reading: Reading): PropertiesFile {
     ...properties.flatMap(({ value, source }) => secretsIn(value, source) ?? []),
     ...allMembers(reading.document()).flatMap(member => (member.base && member.secrets) ?? []),
   ];
-  const findings = [...spellings, ...findUndecrypted(secrets), ...findReplacedItems(overridden, properties)];
+  const findings = [...spellings, ...findReplacedItems(overridden, properties)];
   const respelled = findOverriddenInSpring(properties);
   if (respelled.size === 0) return { documents: [properties], secrets, findings };
   // A second document would not share the conditions under which Spring uses the first.

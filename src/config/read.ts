@@ -29,7 +29,7 @@ export const READERS = {
   settings:   { keysBelowValue: 'hidden',            plainValues: 'text',         sortsNames: false, limitsDepth: false },
   env:        { keysBelowValue: 'kept',              plainValues: 'text',         sortsNames: false, limitsDepth: false },
   template:   { keysBelowValue: 'kept',              plainValues: 'text',         sortsNames: false, limitsDepth: false },
-  render:     { keysBelowValue: 'hidden',            plainValues: 'json',         sortsNames: false, limitsDepth: true },
+  render:     { keysBelowValue: 'hidden',            plainValues: 'switches',     sortsNames: false, limitsDepth: true },
   properties: { keysBelowValue: 'kept-below-scalar', plainValues: 'json',         sortsNames: false, limitsDepth: false },
   export:     { keysBelowValue: 'kept-unless-listed',plainValues: 'reimportable', sortsNames: true,  limitsDepth: false },
 } as const satisfies Record<string, ReadOptions>;
@@ -126,15 +126,13 @@ export class Reading {
     return allMembers(this.document()).flatMap(({ secrets = [] }) => secrets);
   }
 
-  /** What the user should know about the document, or about the `values` that a reader has chosen. */
-  findings(values?: readonly LayerValue[]): ReadFinding[] {
-    const findings = findUndecrypted(this.secrets(values));
-    if (values === undefined) return [...findings, ...this.typeFindings()];
+  /** What the user should know about the `values` that a reader has chosen. */
+  findings(values: readonly LayerValue[]): ReadFinding[] {
     const hiderOf = ({ key, layerIndex }: LayerValue) => this.#hidersIn(layerIndex).get(key)?.key;
     const hidden = values.filter(value => hiderOf(value) !== undefined);
-    if (hidden.length === 0) return findings;
+    if (hidden.length === 0) return [];
     const hiddenBy = [...new Set(hidden.flatMap(value => hiderOf(value) ?? []))];
-    return [...findings, { code: 'hidden-variable', keys: hidden.map(({ key }) => key), hiddenBy }];
+    return [{ code: 'hidden-variable', keys: hidden.map(({ key }) => key), hiddenBy }];
   }
 
   /** The values that a JSON or YAML file of the document has with another type than their readers expect. */
@@ -145,6 +143,17 @@ export class Reading {
   /** The keys of a layer that the document lacks, each with the key that takes its place. */
   hiddenKeys(layerIndex = 0): Map<string, string> {
     return new Map(Array.from(this.#hidersIn(layerIndex), ([key, hider]) => [key, hider.key]));
+  }
+
+  /** A key that a value of its own layer hides, and whose place no later layer takes. */
+  findLostKey(): { key: string; hiddenBy: string } | undefined {
+    for (const layer of this.#layers.filter(({ hasKeyBelowValue }) => hasKeyBelowValue)) {
+      const laterLayers = this.#layers.slice(layer.index + 1);
+      for (const [key, hider] of this.#hidersIn(layer.index))
+        if (hider.layer === layer && !laterLayers.some(later => later.replaces(layer, key)))
+          return { key, hiddenBy: hider.key };
+    }
+    return undefined;
   }
 
   #hidersIn(layerIndex: number): ReadonlyMap<string, Hider> {
@@ -159,15 +168,9 @@ export class Reading {
   }
 }
 
-/** The finding about the secrets in the result of a reader, if there are any. */
-export function findUndecrypted(secrets: readonly Secret[]): ReadFinding[] {
-  const keys = [...new Set(secrets.map(({ key }) => key))];
-  return keys.length === 0 ? [] : [{ code: 'not-decrypted', keys }];
-}
-
 /** The findings of a reader that returns a key as it is, and not as part of a document. */
 export function findingsOfKey(key: string, value: string | null | undefined): ReadFinding[] {
-  return findUndecrypted(secretsInValue(key, value));
+  return secretsInValue(key, value).length === 0 ? [] : [{ code: 'not-decrypted', keys: [key] }];
 }
 
 /** A member and all those below it. */

@@ -137,7 +137,7 @@ so that several machines do not restart at once. Without --settle, a restart wai
     // JSON output and sources override no shell variables, so no name is reserved.
     environment.check({ allowsReserved: !hasCommand && Boolean(flags.json || flags.sources) });
     const report = findingPrinter('env');
-    report(environment.findings.filter(({ code }) => !(flags.sources && code === 'not-decrypted')));
+    report(environment.findings);
     const { variables, sources } = environment;
     if (flags.format === 'dotenv') checkDotenvQuoting(variables);
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();

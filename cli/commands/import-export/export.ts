@@ -183,7 +183,13 @@ async function exportAll(
   const warnOfOutput = (keys: readonly string[]) => findingPrinter('export')(checkOutput(keys));
   if (format !== undefined) {
     const masked = new Set(
-      await exportDocument(invocation, format, read, readPolicies, identity !== undefined),
+      await exportDocument(
+        invocation,
+        format,
+        read,
+        readPolicies,
+        identity === undefined ? undefined : decryptedKeys,
+      ),
     );
     warnOfOutput(decryptedKeys.filter(key => !masked.has(key)));
     return 0;
@@ -222,13 +228,13 @@ async function* readUnlessEncrypted(
   }
 }
 
-/** Prints the keys as one document. Resolves with those that it has masked. */
+/** Prints the keys as one document. Resolves with those that it has masked. With an identity, `read` adds to `decryptedKeys`. */
 async function exportDocument(
   invocation: ExportInvocation,
   format: DocumentFormat,
   read: EntryReader,
   readPolicies: PolicyReader,
-  decrypts: boolean,
+  decryptedKeys: readonly string[] | undefined,
 ): Promise<readonly string[]> {
   const prefix = keyPrefix(invocation.args[0] ?? '/');
   const entries: StoredEntry[] = [];
@@ -237,8 +243,14 @@ async function exportDocument(
     escapeControls(process.platform === 'win32' ? escapeNonAscii(line) : line);
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
   const policies = await readPolicies();
-  const isMasked = documentMaskingOf(policies, invocation.flags.reveal === true, decrypts);
-  const view = { format, shape: shapeOfPrefix(policies, prefix), isMasked, escapeLine };
+  const isMasked = documentMaskingOf(policies, invocation.flags.reveal === true, decryptedKeys !== undefined);
+  const view = {
+    format,
+    shape: shapeOfPrefix(policies, prefix),
+    isMasked,
+    decryptedKeys: new Set(decryptedKeys),
+    escapeLine,
+  };
   const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;
   await write(text);

@@ -13,7 +13,7 @@ import {
   type Reading,
   read,
 } from '../../../src/config/read.ts';
-import type { Secret } from '../../../src/config/secrets.ts';
+import { looksSecret, type Secret } from '../../../src/config/secrets.ts';
 import { ANY_SHAPE, type Shape } from '../../../src/document/shape.ts';
 import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
 import { isDataUrl } from '../../../src/wire/binary-value.ts';
@@ -70,7 +70,16 @@ export class DocumentRenderer implements Renderer {
     if (notes.schemas === undefined)
       printError('render: another reader wrote the cache file, without the schemas, so types may differ');
     const shapes = shapesOf(this.#prefixes, notes.schemas ?? []);
-    const shaped = layers.map((layer, index) => ({ ...layer, shape: shapes[index] }));
+    const decrypted = new Set(decryptedKeys);
+    const shaped = layers.map((layer, index) => ({
+      ...layer,
+      shape: shapes[index],
+      // A pattern such as `db/*` covers a port too, so the name of a sensitive key must look like a password's.
+      isSecret: (key: string, text: string) =>
+        decrypted.has(key) ||
+        (looksSecret({ key, text }) &&
+          isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text)),
+    }));
     const { secrets, print, ...file } = prepareFile(shaped, notes, this.#options);
     // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
     await this.#view.checkReadable(secrets);
@@ -110,9 +119,12 @@ export function secretFinderOf(prefixes: readonly string[], format: Format): Sec
   };
 }
 
+/** Properties have no types, and their own rule for lists. */
 function readAs(format: Format, layers: readonly Layer[]): { reading: Reading; findings: Finding[] } {
-  if (format === 'properties')
-    return { reading: read(layers, READERS.properties, parseStoredJson), findings: [] };
+  if (format === 'properties') {
+    const untyped = layers.map(({ isSecret, ...layer }) => layer);
+    return { reading: read(untyped, READERS.properties, parseStoredJson), findings: [] };
+  }
   const current = withoutReplacedItems(layers);
   return { reading: read(current.layers, READERS.render, parseStoredJson), findings: current.findings };
 }
@@ -138,8 +150,14 @@ function prepareFile(
       print: () => printProperties(documents),
     };
   }
+  const lost = reading.findLostKey();
+  if (lost !== undefined)
+    throw new DocumentError(
+      `has a value, so ${format.toUpperCase()} has no place for ${quoteIfNeeded(lost.key)}; remove one of them, or render properties`,
+      lost.hiddenBy,
+    );
   const tree = fileTreeOf(reading.document(), format);
-  const findings = [...listFindings, ...reading.findings(), ...binaryValues];
+  const findings = [...listFindings, ...binaryValues];
   const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
   if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
   return {

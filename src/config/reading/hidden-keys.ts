@@ -1,11 +1,10 @@
 /* Finds the keys that the merged document lacks, because a value, a null or an object takes their place. */
 import { isJsonObject } from '../../document/json-members.ts';
 import { maySealObject } from './merge.ts';
-import type { Place, StoredValue } from './precedence.ts';
+import type { LayerKey, Place, StoredValue } from './precedence.ts';
 
 /** What takes the place of a key in the document. */
-export interface Hider {
-  readonly key: string;
+export interface Hider extends LayerKey {
   readonly isNull: boolean;
 }
 
@@ -23,7 +22,7 @@ export function findHiders(
     const { layer, key, text } = value;
     const hider = outer ?? replacementOf(value, above);
     if (text !== undefined && hider !== undefined && !isOverridden) hiders[layer.index]?.set(key, hider);
-    const own = keepsKeysBelow(value) ? undefined : { key, isNull: text === undefined };
+    const own = keepsKeysBelow(value) ? undefined : { layer, key, isNull: text === undefined };
     const lower = place.upTo(layer.index).withoutValue;
     if (own?.isNull) visit(lower, own);
     else visit(lower, outer ?? own, isOverridden || outer === undefined);
@@ -36,5 +35,5 @@ export function findHiders(
 function replacementOf(value: StoredValue, above: Place): Hider | undefined {
   const object = above.lastObject;
   if (object === undefined || isJsonObject(value.text ?? '') || maySealObject(value)) return undefined;
-  return { key: `${object.key}/`, isNull: false };
+  return { layer: object.layer, key: `${object.key}/`, isNull: false };
 }

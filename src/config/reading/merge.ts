@@ -21,7 +21,7 @@ export interface Member<Value = ConfigNode> {
 /** How a reader understands one path. */
 export interface Interpreter<Value> {
   /** Undefined rejects the value, so that the lower layers apply. `overridden` is the member of a lower JSON object. */
-  parse(stored: StoredValue, overridden: Value | undefined): Value | undefined;
+  parse(stored: StoredValue, overridden: Value | undefined, place: Place): Value | undefined;
   /** The members to read: all, all if the document is exact, or those with these names, which needs no scan. */
   readonly names: 'all' | 'exact' | readonly string[];
   member(name: string, parent: Place): Interpreter<Value>;
@@ -41,7 +41,7 @@ export function merge<Value>(
   if (source === undefined) return mergeMembers(place, interpreter, inherited);
   if (isBlankName(source) && place.below.value === undefined && isObjectValue(inherited?.value))
     return mergeMembers(place, interpreter, inherited);
-  const value = interpreter.parse(source, inherited?.value);
+  const value = interpreter.parse(source, inherited?.value, place);
   const own = value === undefined ? merge(place.below, interpreter, inherited) : storedMember(value, source);
   if (!interpreter.keepsKeysBelow?.(source)) return mergeMembers(place, interpreter, own ?? inherited) ?? own;
   const members = place.lastObject && merge(place.withoutValue, interpreter, inherited)?.members;

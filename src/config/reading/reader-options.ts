@@ -12,6 +12,7 @@ import {
 } from '../../document/tree.ts';
 import type { Interpreter } from './merge.ts';
 import type { StoredValue } from './precedence.ts';
+import { booleanOfSwitch } from './switches.ts';
 
 export interface ReadOptions {
   /**
@@ -27,9 +28,10 @@ export interface ReadOptions {
    * How a text is read outside exact documents.
    * - `text`: as a string. A setting then parses it by the type of its default.
    * - `json`: as JSON, if it is valid and the schema allows its type.
+   * - `switches`: as `json`. In any document, a word such as `False` is also a boolean where one is expected.
    * - `reimportable`: as JSON only if an import would store the same text again. A JSON object stays a string.
    */
-  readonly plainValues: 'text' | 'json' | 'reimportable';
+  readonly plainValues: 'text' | 'json' | 'switches' | 'reimportable';
   /** Whether the members of an exact object without a recorded order are sorted by name, and not by key. */
   readonly sortsNames: boolean;
   /** Whether a document that is too deep for a file is an error. */
@@ -48,9 +50,12 @@ export function interpreterOf(
     names: 'all',
     sortsNames,
     keepsKeysBelow: stored => keepsKeysBelow(stored, options, parseJson),
-    parse(stored) {
+    parse(stored, overridden, place) {
       const { text, node } = stored;
-      if (text === undefined || node.isExact || plainValues === 'json') return node.valueTree(parseJson);
+      if (plainValues === 'switches')
+        return booleanOfSwitch(stored, overridden, place) ?? node.valueTree(parseJson);
+      if (text === undefined || node.isExact || node.isTyped || plainValues === 'json')
+        return node.valueTree(parseJson);
       return plainValues === 'text' ? text : reimportable(text, stored, parseJson, depth);
     },
     member() {

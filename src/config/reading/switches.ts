@@ -1,15 +1,33 @@
 /*
- * `settings` reads `False`, `no` and `off` as false. A JSON or YAML file has them as text, which most programs take for
- * true. That is a mistake only where a boolean is expected: `off` may also be one of several modes.
+ * Words such as `False`, `no` and `off`. As text in a JSON or YAML file, most programs take them for true. That is a
+ * mistake only where a boolean is expected: `off` may also be one of several modes.
  */
 import { plainScalar } from '../../document/plain-scalar.ts';
-import { type ConfigNode, Literal } from '../../document/tree.ts';
+import { type ConfigNode, Literal, parsePlainJson } from '../../document/tree.ts';
 import type { Member } from './merge.ts';
-import type { StoredValue } from './precedence.ts';
+import type { Place, StoredValue } from './precedence.ts';
 import type { ReadFinding } from './warnings.ts';
 
 const SWITCH_WORD = /^\s*(?:true|false|yes|no|on|off)\s*$/i;
 
+/**
+ * The boolean that a word stands for, where an outline or a schema has one. Over a boolean without a type, only `true`
+ * and `false` count. `overridden` is the member of a lower JSON object.
+ */
+export function booleanOfSwitch(
+  stored: StoredValue,
+  overridden: ConfigNode | undefined,
+  place: Place,
+): Literal | undefined {
+  const { text = '', node } = stored;
+  if (!SWITCH_WORD.test(text) || readsAsBoolean(stored)) return undefined;
+  const isGuessed = !node.isTyped && node.shape.types === undefined && /true|false/i.test(text);
+  if (!expectsBoolean(stored) && !(isGuessed && (isBoolean(overridden) || hasBoolean(place.below))))
+    return undefined;
+  return new Literal(String(/true|yes|on/i.test(text)));
+}
+
+/** For an export, which keeps the stored text. */
 export function findSwitchesAsText(members: readonly Member[]): ReadFinding[] {
   const keys = members.flatMap(({ value, source }) =>
     source !== undefined && SWITCH_WORD.test(source.text ?? '') && !isBoolean(value) && expectsBoolean(source)
@@ -22,8 +40,16 @@ export function findSwitchesAsText(members: readonly Member[]): ReadFinding[] {
 function expectsBoolean({ layer, key, node: { type, shape } }: StoredValue): boolean {
   if (type === 'string' || shape.types?.has('string')) return false;
   // An outline has one type for an unquoted `True` and an unquoted `no`, so the imported text decides.
-  if (type === 'yaml') return isBoolean(plainScalar(layer.listedTextOf(key) ?? ''));
+  if (type === 'yaml' && isBoolean(plainScalar(layer.listedTextOf(key) ?? ''))) return true;
   return type === 'boolean' || shape.types?.has('boolean') === true;
+}
+
+function hasBoolean(place: Place): boolean {
+  return place.value !== undefined && (readsAsBoolean(place.value) || hasBoolean(place.below));
+}
+
+function readsAsBoolean({ node }: StoredValue): boolean {
+  return isBoolean(node.valueTree(parsePlainJson));
 }
 
 function isBoolean(node: ConfigNode | undefined): boolean {

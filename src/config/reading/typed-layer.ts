@@ -13,7 +13,8 @@ import {
   recordedOrderOf,
 } from '../../document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../document/paths.ts';
-import { type Shape, trimName } from '../../document/shape.ts';
+import { allowsType, type Shape, trimName } from '../../document/shape.ts';
+import { Literal, unquotedValue } from '../../document/tree.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 
 export interface LayerEntry {
@@ -34,6 +35,8 @@ export interface Layer {
   readonly entries: LayerEntries;
   /** What the schemas say about the document. */
   readonly shape?: Shape | undefined;
+  /** Whether a text is a secret, which only an outline or a schema can make a number or a boolean. */
+  readonly isSecret?: (key: string, text: string) => boolean;
 }
 
 /** Looks keys up directly where it can, so that reading one setting does not scan the layer. */
@@ -75,7 +78,7 @@ export class TypedLayer {
   /** The node of a key, without its members. */
   nodeAt(key: string): DocumentNode {
     const node = this.#newDocument().nodeAt(key);
-    node.text = this.#textOf(key);
+    this.#setText(node, key, this.#textOf(key));
     return node;
   }
 
@@ -117,6 +120,22 @@ export class TypedLayer {
     return trimName(name) === name || this.#textOf(key) !== undefined || this.#hasKeysBelow(key)
       ? key
       : directory + trimName(name);
+  }
+
+  /** Whether this layer has data at the path of another layer's key, or a value or null above it. */
+  replaces(other: TypedLayer, key: string): boolean {
+    const ownKey = other.#keyIn(this, key);
+    const nodes = [...parentsOf(ownKey), ownKey]
+      .filter(path => path.length > this.prefix.length)
+      .map(path => this.nodeAt(path));
+    return this.#hasKeysBelow(ownKey) || nodes.some(node => node.text !== undefined || node.isKeylessNull);
+  }
+
+  /** Whether some key of this layer lies below another. */
+  get hasKeyBelowValue(): boolean {
+    for (const { key } of this.#layer.entries.values())
+      if (parentsOf(key).some(parent => this.#textOf(parent) !== undefined)) return true;
+    return false;
   }
 
   /** Whether this layer or a lower one has an outline for a directory. */
@@ -180,13 +199,21 @@ export class TypedLayer {
   /** Only an outline of this layer adds an object and its nulls. */
   #add(document: Document, { key, value }: LayerEntry): void {
     if (!this.#isOutline(key)) {
-      document.nodeAt(key).text = value ?? '';
+      this.#setText(document.nodeAt(key), key, value ?? '');
       return;
     }
     const directory = directoryOutlinedBy(key) as string;
     if (!document.addObject(directory)) return;
     for (const [path, { type }] of this.#ownOutlines(directory) ?? [])
       if (type === 'null') document.nodeAt(directory + path);
+  }
+
+  #setText(node: DocumentNode, key: string, text: string | undefined): void {
+    const { isSecret } = this.#layer;
+    node.text = text;
+    if (text === undefined || isSecret === undefined || node.isTyped) return;
+    const isGuessed = allowsType(node.shape.types, 'string') && unquotedValue(text.trim()) instanceof Literal;
+    if (isGuessed && isSecret(key, text)) node.type = 'string';
   }
 
   #outlineOf(directory: string): Outline | undefined {

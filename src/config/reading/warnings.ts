@@ -3,7 +3,7 @@
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 export type ReadFinding =
-  /** A reader without an identity returns these values as ciphertext. */
+  /** `get` or a cache without an identity returns these values as ciphertext. */
   | { readonly code: 'not-decrypted'; readonly keys: readonly string[] }
   /** The plain texts of these keys were written to standard output, which is a new file that all users can read. */
   | { readonly code: 'readable-file'; readonly keys: readonly string[] }

@@ -178,6 +178,31 @@ describe('secrets in layers', function () {
     expect((await render('--format', 'yaml')).err).to.include('"/prod/login" cannot be decrypted');
   });
 
+  long.it('an encrypted value is a number or a boolean only if an outline or a schema says so', async () => {
+    const [digits, word] = [await encrypt('123456'), await encrypt('false')];
+    await write({ '/prod/db/.raftline-outline': '{"port":"number"}', '/prod/db/port': digits });
+    await write({
+      '/prod/db/pin': digits,
+      '/prod/db/word': word,
+      '/prod/db/size': '1',
+      '/prod/limit': digits,
+    });
+    const db = { port: 123456, pin: '123456', word: 'false', size: 1 };
+    const settings = reader.settings('/prod/', { db: {} });
+    await settings.$ready;
+    expect(settings.db, 'settings').to.deep.equal(db);
+    const read = async (command: string) =>
+      JSON.parse((await cluster.run(command, '/prod/', '--format', 'json', '--identity', identity)).out);
+    for (const command of ['render', 'export'])
+      expect(await read(command), command).to.deep.equal({ db, limit: '123456' });
+    await writer.remove('/prod/limit');
+    await writer.setPolicy('/prod/', { schema: { properties: { limit: { type: 'integer' } } } });
+    await write({ '/common/limit': digits });
+    const { out } = await cluster.run('render', ...LAYERS, '--format', 'json', '--identity', identity);
+    await writer.removePolicy('/prod/');
+    expect(JSON.parse(out)).to.include({ limit: 123456 });
+  });
+
   long.it('settings fail over a secret that they fall back to', async () => {
     await write({ '/common/pin': theirs, '/prod/pin': 'not a number' });
     const { message } = await failureOf<ClientError>(reader.settings(LAYERS, { pin: 0 }).$ready);

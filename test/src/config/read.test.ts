@@ -168,7 +168,6 @@ describe('reading layers', () => {
     const secret = (name: string) => `-----BEGIN AGE ENCRYPTED FILE-----\n${name}`;
     const lower = { a: secret('a'), b: secret('b'), db: JSON.stringify({ x: secret('x'), y: secret('y') }) };
     const reading = read(layersOf(lower, { a: 'plain', 'b/port': '1', 'db/x': 'plain' }), READERS.render);
-    expect(reading.findings()).to.deep.equal([{ code: 'not-decrypted', keys: ['/0/b', '/0/db'] }]);
     expect(reading.secrets()).to.deep.equal([
       { key: '/0/b', ciphertext: secret('b') },
       { key: '/0/db', ciphertext: secret('y') },

@@ -101,6 +101,55 @@ describe(
       expect(await render(), 'from two revisions').to.deep.equal(expected);
     });
 
+    slow.it(
+      'a key below a value of its own layer is an error, unless a later layer replaces both',
+      async () => {
+        const render = (format = 'json') => cluster.run(...RENDER, '--format', format);
+        await write({ '/common/log': 'info', '/common/log/db': 'debug' });
+        for (const format of ['json', 'yaml']) {
+          const { status, out, err } = await render(format);
+          expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+          expect(err).to.match(/\/common\/log has a value, so \w+ has no place for \/common\/log\/db/);
+        }
+        expect(await render('properties')).to.include({ status: 0, out: 'log=info\nlog.db=debug\n' });
+        await write({ '/prod/log/http': 'warn' });
+        expect(await render(), 'with another key below it').to.include({ status: 2 });
+        await write({ '/prod/log/db': 'warn' });
+        expect(JSON.parse((await render()).out)).to.deep.equal({ log: { db: 'warn', http: 'warn' } });
+        await client.remove('/prod/log/db');
+        await write({ '/canary/log': 'error' });
+        expect(JSON.parse((await render()).out)).to.deep.equal({ log: 'error' });
+      },
+    );
+
+    slow.it('--watch waits until no key is below a value', async () => {
+      const out = cluster.path('app.yaml');
+      await write({ '/prod/log': 'info', '/prod/log/db': 'debug' });
+      const program = cluster.launch(...RENDER, '--out', out, '--watch');
+      await eventually('it names the keys', () => program.errors.includes('has no place for'));
+      await client.remove('/prod/log');
+      await eventually('the file is written', () => existsSync(out));
+      expect(readFileSync(out, 'utf8')).to.equal('log:\n  db: debug\n');
+    });
+
+    slow.it(
+      'a sensitive password of digits is a string, also from a cache file, but a port is not',
+      async () => {
+        await client.setPolicy('/common/', { sensitive: ['db/*'] });
+        await write({
+          '/common/db/port': '5432',
+          '/prod/db/password': '123456',
+          '/prod/other/password': '1',
+        });
+        const flags = ['--format', 'json', '--cache-file', cluster.path('cache'), '--timeout', '200'];
+        const render = async () => JSON.parse((await cluster.run(...RENDER, ...flags)).out);
+        const expected = { db: { port: 5432, password: '123456' }, other: { password: 1 } };
+        expect(await render()).to.deep.equal(expected);
+        cluster.node('n1').kill();
+        expect(await render(), 'from the file').to.deep.equal(expected);
+      },
+    );
+
     it('YAML quotes the texts for which PyYAML or SnakeYAML would refuse the file', async () => {
       await write({ '/prod/<<': '<<', '/prod/a': '=', '/prod/b': '\uffff' });
       expect((await cluster.run(...RENDER, '--format', 'yaml')).out).to.equal(

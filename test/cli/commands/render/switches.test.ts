@@ -8,6 +8,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     const render = (format: string) => cluster.run('render', '/base/', '/prod/', '--format', format);
+    const rendered = async () => JSON.parse((await render('json')).out);
     const keysIn = ({ err }: { err: string }) => [...err.matchAll(/"(\/.*?)"/g)].map(([, key]) => key);
 
     async function importExactly(prefix: string, text: string): Promise<void> {
@@ -20,31 +21,43 @@ describe(
         for (const [key, value] of Object.entries(values)) tx.set(key, value);
       });
 
-    it('gets a warning that says what to set, and is written as before', async () => {
-      await importExactly('/base/', 'debug: true');
-      await write({ '/prod/debug': 'False' });
-      expect(await render('json')).to.deep.equal({
-        status: 0,
-        out: '{\n  "debug": "False"\n}\n',
-        err: 'raftline: render: warning: the value of "/prod/debug" is written as text in place of a boolean, and a program may take any text for true; set it to true or false, in lower case\n',
-      });
-      await write({ '/prod/debug': 'false' });
-      expect(await render('json')).to.include({ out: '{\n  "debug": false\n}\n', err: '' });
-    });
-
-    slow.it('gets it in JSON and YAML, also from export, and in no other format', async () => {
+    it('is a boolean in JSON and YAML where an outline has one', async () => {
       await importExactly('/base/', 'a: true\nb: {c: false}\nd: True');
       await write({ '/base/a': 'no', '/prod/b/c': 'ON', '/prod/d': 'off' });
-      for (const format of ['json', 'yaml']) {
-        expect(keysIn(await render(format)), format).to.have.members(['/base/a', '/prod/b/c', '/prod/d']);
-        expect(keysIn(await cluster.run('export', '/base/', '--format', format))).to.deep.equal(['/base/a']);
-      }
-      expect(await render('properties')).to.include({ status: 0, err: '' });
-      expect(await cluster.run('env', '/base/', '/prod/')).to.include({ status: 0, err: '' });
-      expect(await cluster.run('export', '/base/')).to.include({ status: 0, err: '' });
+      expect(await rendered()).to.deep.equal({ a: false, b: { c: true }, d: false });
+      expect(await render('yaml')).to.deep.equal({
+        status: 0,
+        out: 'a: false\nb:\n  c: true\nd: false\n',
+        err: '',
+      });
     });
 
-    slow.it('gets none for another word, or where an import has text', async () => {
+    it('is a boolean over one without a type only if it is true or false', async () => {
+      await write({ '/base/a': 'true', '/base/b': 'true', '/base/c': 'x', '/base/d': '{"e":false}' });
+      await write({ '/prod/a': 'False', '/prod/b': 'off', '/prod/c': 'False', '/prod/d/e': 'TRUE' });
+      expect(await rendered()).to.deep.equal({ a: false, b: 'off', c: 'False', d: { e: true } });
+    });
+
+    slow.it(
+      'keeps its text in env, properties and an export, which warns of it in JSON and YAML',
+      async () => {
+        await importExactly('/base/', 'a: true\nb: true');
+        await write({ '/base/a': 'no', '/prod/b': 'False' });
+        for (const format of ['json', 'yaml']) {
+          const exported = await cluster.run('export', '/base/', '--format', format);
+          expect(exported.out).to.include('no');
+          expect(keysIn(exported)).to.deep.equal(['/base/a']);
+        }
+        expect(await render('properties')).to.deep.equal({ status: 0, out: 'a=no\nb=False\n', err: '' });
+        expect(await cluster.run('env', '/base/', '/prod/')).to.deep.equal({
+          status: 0,
+          out: 'A=no\nB=False\n',
+          err: '',
+        });
+      },
+    );
+
+    slow.it('stays text where an import has text, and so does another word', async () => {
       await write({ '/base/country': 'no', '/prod/bare': 'off' });
       await importExactly(
         '/base/',
@@ -58,15 +71,23 @@ describe(
         '/prod/flag': 'False',
       });
       await write({ '/prod/new': 'off' });
-      expect(await render('json')).to.include({ status: 0, err: '' });
+      expect(await rendered()).to.deep.equal({
+        auto: 'auto',
+        quoted: 'off',
+        bare: 'off',
+        mode: 'off',
+        country: 'on',
+        flag: false,
+        new: 'off',
+      });
     });
 
-    slow.it('gets it if a schema expects a boolean, and not if that allows a string', async () => {
+    slow.it('is a boolean if a schema expects one, and not if that allows a string', async () => {
       await importExactly('/base/', 'ssl: true');
       const properties = { ssl: { type: ['boolean', 'string'] }, debug: { type: 'boolean' } };
       await cluster.client().setPolicy('/base/', { schema: { properties } });
       await write({ '/prod/ssl': 'off', '/prod/debug': 'off' });
-      expect(keysIn(await render('json'))).to.deep.equal(['/prod/debug']);
+      expect(await rendered()).to.deep.equal({ ssl: 'off', debug: false });
     });
   }),
 );
