@@ -1,6 +1,7 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
 import { LOG_KINDS, type LogKind, LogReader } from '../../../tools/shared/log-reader.ts';
@@ -213,6 +214,23 @@ long.describe('a command that keeps running', function () {
       await waitForText('started', '\n');
       register.child.kill('SIGTERM');
       expect(await register.exit).to.include({ status: 7 });
+    });
+
+    it('render --out /dev/stdout ends at its next change', async () => {
+      const line =
+        '"$0" "$1" render /app/ --format=json --out=/dev/stdout --watch 2> errors | head -1 > first';
+      const shell = spawn('sh', ['-c', line, process.execPath, PROGRAM], {
+        env: { ...process.env, RAFTLINE_ADDRESS: cluster.address('n1') },
+        cwd: cluster.temporaryDirectory,
+      });
+      running.push({ child: shell, exit: once(shell, 'exit') });
+      let size = 1;
+      await eventually('render has ended', async () => {
+        if (read('first') !== '') await setSize(String(++size));
+        await sleep(100);
+        return shell.exitCode !== null;
+      });
+      expect(read('errors')).to.include('EPIPE');
     });
 
     it('a command that prints data ends', async () => {
