@@ -1,3 +1,4 @@
+import type { Audience } from '../../src/config/findings.ts';
 import { armouredParts, isArmoured, isContainer, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import {
   type EncryptionPolicy,
@@ -138,24 +139,23 @@ export class Identity {
 
 export type Decrypter = Pick<Identity, 'decrypt'>;
 
-/** Why a reader without an identity fails. */
-export const NO_IDENTITY = {
-  library: 'there is no identity; connect with the option identity',
-  cli: 'there is no identity; pass --identity',
-} as const;
-
 /** Fails like a wrong identity, for a reader that must not take ciphertext for a value. */
-export function missingIdentity(audience: keyof typeof NO_IDENTITY): Decrypter {
+export function missingIdentity(audience: Audience): Decrypter {
   return {
     async decrypt(key, value, isUsed = () => true) {
       const part = armouredParts(key, value).find(({ text }) => isUsed(text));
-      if (part !== undefined) throw decryptionError(key, NO_IDENTITY[audience], part);
+      if (part !== undefined) throw missingIdentityError(key, audience, part);
       return value;
     },
   };
 }
 
-export function decryptionError(key: string, problem: string, part?: ValuePart): ClientError {
+export function missingIdentityError(key: string, audience: Audience, part?: ValuePart): ClientError {
+  const remedy = audience === 'library' ? 'connect with the option identity' : 'pass --identity';
+  return decryptionError(key, `there is no identity; ${remedy}`, part);
+}
+
+function decryptionError(key: string, problem: string, part?: ValuePart): ClientError {
   const name = part?.span === undefined ? excerpt(key) : `the member ${excerpt(part.key)} of ${excerpt(key)}`;
   return localError('BAD_REQUEST', `${name} cannot be decrypted: ${problem}`, { op: 'decrypt' }, { key });
 }

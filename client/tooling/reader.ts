@@ -4,7 +4,7 @@ import { outlinesIn } from '../../src/document/outline.ts';
 import { OutlineIndex } from '../../src/document/outline-index.ts';
 import { splitKey } from '../../src/document/paths.ts';
 import type { Shape } from '../../src/document/shape.ts';
-import { Identity, missingIdentity } from '../age/identity.ts';
+import { Identity, missingIdentityError } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import { contextOfClient } from '../config/target.ts';
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
@@ -20,15 +20,20 @@ export interface KeyDescription {
   shapeIn(prefix: string, root: Shape): Shape;
 }
 
-/** A view with `findSecrets` fails without an identity if its reader needs one. Any other view keeps the ciphertext. */
 export function openView(
   client: Client,
   { identity, ...options }: Omit<ViewOptions, 'identity'> & { readonly identity?: string },
 ): View {
   return new View(contextOfClient(client), {
     ...options,
-    identity: identity === undefined ? options.findSecrets && missingIdentity('cli') : new Identity(identity),
+    identity: identity === undefined ? undefined : new Identity(identity),
+    audience: 'cli',
   });
+}
+
+/** For a reader that finds the use of a ciphertext itself. */
+export function rejectUndecrypted(key: string): never {
+  throw missingIdentityError(key, 'cli');
 }
 
 /** The notes that an earlier process has left in a cache file. The view that uses the file reports its problems. */

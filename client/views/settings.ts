@@ -12,7 +12,6 @@ import {
 import { parentsOf } from '../../src/document/paths.ts';
 import { trimName } from '../../src/document/shape.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { missingIdentity } from '../age/identity.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { type ClientContext, ignoreUnhandled } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';
@@ -116,7 +115,6 @@ export function settings<Values extends object>(
     layers,
     hasDefaults: true,
     cacheFile,
-    identity: context.ageIdentity ?? missingIdentity('library'),
     mayRead: key => readersOf([key]).size > 0,
     findSecrets(entriesOf, keys) {
       const reading = readLayers(entriesOf);

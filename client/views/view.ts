@@ -1,5 +1,6 @@
+import type { Audience } from '../../src/config/findings.ts';
 import type { Secret } from '../../src/config/secrets.ts';
-import type { Decrypter } from '../age/identity.ts';
+import { type Identity, missingIdentity } from '../age/identity.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
@@ -54,8 +55,10 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
   readonly endsForRestart?: boolean;
   /** Reports a hold, and the use and the problems of the cache file. Default: a process warning. */
   readonly onWarning?: (message: string) => void;
-  /** Default: that of the client. */
-  readonly identity?: Decrypter | undefined;
+  /** Default: that of the client. Without any, a view with `findSecrets` fails over them, and others keep ciphertext. */
+  readonly identity?: Identity | undefined;
+  /** Who is told to give an identity. Default: the library. */
+  readonly audience?: Audience;
   /** The reader's `invalidKeys` among other entries, for a cache file that does not record them. */
   readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
 }
@@ -110,7 +113,10 @@ export class View implements SyncableView {
     const { subject, cacheFile, onWarning = warn, findInvalidKeys } = options;
     this.#context = context;
     this.#options = options;
-    const identity = options.identity ?? context.ageIdentity;
+    const identity =
+      options.identity ??
+      context.ageIdentity ??
+      (options.findSecrets && missingIdentity(options.audience ?? 'library'));
     this.#secrets = identity && new ViewSecrets(identity, options);
     const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
     this.cacheFile =

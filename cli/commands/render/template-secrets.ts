@@ -1,6 +1,6 @@
 /* Without an identity, a template may read a key with ciphertext, as when it lists a prefix, but must not use that. */
 import type { Liquid } from 'liquidjs';
-import { decryptionError, NO_IDENTITY } from '../../../client/age/identity.ts';
+import { rejectUndecrypted } from '../../../client/tooling/reader.ts';
 import { mayHoldCiphertext, type Secret } from '../../../src/config/secrets.ts';
 
 /** These pass a ciphertext on as it is, so a later step shows whether it is used. */
@@ -11,7 +11,7 @@ export function assertDecrypted(text: unknown, secrets: readonly Secret[]): void
   if (secrets.length === 0 || typeof text !== 'string' || !mayHoldCiphertext(text)) return;
   // JSON escapes the line ends, and each ciphertext has its own first line after the header.
   const used = secrets.find(({ ciphertext }) => text.includes(ciphertext.trim().split('\n')[1] ?? ''));
-  if (used !== undefined) throw decryptionError(used.key, NO_IDENTITY.cli);
+  if (used !== undefined) rejectUndecrypted(used.key);
 }
 
 /** Checks the inputs of all filters, since one such as `base64_encode` would disguise a ciphertext. */
