@@ -5,6 +5,7 @@ import { PLAN_DESCRIBERS, type PlanFinding } from './planning/warnings.ts';
 import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
 
 /** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
+export type { Audience };
 export type Finding = ReadFinding | PlanFinding;
 
 const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
