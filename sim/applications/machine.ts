@@ -2,6 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { syncDirectory, writeFileAtomically } from '../../src/disk/file-system.ts';
 import { Ledger } from '../../src/memory/ledger.ts';
+import type { NodeView } from '../../src/replica/view.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import { STAGES, type Stage } from '../../stages/stages.ts';
 import { SimDisk } from '../disk/sim-disk.ts';
@@ -59,7 +60,12 @@ export class Machine {
   }
 
   get term(): number | undefined {
-    return this.#node?.inspector?.view()?.term;
+    return this.view?.term;
+  }
+
+  /** Undefined before the node's first start. */
+  get view(): NodeView | undefined {
+    return this.#node?.inspector?.view();
   }
 
   get hashCount(): number | undefined {
@@ -67,7 +73,7 @@ export class Machine {
   }
 
   get isLeader(): boolean {
-    return !this.isFaulty && this.#node?.inspector?.view()?.role === 'leader';
+    return !this.isFaulty && this.view?.role === 'leader';
   }
 
   async start(): Promise<void> {

@@ -10,7 +10,14 @@ import { type Machine, PRODUCTION_STAGE } from './machine.ts';
 import type { Run } from './run.ts';
 import { ROOT_LOGIN } from './run.ts';
 
+const RISING_NUMBERS = 'revisions and lease ids rise through a second restore';
+const FIRST_SNAPSHOT = 'a restored member replaces the snapshot that earlier versions refuse';
+
 const BACKUP_TIMEOUT_MS = 20_000;
+const START_TIMEOUT_MS = 20_000;
+const SECOND_RESTORE_SHARE = 0.4;
+/** The share of the restored members that crash between their skip of revisions and its snapshot. */
+const CRASH_SHARE = 0.3;
 
 /** Takes a backup of a cluster without writes, restores it as a new cluster, and compares their keys. */
 export async function checkRestore(run: Run, original: Client, machine: Machine): Promise<void> {
@@ -40,25 +47,72 @@ export async function checkRestore(run: Run, original: Client, machine: Machine)
   });
 }
 
-/** Replaces a cluster with a new one on the same machines, restored from its backup. What happens `meanwhile` is lost. */
+/**
+ * Replaces a cluster with a new one on the same machines, restored from its backup, and sometimes replaces that one from
+ * the same file. What happens `meanwhile` is lost.
+ */
 export async function restoreInPlace(
   run: Run,
   members: readonly Machine[],
   meanwhile?: () => Promise<void>,
 ): Promise<void> {
-  const nodes = members.map(({ options: { id }, address }) => ({ id, address }));
   await withBackup(run, run.rng.pick(members), async (backup, directory) => {
     await meanwhile?.();
-    for (const machine of members) await machine.stop();
-    for (const machine of members) {
-      const { id } = machine.options;
-      const data = join(directory, id);
-      await run.simulation.holdClock(restore({ backup, data, id, nodes }));
-      machine.replaceData(data);
-    }
+    await replaceCluster(run, members, backup, join(directory, 'first'));
+    run.count('start from a backup', 'the operator');
+    if (!run.rng.chance(SECOND_RESTORE_SHARE)) return;
+    const first = await issueNumbers(run, members);
+    await replaceCluster(run, members, backup, join(directory, 'second'));
+    run.count('second restore', 'the operator');
+    const second = await issueNumbers(run, members);
+    const haveRisen = second.rev > first.rev && second.lease > first.lease;
+    run.check(RISING_NUMBERS, haveRisen, `${JSON.stringify(second)} follows ${JSON.stringify(first)}`);
   });
-  for (const machine of members) await machine.start();
-  run.count('start from a backup', 'the operator');
+}
+
+async function replaceCluster(
+  run: Run,
+  members: readonly Machine[],
+  backup: string,
+  directory: string,
+): Promise<void> {
+  const nodes = members.map(({ options: { id }, address }) => ({ id, address }));
+  for (const machine of members) await machine.stop();
+  for (const machine of members) {
+    const { id } = machine.options;
+    const data = join(directory, id);
+    await run.simulation.holdClock(restore({ backup, data, id, nodes }));
+    machine.replaceData(data);
+  }
+  await Promise.all(members.map(machine => startRestored(run, machine)));
+}
+
+/** Starts a member, and waits until it has replaced the snapshot of the restore. */
+async function startRestored(run: Run, machine: Machine): Promise<void> {
+  await machine.start();
+  const restored = machine.view;
+  const hasOldSnapshot = () => machine.view?.log?.snapshot === restored?.log?.snapshot;
+  if (run.rng.chance(CRASH_SHARE)) {
+    const deadline = run.now + START_TIMEOUT_MS;
+    while (machine.view?.rev === restored?.rev && run.now < deadline) await run.sleep(0.25);
+    if (hasOldSnapshot()) run.count('crash before the first snapshot', machine.options.id);
+    const { isHealthy } = run;
+    await machine.suffer(run.rng.pick(['node kill', 'power loss']), () => run.sleep(run.rng.below(500)), []);
+    run.isHealthy ||= isHealthy;
+  }
+  const unmet = () => (hasOldSnapshot() ? [machine.options.id] : []);
+  await run.expectWithin(START_TIMEOUT_MS, FIRST_SNAPSHOT, unmet);
+}
+
+async function issueNumbers(
+  run: Run,
+  members: readonly Machine[],
+): Promise<{ readonly rev: number; readonly lease: number }> {
+  const addresses = members.map(({ address }) => address);
+  await using client = run.connect(addresses, { timeout: START_TIMEOUT_MS });
+  const { rev } = await client.set('/started', '');
+  const { lease } = await client.request('grant', { ttl: 1 });
+  return { rev, lease: Number(lease) };
 }
 
 /** `restore` works on real files, so the backup is saved in a temporary directory, which `use` may write to as well. */

@@ -1,13 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
 import { ImageReader, serializeStore } from '../../src/state/image.ts';
-import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
+import { rebaseForNewCluster, startNewCluster } from '../../src/state/new-cluster.ts';
 import type { Store } from '../../src/state/store.ts';
 import type { Model } from '../model/model.ts';
 import { abbreviate } from '../model/replies.ts';
 import { violated } from './violation.ts';
 import { checkProofs } from './watch-proofs.ts';
 
-/** Checks that a backup has the keys of its revision, and then restores it as `raftline restore` does. */
+const START_DATE = 1_800_000_000_000;
+
+/** Checks that a backup has the keys of its revision, and then restores and starts it as a new cluster does. */
 export function checkBackup(name: string, backup: Store | undefined, rev: number, model: Model): void {
   const expect = (subject: string, actual: unknown, expected: unknown): void => {
     if (isDeepStrictEqual(actual, expected)) return;
@@ -20,9 +22,9 @@ export function checkBackup(name: string, backup: Store | undefined, rev: number
   checkProofs(name, backup, model);
   const leases = [...backup.leases.entries()];
   rebaseForNewCluster(backup);
-  const reader = new ImageReader();
-  for (const record of serializeStore(backup, true)) reader.addRecord(JSON.parse(JSON.stringify(record)));
-  const restored = reader.finish();
+  const started = reload(backup);
+  for (const store of [backup, started]) startNewCluster(store, START_DATE);
+  const restored = reload(started);
   expect('the hash after a restart', restored.hash, backup.hash);
   expect(
     'the keys',
@@ -36,4 +38,10 @@ export function checkBackup(name: string, backup: Store | undefined, rev: number
   );
   expect('the sessions', [...restored.sessions.entries()], []);
   expect('whether the revision is new', restored.rev > model.rev, true);
+}
+
+function reload(store: Store): Store {
+  const reader = new ImageReader();
+  for (const record of serializeStore(store, true)) reader.addRecord(JSON.parse(JSON.stringify(record)));
+  return reader.finish();
 }
