@@ -150,12 +150,11 @@ export class Store {
       RAFTLINE_TLS_CA: this.tlsFile('ca.crt'),
     });
     return async () => {
-      const { rev } = await this.operator.get('/app/version');
       await this.killNodes();
       for (const { id } of this.nodes) {
         const data = join(this.#directory, id);
         rmSync(data, { recursive: true });
-        const flags = ['--data', data, '--id', id, '--nodes', this.#members, '--above-rev', `${rev}`];
+        const flags = ['--data', data, '--id', id, '--nodes', this.#members];
         await this.#build.run(['restore', file, ...flags]);
       }
       await this.startNodes();
