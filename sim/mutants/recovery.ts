@@ -36,6 +36,6 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: 'client/coordination/lease.js',
     find: 'now >= this.#validUntil && this.#observer === void 0',
     replace: 'now >= this.#validUntil',
-    caughtBy: { run: 'recovery', property: STEADY_REGISTRATION, fromSeed: 33 },
+    caughtBy: { run: 'recovery', property: STEADY_REGISTRATION, fromSeed: 71 },
   },
 ];
