@@ -6,7 +6,7 @@ import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
 import { decodeRecord } from '../../../src/disk/record.ts';
 import { listSnapshots } from '../../../src/disk/snapshot-files.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { slow } from '../../shared/long.ts';
+import { long, slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { advance, date, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -60,7 +60,7 @@ describe(
       return (decodeRecord(header) as { readonly format: unknown }).format;
     }
 
-    slow.it('issues higher fencing tokens and lease ids, with any two of its three members', async () => {
+    long.it('issues higher fencing tokens and lease ids, with any two of its three members', async () => {
       let last = { fence: 0, lease: 0 };
       for (const absent of IDS) {
         const numbers = await issueNumbers(await restore(IDS.filter(id => id !== absent)));
@@ -70,7 +70,7 @@ describe(
       }
     });
 
-    slow.it('is above a first restore that was recovered from, too', async () => {
+    long.it('is above a first restore that was recovered from, too', async () => {
       await restore();
       for (const id of IDS) await cluster.node(id).stop();
       const { fence } = await issueNumbers(await restore(['n2', 'n3']));
@@ -90,7 +90,7 @@ describe(
       for (const reply of replies) expect(reply.rev).to.be.above(fence);
     });
 
-    slow.it('replaces the snapshot that 0.14.0 refuses, also at a member that starts late', async () => {
+    long.it('replaces the snapshot that 0.14.0 refuses, also at a member that starts late', async () => {
       const client = await restore(['n1', 'n2']);
       const { rev } = await client.set('/p/a', '3');
       expect(formatOfNewestSnapshot('n3')).to.equal(11);
@@ -103,7 +103,7 @@ describe(
       expect(await cluster.status('n3')).to.include({ level: 10 });
     });
 
-    slow.it('keeps the keys and the history of the backup, and can roll back to it', async () => {
+    long.it('keeps the keys and the history of the backup, and can roll back to it', async () => {
       await (await restore()).close();
       const client = await restore();
       expect(await client.get('/p/a')).to.include({ create: 3, mod: 4 });
@@ -124,7 +124,7 @@ describe(
     });
 
     for (const [when, delayMs] of Object.entries({ 'on the same day': 0, 'a day later': 86_400_000 }))
-      slow.it(`rejects a revision of the first restore ${when}, also after a compaction`, async () => {
+      long.it(`rejects a revision of the first restore ${when}, also after a compaction`, async () => {
         const first = await restore();
         const { rev } = await first.set('/p/unchanged', 'lost');
         await first.close();

@@ -4,6 +4,7 @@ import { ImageReader, serializeStore } from '../../../src/state/image.ts';
 import { MAX_ABOVE_REV, rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
 import { Store } from '../../../src/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { slow } from '../../shared/long.ts';
 
 const MS_PER_DAY = 86_400_000;
 const NOON = Date.UTC(2026, 0, 11, 12);
@@ -58,16 +59,19 @@ describe('the start of a restored cluster', () => {
     expect(restoreAt(older, NOON + 2 * MS_PER_DAY).rev).to.be.above(running);
   });
 
-  it('lowers neither the revision nor its last twelve digits, whatever the clock says, in any generation', () => {
-    let store = backupWithOneKey();
-    const dates = [NOON, 0, Date.UTC(9_999, 0), NOON - MS_PER_DAY];
-    for (let generation = 1; generation <= 110; generation += 1) {
-      const { rev } = store;
-      store = restoreAt(store, dates[generation % dates.length] as number);
-      expect(store.rev).to.be.within(rev + NEW_CLUSTER_OFFSET, MAX_ABOVE_REV + 111 * NEW_CLUSTER_OFFSET);
-      expect(store.rev % NEW_CLUSTER_OFFSET).to.be.above(rev % NEW_CLUSTER_OFFSET);
-    }
-  });
+  slow.it(
+    'lowers neither the revision nor its last twelve digits, whatever the clock says, in any generation',
+    () => {
+      let store = backupWithOneKey();
+      const dates = [NOON, 0, Date.UTC(9_999, 0), NOON - MS_PER_DAY];
+      for (let generation = 1; generation <= 110; generation += 1) {
+        const { rev } = store;
+        store = restoreAt(store, dates[generation % dates.length] as number);
+        expect(store.rev).to.be.within(rev + NEW_CLUSTER_OFFSET, MAX_ABOVE_REV + 111 * NEW_CLUSTER_OFFSET);
+        expect(store.rev % NEW_CLUSTER_OFFSET).to.be.above(rev % NEW_CLUSTER_OFFSET);
+      }
+    },
+  );
 
   it('keeps the history through a snapshot, with a second history record at each skip', () => {
     const first = restoreAt(backupWithOneKey(), NOON);
