@@ -55,6 +55,11 @@ export class LogReader {
     return (Number.parseInt(flags, 8) & O_NONBLOCK) !== 0;
   }
 
+  /** Whether something has been written since the reader paused. */
+  get hasUnreadBytes(): boolean {
+    return this.#ends.reader.readableLength > 0;
+  }
+
   pause(): void {
     this.#ends.pause();
   }

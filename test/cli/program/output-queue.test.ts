@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -50,8 +51,9 @@ slow.describe('the queue of a pipe', () => {
   });
 
   it('does not take a blocked event loop for a stalled reader', async () => {
-    for (const number of [1, 2]) push('log', number);
+    push('log', 1);
     const flushed = queue.flushUnlessStalled();
+    execFileSync('head', ['-c', '1', join(directory, 'pipe')]);
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
     await flushed;
     expect(queue.isEmpty, 'the queue is empty').to.equal(true);

@@ -173,16 +173,16 @@ long.describe('a command that keeps running', function () {
   });
 
   describe('while the reader of its data is stalled', () => {
-    const COUNT = 12;
+    const COUNT = 4;
 
-    /** Starts a watch with more than 1 MiB to print, and resolves once it is connected. */
+    /** Starts a watch with more than 1 MiB to print, and resolves once it writes a line that the pipe cannot take. */
     async function startWatch() {
-      for (let number = 1; number <= COUNT; number += 1) await setSize(`${'x'.repeat(100_000)}<${number}>`);
-      const [data, log] = [await openLog('pipe', 'stalled'), await openLog('pipe')];
-      const run = start(['watch', '/app/', '--from=1'], data, log);
-      const isBlocked = () =>
-        spawnSync('sh', ['-c', `grep -q pipe_write /proc/${run.child.pid}/task/*/wchan`]);
-      await eventually('it waits for its reader', () => isBlocked().status === 0);
+      const from = Number((await get('/app/size')).mod) + 1;
+      for (let number = 1; number <= COUNT; number += 1) await setSize(`${'x'.repeat(400_000)}<${number}>`);
+      const [data, log] = [await openLog('pipe'), await openLog('pipe')];
+      data.pause();
+      const run = start(['watch', '/app/', `--from=${from}`], data, log);
+      await eventually('it has begun to write', () => data.hasUnreadBytes);
       return { ...run, data };
     }
 

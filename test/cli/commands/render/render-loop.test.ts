@@ -1,4 +1,5 @@
 import { mkdirSync, rmSync } from 'node:fs';
+import { mock } from 'node:test';
 import { expect } from 'chai';
 import { readOptionalFile } from '../../../../cli/program/optional-file.ts';
 import { encryptText, generateKeyPair } from '../../../../client/age/age.ts';
@@ -48,7 +49,15 @@ describe(
           );
         });
 
+      /** File times are real. With the real clock stopped before them, a file is new however slowly the test runs. */
+      function stopRealClock(): void {
+        const date = Date.now() - 1_000;
+        mock.method(Date, 'now', () => date);
+      }
+      afterEach(() => mock.restoreAll());
+
       slow.it('reads a template that has failed only when it has not changed for 2 s', async () => {
+        stopRealClock();
         render(TEMPLATE);
         await advance(1_000);
         rmSync(cluster.path('t.liquid'));
@@ -63,10 +72,9 @@ describe(
       });
 
       slow.it('renders a changed template at once, and again in case it was half copied', async () => {
+        stopRealClock();
         render(TEMPLATE);
         await advance(1_000);
-        // A file time is only as fine as the kernel's tick.
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
         cluster.write('t.liquid', 'size ');
         await setSize('2');
         await advance(500);
