@@ -481,16 +481,6 @@ long.describe(
       ]);
     });
 
-    it('the feature level is not polled on a connection that is opening or has a probe pending', async () => {
-      await (await connected([A], {}, { ...STATUS, level: 3 })).drop();
-      await send('get');
-      await advance(100);
-      expect(last().ops).to.deep.equal([]);
-      const link = await greet({ ...STATUS, level: 3 });
-      await advance(1_500);
-      expect(link.ops).to.deep.equal(['get', 'status']);
-    });
-
     it('the first redirect is followed at once, and later ones after a backoff', async () => {
       const first = await connected([A, B, C]);
       await send('get');

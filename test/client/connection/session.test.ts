@@ -1,7 +1,6 @@
 import { expect } from 'chai';
 import { type Client, type ClientError, connect } from '../../../client/client.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import {
   failureOf,
@@ -24,7 +23,6 @@ describe(
     /** A server that opens the sessions 1, 2, … itself. `handler` gets all other requests, numbered from 1. */
     async function server(
       handler: (...args: [...Parameters<NonNullable<Parameters<typeof startScriptedServer>[0]>>]) => void,
-      level?: () => number,
     ): Promise<ScriptedServer> {
       let sessions = 0;
       let others = 0;
@@ -39,7 +37,7 @@ describe(
               handler(request, socket, others);
             }
           },
-          { hasSessions: true, ...(level && { level }) },
+          { hasSessions: true },
         ),
       );
     }
@@ -266,14 +264,11 @@ describe(
 
     it('a client acknowledges only contiguous sequence numbers when replies arrive out of order', async () => {
       const delayedReplies: (() => void)[] = [];
-      const node = await server(
-        (request, socket) => {
-          const sendReply = () => reply(socket, request.id, WRITE_REPLY);
-          if (request.seq === 20) delayedReplies.push(sendReply);
-          else sendReply();
-        },
-        () => 4,
-      );
+      const node = await server((request, socket) => {
+        const sendReply = () => reply(socket, request.id, WRITE_REPLY);
+        if (request.seq === 20) delayedReplies.push(sendReply);
+        else sendReply();
+      });
       const client = newClient(node.address);
       const lastAcknowledged = () => Math.max(...node.received.map(({ answered }) => Number(answered ?? 0)));
       for (let seq = 1; seq < 20; seq += 1) await client.set('/k', `${seq}`);
@@ -287,32 +282,6 @@ describe(
       expect(lastAcknowledged()).to.be.within(59, 68);
       for (const { answered, seq } of node.received)
         expect(Number(answered ?? 0)).to.be.lessThan(Number(seq ?? 1));
-    });
-
-    it('a client sends no acknowledgements to a cluster at an older feature level', async () => {
-      const node = await server(
-        (request, socket) => reply(socket, request.id, WRITE_REPLY),
-        () => 3,
-      );
-      const client = newClient(node.address);
-      for (let seq = 1; seq < 40; seq += 1) await client.set('/k', `${seq}`);
-      expect(node.received.filter(({ answered }) => answered !== undefined)).to.deep.equal([]);
-    });
-
-    it('a client that connected before an upgrade detects the new feature level automatically', async () => {
-      let level = 1;
-      const node = await server(
-        (request, socket) => reply(socket, request.id, WRITE_REPLY),
-        () => level,
-      );
-      const client = newClient(node.address);
-      for (let seq = 1; seq < 20; seq += 1) await client.set('/k', `${seq}`);
-      expect(node.received.some(({ answered }) => answered !== undefined)).to.equal(false);
-      level = 4;
-      await eventually('the client acknowledges its replies', async () => {
-        await client.set('/k', 'v');
-        return node.received.some(({ answered }) => answered !== undefined);
-      });
     });
 
     it('a client falls back to sessionless writes if the node does not support sessions', async () => {

@@ -138,16 +138,6 @@ long.describe(
       expect(inits.map(({ force }) => force)).to.deep.equal([true]);
     });
 
-    it('a peer of 0.3.0, which rejects data-directory ids, gets the list without them', async () => {
-      const old: Script = {
-        status: { instance: undefined },
-        init: ({ instances }) => (instances === undefined ? {} : rejects('BAD_REQUEST')),
-      };
-      const { instances, inits } = await init([old]);
-      expect(instances).to.deep.equal({ n1: 'disk-n1' });
-      expect(inits.map(request => 'instances' in request)).to.deep.equal([true, false]);
-    });
-
     it('an interrupted init can be repeated, even after a majority has accepted writes', async () => {
       for (const scripts of [
         [MEMBER, EMPTY],

@@ -7,7 +7,6 @@ import { addEventsListener } from '../../../src/ports/events.ts';
 import type { Responder } from '../../../src/ports/requests.ts';
 import { OWNER_LOGIN } from '../../../src/state/access.ts';
 import { failure } from '../../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';
 import { long } from '../../shared/long.ts';
 import { cheapHash } from '../../shared/passwords.ts';
@@ -31,14 +30,14 @@ long.describe(
     afterEach(() => removeListener());
 
     /** Starts the reset at a node that gives these replies in turn, and none for `undefined`. */
-    function reset(outcomes: (Outcome | undefined)[], level: number = FEATURE_LEVEL.auditLog) {
+    function reset(outcomes: (Outcome | undefined)[]) {
       const attempts: Responder[] = [];
       const execute = (_request: object, responder: Responder) => {
         attempts.push(responder);
         const outcome = outcomes.shift();
         if (outcome !== undefined) responder.reply(outcome);
       };
-      const node = { id: 'n1', stage: 8, replica: { store: { level } }, requests: { execute } };
+      const node = { id: 'n1', stage: 8, requests: { execute } };
       const cancel = resetUser(
         node as unknown as RaftNode,
         simulation().main.clock,
@@ -63,12 +62,12 @@ long.describe(
       expect(existsSync(file())).to.equal(false);
     });
 
-    it('a cancelled reset keeps its file, and names no author below the feature level of the audit log', async () => {
+    it('a cancelled reset is not repeated, and keeps its file', async () => {
       writeFileSync(file(), request);
-      const { attempts, cancel } = reset([], FEATURE_LEVEL.auditLog - 1);
+      const { attempts, cancel } = reset([]);
       cancel();
       await advance(20_000);
-      expect(attempts.map(({ certificateName }) => certificateName)).to.deep.equal([undefined]);
+      expect(attempts).to.have.length(1);
       expect(existsSync(file())).to.equal(true);
     });
 

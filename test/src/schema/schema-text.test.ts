@@ -70,7 +70,7 @@ describe('the check of a new schema', function () {
     expect(runToCompletion(checkSchema(`{"const":${constant}}`))).to.include('levels deep');
   });
 
-  long.it('below feature level 9, accepts only what version 0.5.0 can enforce', () => {
+  long.it('accepts the keywords and shapes that a legacy schema could not have', () => {
     const newer = [
       { required: ['a'] },
       { type: 'array' },

@@ -5,7 +5,6 @@ import { LeaseReads } from '../../../../src/replica/leases/lease-reads.ts';
 import { Renewals } from '../../../../src/replica/leases/renewals.ts';
 import type { Command } from '../../../../src/state/command-levels.ts';
 import { apply } from '../../../../src/state/commands.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-levels.ts';
 import { Call, FakeNode } from '../fake-node.ts';
 
 const LEASE = 7;
@@ -24,8 +23,8 @@ class NodeWithOpenLease extends FakeNode {
   });
   readonly #unapplied: Command[] = [];
 
-  constructor(level?: number) {
-    super(level);
+  constructor() {
+    super();
     this.log({ op: 'grant', lease: LEASE, ttl: 3, at: 0 });
     this.applyAll();
     this.runUntil(1_000);
@@ -218,20 +217,19 @@ describe('the closing of a lease', () => {
     ],
   };
 
-  for (const level of [FEATURE_LEVEL.unloggedRenewals, FEATURE_LEVEL.conditionalClosing])
-    for (const [what, commands] of Object.entries(IN_FLIGHT))
-      it(`never overrides ${what} that is in flight, at feature level ${level}`, () => {
-        const node = new NodeWithOpenLease(level);
-        node.runUntil(2_900);
-        for (const command of commands) node.log(command);
-        node.runUntil(3_000);
-        node.logClosing();
-        node.applyAll();
-        node.runUntil(5_900);
-        node.logClosing();
-        node.applyAll();
-        expect(node.deadline).to.be.within(2_900 + TTL_MS, 3_000 + TTL_MS);
-      });
+  for (const [what, commands] of Object.entries(IN_FLIGHT))
+    it(`never overrides ${what} that is in flight`, () => {
+      const node = new NodeWithOpenLease();
+      node.runUntil(2_900);
+      for (const command of commands) node.log(command);
+      node.runUntil(3_000);
+      node.logClosing();
+      node.applyAll();
+      node.runUntil(5_900);
+      node.logClosing();
+      node.applyAll();
+      expect(node.deadline).to.be.within(2_900 + TTL_MS, 3_000 + TTL_MS);
+    });
 
   const CAUSES: Record<string, (node: NodeWithOpenLease) => void> = {
     'a peer has reconnected': node => node.renewals.onPeerConnected(),
