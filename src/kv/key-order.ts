@@ -1,4 +1,3 @@
-import { isBinaryKey } from '../wire/binary-key.ts';
 import { byCodePoint, ceilingText } from '../wire/key-order.ts';
 
 /**
@@ -8,22 +7,15 @@ import { byCodePoint, ceilingText } from '../wire/key-order.ts';
  */
 export class KeyOrder {
   #canCompareNatively = true;
-  #hasBinaryKeys = false;
 
   readonly compare = (a: string, b: string): number => {
     if (!this.#canCompareNatively) return byCodePoint(a, b);
     return a < b ? -1 : a === b ? 0 : 1;
   };
 
-  /** Whether a binary key has ever been registered. */
-  get hasBinaryKeys(): boolean {
-    return this.#hasBinaryKeys;
-  }
-
   /** Must be called with each key before it is added to the set. */
   registerKey(key: string): void {
     if (this.#canCompareNatively && /[\ud800-\uffff]/.test(key)) this.#canCompareNatively = false;
-    if (!this.#canCompareNatively) this.#hasBinaryKeys ||= isBinaryKey(key);
   }
 
   /** Must be applied to each bound of a search. Returns an equivalent bound that `compare` places correctly. */

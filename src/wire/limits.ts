@@ -14,7 +14,7 @@ export { LIMITS, MAX_KEYS_LISTED_BY_AGE } from './request-limits.ts';
  * key and value.
  */
 export const MAX_WRITE_MESSAGE_BYTES = 1_024;
-/** The TTL of a `grant`, as in etcd. A TTL above `LIMITS.ttl` needs `FEATURE_LEVEL.etcdLeaseRanges`. */
+/** The TTL of a `grant`, as in etcd. */
 export const MAX_LEASE_TTL_SECONDS = 9_000_000_000;
 /** Leases in one `renew`. Larger batches would delay other requests. */
 export const MAX_LEASES_PER_RENEW = 1_000;

@@ -5,8 +5,6 @@ import { makeCertificates } from '../../cli/commands/access/certificates.ts';
 import { type Client, connect } from '../../client/client.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
-import { until } from '../../lab/cluster/poll.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { type Etcd, startEtcd } from './etcd.ts';
 import { type RunningSubject, startProcess, stopProcess } from './processes.ts';
 import { CA_PATH_ENV } from './requests.ts';
@@ -124,7 +122,5 @@ export async function withNode<T>(
 ): Promise<T> {
   await using node = await startNodes({ nodes: 1, data: mkdtempSync(`${directory}-`), flags });
   await using client = connect(node.address, { timeout: 120_000 });
-  // A new cluster starts at the lowest feature level. Clients that connect from here on use every feature.
-  await until('the feature level is raised', async () => (await client.status()).level === MAX_FEATURE_LEVEL);
   return await use(client, node.address);
 }

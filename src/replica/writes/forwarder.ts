@@ -9,7 +9,7 @@ import { allowsLargeResult } from './command.ts';
 import { copyToSendAhead, type Lane, type WriteInLane } from './lanes.ts';
 import { isSafeToRepeat, isSettledInSession, repeatOf } from './repeats.ts';
 
-type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock' | 'levelOf'>;
+type Context = Pick<ReplicaContext, 'store' | 'state' | 'clock'>;
 
 /** Where a write goes when it has to be sent again. */
 interface Router {
