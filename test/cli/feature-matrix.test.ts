@@ -645,7 +645,7 @@ long.describe('env --watch with a command that keeps running', () => {
     startServer();
     await server.waitForOutput(/ready/);
     await admin.request('set-role', { role: 'app', read: ['/other/'] });
-    await eventually('env reports it', () => server.errors.includes('keeps its current variables'));
+    await eventually('env reports it', () => server.errors.includes('is denied, and keeps trying'));
     expect(server.child.exitCode).to.equal(null);
   });
 
