@@ -209,14 +209,15 @@ function* unprotectedMoves({ goal, policies, base }: Change): Iterable<SecretFin
   }
 }
 
-/** A layer without recipients gets a new secret. A rollback brings back only what its history has in plain text anyway. */
+/** A layer without recipients gets a new secret. */
 function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind === 'rollback' || goal.kind === 'rotate') return;
-  if (!policies.some(({ forbidden }) => forbidden !== undefined)) return;
+  if (goal.kind === 'rotate' || !policies.some(({ forbidden }) => forbidden !== undefined)) return;
+  const isCopy = goal.kind === 'promote' || goal.kind === 'rollback';
   for (const { key, before, after } of writes) {
     const known = new Set(forbiddenPartsOf(policies, key, before?.value).map(({ text }) => text));
     for (const part of forbiddenPartsOf(policies, key, after?.value))
-      if (!known.has(part.text)) yield { code: 'no-recipients', keys: [part.key], prefix: part.prefix };
+      if (!known.has(part.text))
+        yield { code: 'no-recipients', keys: [part.key], prefix: part.prefix, isCopy };
   }
 }
 

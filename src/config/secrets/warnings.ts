@@ -18,7 +18,7 @@ type Facts =
   | { readonly code: 'secret-in-invalid-json' }
   | { readonly code: 'secret-unprotected'; readonly by: 'move' | 'patterns' }
   | { readonly code: 'secret-split'; readonly rev: number; readonly restoredKey: string }
-  | { readonly code: 'no-recipients'; readonly prefix: string }
+  | { readonly code: 'no-recipients'; readonly prefix: string; readonly isCopy: boolean }
   | { readonly code: 'near-miss'; readonly pattern: string }
   | { readonly code: 'plain-secret'; readonly prefix: string }
   | { readonly code: 'plain-source'; readonly prefix: string }
@@ -82,8 +82,8 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
       : `the new list replaces the old one, and would end the masking or the encryption of the ${listSecrets(keys)}; repeat the patterns that stay, or run raftline policy set with --yes`,
   'secret-split': ({ keys, rev, restoredKey }) =>
     `revision ${rev} wrote the ${listSecrets(keys)}, which would stay, together with ${quoteKey(restoredKey)}, which would go back; run raftline rollback with --include-encrypted to restore both, with --exclude to keep one as it is, or with an --identity that shows the secret to be unchanged`,
-  'no-recipients': ({ keys, prefix }) =>
-    `the manifest of ${quoteKey(prefix)} encrypts ${listKeys(keys)}, but that layer has no recipients, and would store plain text; use a layer that has recipients, or give this one some, and run raftline apply`,
+  'no-recipients': ({ keys, prefix, isCopy }) =>
+    `the manifest of ${quoteKey(prefix)} encrypts ${listKeys(keys)}, but that layer has no recipients, and would store plain text; ${isCopy ? 'leave such keys out with --exclude' : 'use a layer that has recipients'}, or give this layer recipients and run raftline apply`,
   'near-miss': ({ keys, pattern }) =>
     `${listKeys(keys)} would be stored as plain text, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; add a matching pattern with raftline policy set --encrypt, or store a value that is no secret with raftline set`,
   'plain-secret': ({ keys, prefix }) =>

@@ -67,6 +67,16 @@ describe(
       await expectRefusal(['move', '/other/licence', '/common/licence']);
     });
 
+    slow.it('refuses it from a rollback, until that excludes the key', async () => {
+      const { rev } = await client.set('/common/licence', 'hunter2');
+      await client.remove('/common/licence');
+      await client.set('/common/size', '7');
+      const rollback = ['rollback', '/common/', `--rev=${rev}`];
+      await expectRefusal(rollback);
+      expect((await cluster.run(...rollback)).err).to.include('--exclude');
+      expect((await cluster.run(...rollback, '--exclude=licence')).out).to.include('/common/: 1 key');
+    });
+
     slow.it('refuses it from the console', async () => {
       const call = callerOf(createBackend(() => client));
       const request = { key: '/common/licence', value: 'hunter2', mod: 0 };
