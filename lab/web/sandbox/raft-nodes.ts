@@ -278,7 +278,7 @@ export class RaftNodes implements Nodes {
     const { nodes, voters } = state.configuration;
     for (const leavingId of this.#leaving) {
       this.#sendMembershipChange(id, { op: 'remove-node', node: leavingId }, () =>
-        this.#onRemoved(leavingId),
+        this.#onRemoved(leavingId, id),
       );
       return;
     }
@@ -305,9 +305,10 @@ export class RaftNodes implements Nodes {
     });
   }
 
-  #onRemoved(id: string): void {
+  /** A leader that has removed itself may step down before or after it replies. */
+  #onRemoved(id: string, leader: string): void {
     if (!this.#leaving.delete(id)) return;
-    if (this.#nodes.get(id)?.process?.replica.core.state.role === 'leader') this.#retiring.add(id);
+    if (id === leader) this.#retiring.add(id);
     else this.#deleteNode(id);
   }
 
