@@ -242,6 +242,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
 /** Validates the source, and states its goal. */
 async function planImport({
   invocation,
+  client,
   importer,
   source,
   progress,
@@ -253,6 +254,11 @@ async function planImport({
       `import: ${source.name} is empty; check the command that should have written it, or add --allow-empty`,
     );
   const scan = await withNothingWrittenNote(scanSource(source, prefix !== undefined, progress));
+  // An early stage, which has no feature level, would reject this key after it has taken the ones before it.
+  if (scan.extendedKey !== undefined && (await client.status()).level === undefined)
+    throw new UsageError(
+      `import: ${quoteIfNeeded(scan.extendedKey)} is not UTF-8 or has a value of more than 1 MB, which requires stage 4; nothing was written`,
+    );
   const missing = await importer.findMissing(scan.keptKeys);
   if (missing !== undefined) rejectKeptValue(missing);
   const isListing = source.etcdRev !== undefined && !scan.hasValues;

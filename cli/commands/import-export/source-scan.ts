@@ -1,6 +1,8 @@
 import type { ImportedKey } from '../../../client/tooling/import-planner.ts';
 import { isEmptyDocument } from '../../../src/document/flatten.ts';
 import { hashOfText } from '../../../src/state/digest.ts';
+import { isBinaryKey } from '../../../src/wire/binary-key.ts';
+import { isLargeValue } from '../../../src/wire/fields.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { formatCount, quoteIfNeeded } from '../../program/output.ts';
 import type { ProgressReporter } from '../../program/progress.ts';
@@ -21,6 +23,8 @@ export interface SourceScan {
   readonly keptKeys: readonly string[];
   /** The index of the last occurrence of each duplicate key. */
   readonly repeated: ReadonlyMap<string, number>;
+  /** The first key that is binary or has a large value, which the stages before 4 reject. */
+  readonly extendedKey: string | undefined;
 }
 
 /** Validates the whole source before any write. Throws if an item cannot be written. */
@@ -37,6 +41,7 @@ export async function scanSource(
   let leased = 0;
   let isEmpty = true;
   let hasValues = false;
+  let extendedKey: string | undefined;
   for await (const { key, value = '', fault, isLeased, isKept } of source.read()) {
     hasValues ||= value !== '';
     if (fault !== undefined) problems.push(fault);
@@ -45,6 +50,7 @@ export async function scanSource(
       keyCount += 1;
       isEmpty &&= keyCount === 1 && isEmptyDocument([[key, value]]);
       duplicates.add(key);
+      if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
       if (needsKeys) keys.add(key);
       if (isKept) keptKeys.push(key);
     }
@@ -62,7 +68,7 @@ export async function scanSource(
       if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
       index += 1;
     }
-  return { count: keyCount, isEmpty, hasValues, leased, keys, keptKeys, repeated };
+  return { count: keyCount, isEmpty, hasValues, leased, keys, keptKeys, repeated, extendedKey };
 }
 
 /** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */

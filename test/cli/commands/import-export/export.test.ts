@@ -148,7 +148,7 @@ describe(
           /has bytes that are not UTF-8/,
         ],
         [`${validLine(1)}\n{"key":"/x","value":"${'x'.repeat(4_200_000)}"}\n`, /line 2, is longer than/],
-        [`${validLine(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /requires feature level 8/],
+        [`${validLine(1)}\n{"key":"/x","value":"${'x'.repeat(1_100_000)}"}\n`, /requires stage 4/],
       ];
       for (const [input, message] of cases) {
         const { status, out, err } = await runInProcess(['import', ...address], {}, input);
