@@ -12,7 +12,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a lease is closed at its last logged renewal',
     file: 'src/replica/leases/renewals.js',
-    find: 'due.push(this.#closingOf(id, open, now))',
+    find: 'due.push(this.#closingOf(id, open))',
     replace: 'due.push([id, store.time])',
     caughtBy: 'a lease that is renewed in memory expires on time',
   },

@@ -1,7 +1,6 @@
 import { expect } from 'chai';
-import { type Client, type ClientError, connect } from '../../../client/client.ts';
+import type { Client, ClientError } from '../../../client/client.ts';
 import { long, slow } from '../../shared/long.ts';
-import { rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../../shared/warnings.ts';
@@ -33,41 +32,6 @@ describe(
         () => expect.fail('the call succeeded'),
         (error: ClientError) => error,
       );
-
-    it('a node that does not know the conditions of a plan is reported as too old', async () => {
-      const server = await startScriptedServer(({ id, op, key }, socket) => {
-        const entries = key === '/s/' ? [{ key: '/s/a', value: '1' }] : [];
-        const unknownCondition = rejection('BAD_REQUEST', true, false, { field: 'if[0]' });
-        reply(socket, id, op === 'txn' ? unknownCondition : { ok: true, rev: 1, entries, policies: [] });
-      });
-      const oldClient = connect(server.address);
-      try {
-        const plan = await oldClient.planPromote('/s/', '/p/');
-        expect((await errorOf(plan.apply())).message).to.include('require raftline 0.5.0');
-      } finally {
-        await oldClient.close();
-        await server.close();
-      }
-    });
-
-    it('a diff falls back to a text bound if the node rejects a binary one', async () => {
-      const server = await startScriptedServer(({ id, key, to }, socket) => {
-        const page = { ok: true, rev: 1, entries: [{ key: `${key}a`, value: to }] };
-        reply(
-          socket,
-          id,
-          String(to).isWellFormed() ? page : rejection('BAD_REQUEST', true, false, { field: 'to' }),
-        );
-      });
-      const oldClient = connect(server.address);
-      try {
-        const { differences } = await oldClient.diff('/¿', '/\x7f');
-        expect(differences).to.deep.equal([{ type: 'changed', path: 'a', before: '/À', after: '/\x80' }]);
-      } finally {
-        await oldClient.close();
-        await server.close();
-      }
-    });
 
     it('a rollback of a prefix that ends in the byte BF leaves the binary keys after it alone', async () => {
       const rev = await setAll({ '/¿a': '1' });

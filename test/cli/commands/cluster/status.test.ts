@@ -80,7 +80,12 @@ const refused = (id: string): Failure => ({
 describe('the output of raftline status', () => {
   it('for a removed node, the only finding is the advice to stop the node', () => {
     const notice = 'n2 was removed from its cluster: stop it';
-    expect(collectFindings({ ...n2, removed: true, notice }, probesOf({ n2 }))).to.deep.equal([`${notice}.`]);
+    expect(
+      collectFindings(
+        { ...n2, removed: true, notices: [noticeOf('peer-rejected', notice)] },
+        probesOf({ n2 }),
+      ),
+    ).to.deep.equal([`${notice}.`]);
   });
 
   it('status prints a table with a row for every member', () => {
@@ -100,10 +105,10 @@ describe('the output of raftline status', () => {
 
   it('status fails when the leader cannot commit, even if the leader denies the status request', () => {
     const notice = 'the cluster cannot commit writes';
-    const leader = statusOf('n1', { stalled: ['commit'], notice });
+    const leader = statusOf('n1', { stalled: ['commit'], notices: [noticeOf('member-stuck', notice)] });
     expect(isClusterAvailable(n2, probesOf({ n1: leader, n2, n3 }))).to.equal(false);
     expect(collectFindings(n2, probesOf({ n1: leader, n2, n3 }))).to.deep.equal([`${notice}.`]);
-    const follower = statusOf('n2', { stalled: ['commit'], notice });
+    const follower = statusOf('n2', { stalled: ['commit'], notices: [noticeOf('member-stuck', notice)] });
     const withoutStatus = [deniedProbe('n1'), ...probesOf({ n2: follower, n3 })];
     expect(isClusterAvailable(follower, withoutStatus)).to.equal(false);
   });
@@ -142,7 +147,7 @@ describe('the output of raftline status', () => {
     const statuses = probesOf({
       n1: first,
       n2: refused('n2'),
-      n3: statusOf('n3', { notice, leader: null }),
+      n3: statusOf('n3', { notices: [noticeOf('lost-data', notice)], leader: null }),
     });
     const findings = collectFindings({ ...first, role: 'candidate', leader: null }, statuses);
     expect(findings).to.include(`${notice}.`);
@@ -179,9 +184,9 @@ describe('the output of raftline status', () => {
   });
   const candidate = statusOf('n2', { role: 'candidate', term: 5, leader: null });
   const lost = 'n3 has lost its data, and so its votes: remove it with remove-node';
-  const wiped = statusOf('n3', { role: 'candidate', leader: null, notice: lost });
+  const wiped = statusOf('n3', { role: 'candidate', leader: null, notices: [noticeOf('lost-data', lost)] });
   const leaderWithoutN3 = statusOf('n1', {
-    notice: lost,
+    notices: [noticeOf('lost-data', lost)],
     members: n1.members.map(member => ({ ...member, active: member.id !== 'n3' })),
   });
   for (const [title, statuses, findings] of [
@@ -196,7 +201,11 @@ describe('the output of raftline status', () => {
     ],
     [
       'a member has lost its data, and waits for a cluster',
-      { n1, n2, n3: statusOf('n3', { role: 'uninitialised', cluster: null, notice: lost }) },
+      {
+        n1,
+        n2,
+        n3: statusOf('n3', { role: 'uninitialised', cluster: null, notices: [noticeOf('lost-data', lost)] }),
+      },
       [`${lost}.`, '2 of 3 voters answer: the cluster cannot tolerate another failure.'],
     ],
     [
@@ -335,33 +344,20 @@ describe('the output of raftline status', () => {
       .and.match(/raftline recover --help/);
   });
 
-  const reports = {
-    'as notices': (message: string) => ({ notices: [noticeOf('lost-data', `reworded: ${message}`)] }),
-    'as the text of a released version': (message: string) => ({
-      notice: `${message.slice(-2)} has lost its data, and so its votes: ${message}`,
-    }),
-  };
-  for (const [form, report] of Object.entries(reports))
-    it(`when a majority of voters report lost data ${form}, status recommends recover, not remove-node`, () => {
-      const isolated = statusOf('n1', { role: 'candidate', leader: null });
-      const wipedAt = (id: string) =>
-        statusOf(id, {
-          ...{ role: 'uninitialised', cluster: null, leader: null, lost: true },
-          ...report(`run raftline remove-node ${id}`),
-        });
-      const statuses = probesOf({ n1: isolated, n2: wipedAt('n2'), n3: wipedAt('n3') });
-      const findings = collectFindings(isolated, statuses).join('\n');
-      expect(findings).to.match(
-        /^n2, n3 have lost their data.* n1 still has the data.*recover --data DIR --survivor/,
-      );
-      expect(findings).not.to.include('remove-node');
-      expect(isClusterAvailable(isolated, statuses)).to.equal(false);
-    });
-
-  it('the notice of a released version stays one finding, so that no advice loses its condition', () => {
-    const notice = 'n1 has no data: start the node that still has it; if there is none, create a new cluster';
-    const waiting = statusOf('n1', { role: 'uninitialised', cluster: null, notice });
-    expect(collectFindings(waiting, probesOf({ n1: waiting }))).to.deep.equal([`${notice}.`]);
+  it('when a majority of voters report lost data, status recommends recover, not remove-node', () => {
+    const isolated = statusOf('n1', { role: 'candidate', leader: null });
+    const wipedAt = (id: string) =>
+      statusOf(id, {
+        ...{ role: 'uninitialised', cluster: null, leader: null, lost: true },
+        notices: [noticeOf('lost-data', `run raftline remove-node ${id}`)],
+      });
+    const statuses = probesOf({ n1: isolated, n2: wipedAt('n2'), n3: wipedAt('n3') });
+    const findings = collectFindings(isolated, statuses).join('\n');
+    expect(findings).to.match(
+      /^n2, n3 have lost their data.* n1 still has the data.*recover --data DIR --survivor/,
+    );
+    expect(findings).not.to.include('remove-node');
+    expect(isClusterAvailable(isolated, statuses)).to.equal(false);
   });
 
   it('a node that has lost its data points to the members that may still have it', () => {
@@ -424,26 +420,6 @@ describe(
       expect((await runInProcess(['status', '--address', first.address])).status).to.equal(1);
       expect((await runInProcess(['status', '--json', '--address', first.address])).status).to.equal(0);
       await first.close();
-    });
-
-    it('status recognises lost data in the error that a released node sends to remote clients', async () => {
-      const members: MemberStatus[] = [];
-      const survivor = await startScriptedServer((request, socket) =>
-        reply(socket, request.id, statusOf('n1', { members, role: 'candidate', leader: null })),
-      );
-      const message =
-        'n2 belongs to no cluster, try another node: n2 has lost its data, and so its votes: run raftline remove-node n2';
-      const error = { code: 'NOT_INITIALISED', message, definite: true, retry: true };
-      const empty = await startScriptedServer((request, socket) =>
-        socket.write(`${JSON.stringify({ id: request.id, ok: false, error })}\n`),
-      );
-      members.push(
-        { id: 'n1', address: survivor.address, role: 'voter' },
-        { id: 'n2', address: empty.address, role: 'voter' },
-      );
-      const { out } = await runInProcess(['status', '--address', survivor.address]);
-      expect(out).to.include('raftline recover --data DIR --survivor').and.not.include('remove-node');
-      await Promise.all([survivor.close(), empty.close()]);
     });
   }),
 );

@@ -292,17 +292,17 @@ describe(
         expect(warnings[0]).to.contain('"/flags/checkout.enabled"');
       });
 
-      long.it('is a plain prefix in a diff that would otherwise compare nothing', async () => {
-        await client.set('staging:port', '1');
-        await client.set('prod:port', '2');
-        expect((await client.diff('staging', 'prod')).differences).to.have.length(1);
-        await client.set('prod/port', '2');
-        expect((await client.diff('staging', 'prod')).differences.map(({ path }) => path)).to.deep.equal([
-          '/port',
-        ]);
-        await advance(1);
-        expect(warnings).to.have.length(2);
-      });
+      long.it(
+        'is a plain prefix in a diff only with plainPrefix, and otherwise a warning names that option',
+        async () => {
+          await client.set('staging:port', '1');
+          await client.set('prod:port', '2');
+          expect((await client.diff('staging', 'prod', { plainPrefix: true })).differences).to.have.length(1);
+          expect((await client.diff('staging', 'prod')).differences).to.deep.equal([]);
+          await advance(1);
+          expect(warnings).to.have.length(2);
+        },
+      );
     });
   }),
 );
