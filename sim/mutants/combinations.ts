@@ -55,8 +55,8 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the closing of a lease overrides a renewal in flight',
     file: RENEWALS_FILE,
-    find: 'if (!isInFlight(this.#context.state, awaited))',
-    replace: 'if (true)',
+    find: 'return isInFlight(state, awaited) ?',
+    replace: 'return false ?',
     caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 27 },
   },
   {
