@@ -68,7 +68,7 @@ export interface Session {
   readonly cluster: string | null;
   readonly isClusterNamed: boolean;
   readonly user: string | null;
-  /** The readable prefixes, in order. None contains another. */
+  /** The readable prefixes, in the order in which the page shows them. None contains another. */
   readonly readable: readonly string[];
   readonly writable: readonly string[];
   readonly canSetPolicies: boolean;

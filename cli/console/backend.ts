@@ -27,7 +27,7 @@ import { openDocument, planDocumentEdit } from './documents.ts';
 import { rulesOf } from './key-rules.ts';
 import { describeViolations, readMasking, rethrowMasked } from './masks.ts';
 import { PendingPlans } from './pending-plans.ts';
-import { readPermissions } from './permissions.ts';
+import { readPermissions, withRecordsLast } from './permissions.ts';
 import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
 import { parsePatternField } from './request-fields.ts';
 import { searchValues } from './value-search.ts';
@@ -56,13 +56,15 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
   return {
     async session() {
       const client = currentClient();
-      const [{ hasAllPermissions, ...permissions }, { cluster }, policies] = await Promise.all([
+      const [{ user, readable, writable, hasAllPermissions }, { cluster }, policies] = await Promise.all([
         readPermissions(client),
         client.status(),
         policiesOf(client),
       ]);
       return {
-        ...permissions,
+        user,
+        readable: withRecordsLast(readable),
+        writable: withRecordsLast(writable),
         cluster: clusterName ?? cluster,
         isClusterNamed: clusterName !== undefined,
         canSetPolicies: hasAllPermissions,

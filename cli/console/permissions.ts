@@ -23,16 +23,18 @@ export async function readPermissions(client: Client): Promise<Permissions> {
   };
 }
 
-/**
- * Sorts prefixes, and drops those that another one covers. The records of `apply` come last, since the page opens on the
- * first prefix, and proposes it for a new key.
- */
+/** Sorts prefixes, and drops those that another one covers. */
 function outermost(prefixes: readonly string[]): string[] {
   const roots: string[] = [];
   for (const prefix of prefixes.toSorted(byCodePoint)) {
     const last = roots.at(-1);
     if (last === undefined || !hasPrefix(prefix, last)) roots.push(prefix);
   }
+  return roots;
+}
+
+/** The page opens on the first prefix, and proposes it for a new key. That should not be among the records of `apply`. */
+export function withRecordsLast(prefixes: readonly string[]): string[] {
   const isRecord = (prefix: string) => Number(prefix.startsWith(RECORD_PREFIX));
-  return roots.sort((a, b) => isRecord(a) - isRecord(b));
+  return prefixes.toSorted((a, b) => isRecord(a) - isRecord(b));
 }

@@ -374,11 +374,11 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await set('/typed/db/password', 'hunter2');
     await open('prefix', '/typed/', '&policy');
     await page.getByLabel('Sensitive keys').focus();
-    await page.keyboard.type('tls/*\ndb/password');
-    expect(await page.getByLabel('Sensitive keys').inputValue()).to.equal('tls/*\ndb/password');
+    await page.keyboard.type('tls/*,db/password\napi/*');
+    expect(await page.getByLabel('Sensitive keys').inputValue()).to.equal('tls/*,db/password\napi/*');
     await save();
     const policy = (await admin.policies()).find(({ prefix }) => prefix === '/typed/');
-    expect(policy?.sensitive).to.have.members(['tls/*', 'db/password']);
+    expect(policy?.sensitive).to.have.members(['tls/*', 'db/password', 'api/*']);
     await page.getByRole('link', { name: 'History' }).press('/');
     expect(await page.locator('input[type=search]:focus').count()).to.equal(1);
   });
@@ -657,11 +657,19 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   it('a reviewer starts at the configuration, and not at the records of apply', async () => {
     await admin.request('set-role', { role: 'review', read: ['/shop/', '/.raftline-apply/shop/'] });
     await admin.request('set-user', { user: 'reviewer', hash: cheapHash(PASSWORD), roles: ['review'] });
+    for (const key of ['/shop/port', '/.raftline-apply/shop/note']) await set(key, '1');
     client = clientAs(cluster, 'reviewer');
     await page.goto(`${consoleUrl}#`);
     await page.reload();
     await row('/.raftline-apply/shop/').waitFor();
     expect(await page.locator('h1').textContent()).to.equal('/shop/');
+    const rows = await page.getByRole('tree').locator('[title]').all();
+    expect(await Promise.all(rows.map(each => each.getAttribute('title')))).to.deep.equal([
+      '/shop/',
+      '/shop/port',
+      '/.raftline-apply/shop/',
+      '/.raftline-apply/shop/note',
+    ]);
   });
 
   it('the tree starts at the readable prefixes, and a read-only key cannot be edited', async () => {
