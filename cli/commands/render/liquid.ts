@@ -19,6 +19,17 @@ import { formatJson, parseJson } from './liquid-json.ts';
 /** The most items of a range, or characters of a text, that one step of a template may create. */
 const MAX_STEP_SIZE = 20_000_000;
 
+/** The filters that make a text of their input and their arguments, as printing does. */
+const TEXT_FILTERS = `
+  append prepend capitalize downcase upcase slugify truncate truncatewords split
+  remove remove_first remove_last replace replace_first replace_last
+  strip lstrip rstrip strip_newlines strip_html squish normalize_whitespace newline_to_br
+  escape escape_once xml_escape cgi_escape uri_escape url_encode url_decode base64_encode base64_decode`
+  .trim()
+  .split(/\s+/);
+
+type Filter = Extract<FilterImplOptions, CallableFunction>;
+
 /** `root` is the directory of included files. */
 export function createLiquid(root: string, readFile: (path: string) => string): Liquid {
   const engine = new Liquid({
@@ -40,7 +51,7 @@ export function createLiquid(root: string, readFile: (path: string) => string): 
   for (const name of ['json', 'jsonify', 'inspect']) engine.registerFilter(name, formatJson);
   // The built-in one would bypass `assertPrintable`.
   engine.registerFilter('raw', (value: unknown) => value);
-  const decodeBase64 = engine.filters.base64_decode as Extract<FilterImplOptions, CallableFunction>;
+  const decodeBase64 = engine.filters.base64_decode as Filter;
   engine.registerFilter('base64_decode', function (encoded: unknown) {
     const text = decodeBase64.call(this, encoded);
     if (isUtf8(Buffer.from(String(toValue(encoded) ?? ''), 'base64'))) return text;
@@ -48,6 +59,13 @@ export function createLiquid(root: string, readFile: (path: string) => string): 
       'base64_decode gives bytes that are not text: store them with set --bytes, and render with --bytes',
     );
   });
+  for (const name of TEXT_FILTERS) {
+    const filter = engine.filters[name] as Filter;
+    engine.registerFilter(name, function (...inputs) {
+      for (const input of inputs) assertPrintable(input);
+      return filter.apply(this, inputs);
+    });
+  }
   return engine;
 }
 

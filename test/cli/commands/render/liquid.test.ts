@@ -149,6 +149,17 @@ describe('a template stops rather than', () => {
     ).to.equal('80443 80 ');
   });
 
+  it('make a text of a list or an object in a filter', () => {
+    for (const template of [
+      '{{ "ports " | append: data }}',
+      '{{ data | upcase }}',
+      '{{ data | base64_encode }}',
+    ])
+      expect(() => renderWith('[80,443]', template), template).to.throw('add | join');
+    expect(() => renderWith('{"port":80}', '{{ data | prepend: "a" }}')).to.throw('add | json');
+    expect(renderWith('[80]', '{{ "port " | append: data | append: nil | append: 1 }}')).to.equal('port 801');
+  });
+
   it('decode bytes that are not text', () => {
     expect(() => render('{{ "/v8=" | base64_decode }}')).to.throw('not text');
     expect(render('{{ "grüß" | base64_encode | base64_decode }}')).to.equal('grüß');
