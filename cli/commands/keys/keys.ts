@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
 import { rejectRefusals } from '../../../client/config/refusals.ts';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { ClientError } from '../../../client/errors.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
 import {
@@ -384,7 +385,7 @@ async function confirmPrefixRemoval(
   const isAtTerminal = isInteractive();
   if (prefixHasName && !isAtTerminal) return true;
   let keys = 0;
-  for await (const _ of client.list(prefix, { limit: LIMITS.list, ...(signal && { signal }) })) keys += 1;
+  for await (const _ of client.list(prefix, { limit: LIMITS.list, signal, ...WITH_OUTLINES })) keys += 1;
   if (keys === 0 || (prefixHasName && keys <= MAX_UNCONFIRMED_REMOVALS)) return true;
   const message = `${formatCount(keys, 'key')} ${keys === 1 ? 'begins' : 'begin'} with ${quoteIfNeeded(prefix)}`;
   if (isAtTerminal && !isPrompt)

@@ -103,6 +103,12 @@ describe(
       expect(await collect(client.list())).to.deep.equal([]);
     });
 
+    it('count among the keys that a removal of "/" must be confirmed for', async () => {
+      await client.remove('/app/port');
+      expect((await cluster.run('remove', '/', '--prefix')).err).to.include('1 key begins with /');
+      expect(await collect(client.list())).to.deep.equal([OUTLINE]);
+    });
+
     it('are not among the entries or changes of a cache, which reads them by their own key', async () => {
       const cache = client.cached('/app/');
       const changes: string[][] = [];
