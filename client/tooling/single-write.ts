@@ -22,7 +22,8 @@ const BOOLEAN = /^(?:true|false)$/i;
 export async function checkSingleWrite(client: Client, key: string, value: string): Promise<Finding[]> {
   const nested = nestedSpellingOf(key);
   const parents = parentsOf(key).filter(parent => parent !== '');
-  const near = await readTexts(client, nested === key ? parents : [...parents, nested]);
+  const dotted = dottedSpellingsOf(key);
+  const near = await readTexts(client, [...parents, ...dotted, ...(nested === key ? [] : [nested])]);
   if (near.size === 0 && !isBooleanLookalike(value)) return [];
 
   const texts = new Map([
@@ -35,7 +36,9 @@ export async function checkSingleWrite(client: Client, key: string, value: strin
     refuse(key, 'is a boolean, and this value would make it a text; write true or false');
   if (stored !== undefined)
     return near.has(nested) ? [{ code: 'second-spelling', keys: [nested], later: key }] : [];
-  if (near.has(nested)) refuse(key, `would be a second spelling of ${excerpt(nested)}; set that key instead`);
+  const original = near.has(nested) ? nested : dotted.find(name => near.has(name) && index.members.has(name));
+  if (original !== undefined)
+    refuse(key, `would be a second spelling of ${excerpt(original)}; set that key instead`);
   const hider = parents.find(parent => hidesKeysBelow(index, parent));
   if (hider !== undefined && (index.directories.size > 0 || (await hasPolicy(client, key))))
     refuse(
@@ -45,10 +48,17 @@ export async function checkSingleWrite(client: Client, key: string, value: strin
   return [];
 }
 
-/** An import stores the name `db.host` as `db/host`. */
+/** An import of properties stores the name `db.host` as `db/host`. */
 function nestedSpellingOf(key: string): string {
   const nameStart = key.lastIndexOf('/') + 1;
   return key.slice(0, nameStart) + key.slice(nameStart).replaceAll('.', '/');
+}
+
+/** An import of YAML or JSON keeps the dots of a name, so `/app/db/host` may be stored as `/app/db.host`. */
+function dottedSpellingsOf(key: string): string[] {
+  return directoriesOf(key)
+    .slice(0, -1)
+    .map(directory => directory + key.slice(directory.length).replaceAll('/', '.'));
 }
 
 /** The words that people write for a boolean, but that JSON takes for a string. */

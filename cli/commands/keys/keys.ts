@@ -157,7 +157,8 @@ failed. Binary data, such as a keystore, needs --bytes; read it back with get --
 loses its line end, if a policy masks or encrypts the key.
 
 A write that readers of a document would misread is refused: False or off for an imported boolean, a new db.url beside db/url,
-and, in a prefix with an outline or a policy, a new key that a JSON object or an imported value would hide.
+a new db/url beside an imported db.url, and, in a prefix with an outline or a policy, a new key that a JSON object or an imported
+value would hide.
 
 With --if-changed, nothing is written if the key already has this VALUE, so there is no new revision and no watch event. This
 suits scripts that run repeatedly.
