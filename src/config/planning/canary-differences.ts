@@ -95,7 +95,9 @@ function propertyPathOf(key: string): string {
 function uncoveredKeys(current: Texts, promoted: Texts): string[] {
   const [before, after] = [new OutlineIndex(current), new OutlineIndex(promoted)];
   const nulls = nullsOf(after);
-  const ended = [...before.values.keys(), ...nullsOf(before)].filter(
+  // A YAML name without a value has never covered an object.
+  const written = [...nullsOf(before)].filter(key => !before.members.get(key)?.blank);
+  const ended = [...before.values.keys(), ...written].filter(
     key => !after.values.has(key) && !nulls.has(key),
   );
   if (ended.length === 0) return [];

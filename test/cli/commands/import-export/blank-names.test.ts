@@ -99,6 +99,18 @@ describe(
       },
     );
 
+    long.it('has covered no lower layer, so a promotion of members into it needs no warning', async () => {
+      await p.store({ 'cache/ttl': '60' });
+      for (const [text, warns] of [
+        ['cache:', false],
+        ['cache: null', true],
+      ] as const) {
+        await p.import('a.yaml', text, '--prefix', '/q/', '--prune');
+        const { err } = await p.cluster.run('promote', '/p/', '/q/');
+        expect(err.includes('an object replaces'), text).to.equal(warns);
+      }
+    });
+
     long.it('stays one through an edit as JSON, a promotion and a move', async () => {
       await p.import('a.yaml', COMMENTED);
       await p.edit('{"cache": null, "workers": 5}', 'json');
