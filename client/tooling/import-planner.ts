@@ -24,9 +24,10 @@ import { rejectRefusals } from '../config/refusals.ts';
 import { byKey, contextOfClient, withoutReencryptions } from '../config/target.ts';
 import type { ClientContext } from '../context/context.ts';
 import { WITH_OUTLINES } from '../context/outlines.ts';
+import { ignoring } from '../errors.ts';
 import { batchesOf } from '../keys/batches.ts';
 import { rangeOfPrefix } from '../keys/key-selection.ts';
-import { readPermitted, readSurroundings } from '../keys/surroundings.ts';
+import { readSurroundings } from '../keys/surroundings.ts';
 import type { Entry } from '../results.ts';
 import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
 import { type ImportCounts, ImportWriter } from './import-writer.ts';
@@ -156,9 +157,9 @@ export class ImportPlanner {
     if (this.#request.file === undefined) return undefined;
     const keys = [...values.keys()];
     const isToOutline = (key: string) => directoryOutlinedBy(key) !== undefined;
-    const entries = [
-      ...(members?.entries ?? (await readPermitted(this.#context, keys.filter(isToOutline), {}))),
-    ];
+    const entries = [...(members?.entries ?? [])];
+    for (const key of members === undefined ? keys.filter(isToOutline) : [])
+      entries.push(...((await readEntries(this.#context, [key]).catch(ignoring('DENIED'))) ?? []));
     // This fails if the user may not read a key of the file.
     for await (const entry of streamEntries(
       this.#context,

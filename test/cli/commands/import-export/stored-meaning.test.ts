@@ -4,6 +4,7 @@ import { plainKeysOf, unorderedKeysOf } from '../../../shared/documents.ts';
 import { logIn } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 import { Importing } from './importing.ts';
 
 const VALUES = 'tag: "1.10"\nuser: null\nlabels: {}\ndb:\n  port: 5432\n  host: pg\n';
@@ -144,6 +145,20 @@ describe(
       await p.store({ size: '1' });
       await logIn(p.cluster, { write: ['/p/db/'] });
       expect((await p.attempt('a.yaml', 'size: 1', '--compare')).err).to.include('DENIED');
+    });
+  }),
+);
+
+describe(
+  'an import into a node that has no ranges',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1, stage: 2 });
+
+    slow.it('merges the outlines of its file with the stored ones', async () => {
+      for (const text of ['db: {tag: "1.10"}', 'db: {port: 80}'])
+        expect(await cluster.run('import', cluster.write('a.yaml', text))).to.include({ status: 0, err: '' });
+      const { value } = await cluster.client().get('/db/.raftline-outline');
+      expect(JSON.parse(value ?? '')).to.have.keys('tag', 'port');
     });
   }),
 );
