@@ -5,6 +5,8 @@
  * that could also mean something else, such as a string for an object that is one JSON value.
  */
 import { parseJson as parseOrUndefined } from '../wire/json.ts';
+import { LARGE_LIMITS } from '../wire/limits.ts';
+import { isLongerThan } from '../wire/text.ts';
 import { isJsonObject } from './json-members.ts';
 import { jsonTextOf } from './json-text.ts';
 import { KeyTexts } from './key-texts.ts';
@@ -141,7 +143,12 @@ class Flattener {
     if (!(records.outline || needsOutline || needsOrder)) return;
     const isOrdered = needsOrder || this.#stored.outlineOf(directory) === undefined;
     const outline = isOrdered ? withPositions(members) : withoutPlainObjects(members);
-    this.texts.add(outlineKeyOf(directory), formatOutline(outline));
+    const text = formatOutline(outline);
+    if (isLongerThan(text, LARGE_LIMITS.value))
+      throw new DocumentError(
+        `an object has ${object.size} members, which are too many for its outline; nest them, or convert the file to JSON lines`,
+      );
+    this.texts.add(outlineKeyOf(directory), text);
   }
 
   /** An edit goes on recording what was recorded. A new object in it follows its parent. */
