@@ -79,7 +79,7 @@ A binary value is printed as its data URL, which import understands but other st
 UTF-8 also has its exact bytes in "keyBase64".
 
 With --format yaml or json, the keys are read at one revision and printed as one nested document. The schema of the prefix decides
-their types. Importing the document into PREFIX changes nothing. Sensitive values are printed as "${KEPT_VALUE}", for
+their types. Importing the document into PREFIX changes no value. Sensitive values are printed as "${KEPT_VALUE}", for
 which import keeps the stored value; --reveal prints them.
 
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly

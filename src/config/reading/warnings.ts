@@ -36,7 +36,7 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
   'readable-file': ({ keys }) =>
     `other users can read the decrypted ${listKeys(keys)} in the output file; run chmod go-rwx on it, or set umask 077 first`,
   'guessed-number': ({ keys }) =>
-    `the value of ${listKeys(keys)} is written as a number, whose spelling parsers change; if it is a string, say so with import --exact or a schema`,
+    `the value of ${listKeys(keys)} is written as a number, whose spelling parsers change; if it is a string, import it in quotes, or say so in a schema`,
   'switch-as-text': ({ keys }) =>
     `the value of ${listKeys(keys)} is written as text in place of a boolean, and a program may take any text for true; set it to true or false, in lower case`,
   'binary-value': ({ keys }) =>
