@@ -90,7 +90,7 @@ export function isBlankText(text: string): boolean {
 
 /** `echo` and editors end a password with a newline. A text of several lines, such as a PEM file, needs its own. */
 export function isLineWithNewline(text: string): boolean {
-  return /^[^\r\n]+\r?\n$/.test(text);
+  return /^[^\r\n]*\r?\n$/.test(text);
 }
 
 /** The length of an age file shows whether its text is empty, so this needs no identity. */

@@ -270,8 +270,10 @@ async function resolveValueArg(
     throw new UsageError(
       `set: standard input has ${bytes.length} bytes, but the limit for a binary value is ${MAX_BINARY_VALUE_BYTES}`,
     );
-  // An empty pipe may come from a failed command, and must not overwrite a value. An empty file is deliberate.
-  if (bytes.length > 0 || !isPipe(STDIN_FD) || !(await context.client.get(key)).value) return value;
+  // An empty pipe may come from a failed command, and a secret that is only a line end from an unset variable. Neither
+  // must overwrite a value. An empty file is deliberate.
+  const mayBeSlip = value === '' && (bytes.length > 0 || isPipe(STDIN_FD));
+  if (!mayBeSlip || !(await context.client.get(key)).value) return value;
   throw new UsageError(
     'set: standard input is empty, and nothing was written; to store an empty value, use set KEY ""',
   );

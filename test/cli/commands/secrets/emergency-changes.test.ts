@@ -123,6 +123,13 @@ describe(
       }
     });
 
+    slow.it('set does not replace a secret by a line end alone', async () => {
+      await set('/p/pin', 'hunter2');
+      const { status, err } = await set('/p/pin', '\n');
+      expect(err).to.include('standard input is empty');
+      expect({ status, value: await read('/p/pin') }).to.deep.equal({ status: 2, value: 'hunter2' });
+    });
+
     slow.it('set keeps a line end in an argument, and warns of it in a secret', async () => {
       const { err } = await cluster.run('set', '/p/pin', 'hunter2\n');
       expect(err).to.include('final newline').and.not.include('hunter2');
