@@ -3,7 +3,7 @@ import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
 import { rejectRefusals } from '../../../client/config/refusals.ts';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
-import { ClientError } from '../../../client/errors.ts';
+import { ClientError, ignoring } from '../../../client/errors.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
 import {
   decryptEntry,
@@ -218,11 +218,9 @@ With --ttl, the key expires after that time unless it is set again.
         return 0;
       }
     }
-    const findings = await reviewRequest(context.client, 'set', { key, value });
+    const findings = await printingFailure(context, reviewRequest(context.client, 'set', { key, value }));
     rejectRefusals(findings);
-    findings.push(
-      ...(await checkSingleWrite(context.client, key, value).catch(error => rethrowReply(context, error))),
-    );
+    findings.push(...(await printingFailure(context, checkSingleWrite(context.client, key, value))));
     const condition: FieldsOf<'set'>['if'] =
       mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const written = await sendRequest(context, 'set', {
@@ -265,13 +263,13 @@ async function resolveValueArg(
     throw new UsageError('set: standard input is not UTF-8; for binary data, add --bytes');
   const value = isBinary
     ? encodeBinaryValue(bytes)
-    : await withoutLineEndOfSecret(context.client, key, bytes.toString());
+    : await printingFailure(context, withoutLineEndOfSecret(context.client, key, bytes.toString()));
   if (value.length > LIMITS.value)
     throw new UsageError(
       `set: standard input has ${bytes.length} bytes, but the limit for a binary value is ${MAX_BINARY_VALUE_BYTES}`,
     );
   // An empty pipe may come from a failed command, and a secret that is only a line end from an unset variable. Neither
-  // must overwrite a value. An empty file is deliberate.
+  // may overwrite a value. An empty file is deliberate.
   const mayBeSlip = value === '' && (bytes.length > 0 || isPipe(STDIN_FD));
   if (!mayBeSlip || !(await context.client.get(key)).value) return value;
   throw new UsageError(
@@ -349,7 +347,7 @@ longer name, as /tenants/1 matches /tenants/10/.
   async perform(invocation, context) {
     const [key = ''] = invocation.args;
     const { prefix, yes } = invocation.flags;
-    if (prefix) await checkWholeName(context.client, key);
+    if (prefix) await printingFailure(context, checkWholeName(context.client, key));
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
     const reply = await sendRequest(context, 'remove', {
@@ -371,7 +369,8 @@ longer name, as /tenants/1 matches /tenants/10/.
 
 /** Whoever removes `/tenants/1` may mean one tenant, or all that begin with 1. */
 async function checkWholeName(client: Client, prefix: string): Promise<void> {
-  const longer = await findLongerName(client, prefix);
+  // Whoever may not list the keys may not remove them either, and the removal names the permission that it needs.
+  const longer = await findLongerName(client, prefix).catch(ignoring('DENIED'));
   if (longer === undefined) return;
   const removeAll = quoteForShell(`{"then":[${JSON.stringify({ op: 'remove', prefix })}]}`);
   throw new UsageError(
@@ -467,6 +466,11 @@ async function rethrowReply({ isJson }: CommandContext, error: unknown): Promise
   throw error;
 }
 
+/** For the reads that precede a write: a script with `--json` gets their error in place of that of the write. */
+function printingFailure<Result>(context: CommandContext, reading: Promise<Result>): Promise<Result> {
+  return reading.catch(error => rethrowReply(context, error));
+}
+
 async function printPage({ entries, keys = [] }: PageReply): Promise<void> {
   const formatKey = (key: string) =>
     key.endsWith('/') ? colourise('directory', quoteIfNeeded(key)) : quoteIfNeeded(key);
@@ -503,8 +507,10 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
       );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
-    const thenFindings = await reviewRequest(context.client, 'txn', { then: fields.then });
-    const elseFindings = await reviewRequest(context.client, 'txn', { then: fields.else ?? [] });
+    const review = (then: FieldsOf<'txn'>['then']) =>
+      printingFailure(context, reviewRequest(context.client, 'txn', { then }));
+    const thenFindings = await review(fields.then);
+    const elseFindings = await review(fields.else ?? []);
     rejectRefusals([...thenFindings, ...elseFindings]);
     const reply = await sendRequest(context, 'txn', { ...fields, ...messageOf(invocation) });
     if (!invocation.flags.json) {

@@ -1,4 +1,6 @@
 import { expect } from 'chai';
+import { logIn } from '../../../shared/features.ts';
+import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
@@ -35,6 +37,26 @@ describe(
       expect(await storedKeys()).to.deep.equal(['/tenants/10/plan', '/tenants/2/plan']);
       await cluster.run('txn', txn);
       expect(await storedKeys()).to.deep.equal(['/tenants/2/plan']);
+    });
+
+    slow.it('reports a missing permission as that of the removal', async () => {
+      await logIn(cluster, { write: ['/app/'] });
+      const { status, out } = await cluster.run('remove', '/tenants/1', '--prefix', '--json');
+      expect(out).to.include('"right":"write"');
+      expect(status).to.equal(4);
+    });
+
+    slow.it('prints a failure of its check with --json, as set and txn do', async () => {
+      await logIn(cluster, { write: ['/app/'] });
+      Object.assign(cluster.env, { RAFTLINE_USER: '', RAFTLINE_PASSWORD: '' });
+      for (const args of [
+        ['remove', '/app/1', '--prefix'],
+        ['set', '/app/1', '-'],
+        ['txn', '{"then":[{"op":"set","key":"/app/1","value":""}]}'],
+      ]) {
+        const { out } = await cluster.launch(...args, '--json').finish('line\n');
+        expect(out, args[0]).to.include('"code":"UNAUTHENTICATED"');
+      }
     });
 
     it('removes a name that matches no longer one, and all that follows a separator', async () => {
