@@ -6,7 +6,7 @@ import { reviewRequest } from '../../client/tooling/secret-keys.ts';
 import { describeFindings, isRefusal } from '../../src/config/findings.ts';
 import { isOutline } from '../../src/config/read.ts';
 import { mayHoldCiphertext } from '../../src/config/secrets.ts';
-import { hasOutlineName } from '../../src/document/outline-changes.ts';
+import { hasOutlineName } from '../../src/document/listing.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';

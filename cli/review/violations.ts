@@ -2,7 +2,7 @@ import type { Client, Diff, Violation } from '../../client/client.ts';
 import { WITH_OUTLINES } from '../../client/context/outlines.ts';
 import { hasCode, ignoring } from '../../client/errors.ts';
 import { unwrapTokens } from '../../src/config/secrets.ts';
-import { hasOutlineName } from '../../src/document/outline-changes.ts';
+import { hasOutlineName } from '../../src/document/listing.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import { exactViolations } from '../../src/schema/exact-validation.ts';

@@ -1,6 +1,7 @@
 /* Lets a user import a file who may write its keys, but not the outlines of the objects around them. */
 import type { Plan } from '../../src/config/plan.ts';
-import { findFirstRecords, hasOutlineName } from '../../src/document/outline-changes.ts';
+import { hasOutlineName } from '../../src/document/listing.ts';
+import { findFirstRecords } from '../../src/document/outline-changes.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoring } from '../errors.ts';
 

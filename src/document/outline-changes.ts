@@ -24,11 +24,6 @@ export type MemberTexts = (key: string) => TextChange | undefined;
 
 const MAX_VALUE_CHARS = 40;
 
-/** Whether a key has the name of an outline, and so is no setting of its own. */
-export function hasOutlineName(key: string): boolean {
-  return directoryOutlinedBy(key) !== undefined;
-}
-
 /**
  * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
  * from YAML or was imported by 0.7.0. That is no difference.

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import type { ConfigurationFile } from '../../../client/tooling/import-planner.ts';
 import { gunzipIfNeeded } from '../../../src/disk/backup-file.ts';
-import { hasOutlineName } from '../../../src/document/outline-changes.ts';
+import { hasOutlineName } from '../../../src/document/listing.ts';
 import { decodeText, textLines } from '../../../src/files/text-stream.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../../src/wire/fields.ts';
