@@ -38,7 +38,7 @@ export function rejection(code: string, definite: boolean, retry: boolean, detai
  */
 export async function startScriptedServer(
   handler: ((request: ReceivedRequest, socket: Socket, requestNumber: number) => void) | null,
-  { hasSessions = false, greets = true, level = (): number => 0 } = {},
+  { hasSessions = false, greets = true } = {},
 ): Promise<ScriptedServer> {
   const received: ReceivedRequest[] = [];
   const sockets = new Set<Socket>();
@@ -52,14 +52,7 @@ export async function startScriptedServer(
     socket.pipe(split2('\n')).on('data', (line: string) => {
       const request = JSON.parse(line) as ReceivedRequest;
       if (greets && request.id < 0 && request.op === 'status') {
-        reply(socket, request.id, {
-          ok: true,
-          rev: 0,
-          cluster: null,
-          stage: 0,
-          role: 'single',
-          level: level(),
-        });
+        reply(socket, request.id, { ok: true, rev: 0, cluster: null, stage: 0, role: 'single' });
         return;
       }
       if (String(request.id) === 'first') return reply(socket, request.id);

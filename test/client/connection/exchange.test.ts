@@ -91,7 +91,7 @@ long.describe(
       cluster: 'c',
       origin: 'first',
       stage: 8,
-      level: 8,
+      level: 10,
       leader: { id: 'n1' },
       members: [A, B, C].map(address => ({ address })),
     };
@@ -770,14 +770,14 @@ long.describe(
       }
     });
 
-    it('a node with streams is left after two consecutive checks without a leader', async () => {
+    it('a node with streams is left once it says that it is behind', async () => {
       const link = await connected([A, B]);
       const errors = await openStream(link);
-      for (const leader of [null, {}, null, null]) {
-        expect(errors).to.deep.equal([]);
-        await advance(2_005);
-        await link.answer('hello', { leader });
-      }
+      await advance(1_005);
+      await link.answer('ping', {});
+      await advance(2_000);
+      expect({ errors, links: links.length }).to.deep.equal({ errors: [], links: 1 });
+      await link.answer('ping', { behind: true });
       await advance(1);
       await (await last().open()).answer('hello', { leader: {} });
       expect({ error: errors[0]?.message, address: exchange.address }).to.deep.equal({

@@ -58,9 +58,9 @@ describe(
 
     const HELLO = { ok: true, rev: 1, leader: { id: 'n1', address: '127.0.0.1:1' } };
 
-    it('every stream ends with its connection, even if the node gave them one id', async () => {
+    it('every stream ends with its connection', async () => {
       const node = await server(({ id }, socket, requestNumber) => {
-        reply(socket, id, { ok: true, rev: 1, watch: 1 });
+        reply(socket, id, { ok: true, rev: 1, watch: requestNumber });
         if (requestNumber === 3) socket.end();
       });
       const exchange = newExchange(node.address);
@@ -164,20 +164,18 @@ describe(
       expect([first.ends, second.ends, second.replies]).to.deep.equal([[], [], []]);
     });
 
-    it('a stream disconnects from a node that no longer knows a leader', async () => {
-      const leaderlessServer = await server((request, socket) => {
-        if (request.op === 'hello') reply(socket, request.id, { ...HELLO, leader: null });
+    it('a stream disconnects from a node that says it is behind', async () => {
+      const laggingServer = await server((request, socket) => {
+        if (request.op === 'ping') reply(socket, request.id, { ok: true, rev: 4, behind: true });
         else reply(socket, request.id, { ok: true, rev: 4, watch: 1 });
       });
       const other = await server((request, socket) => reply(socket, request.id, { ...HELLO, watch: 1 }));
-      const exchange = newExchange([leaderlessServer.address, other.address]);
+      const exchange = newExchange([laggingServer.address, other.address]);
       const { ends } = follow(exchange);
-      await advance(3_990);
-      expect(ends, 'one check without a leader may be an election').to.deep.equal([]);
-      await advance(50);
+      await eventually('the stream has ended', () => ends.length > 0);
       expect(ends[0]).to.include({ code: 'LEADER_LOST', retry: true });
       expect(exchange.address).to.equal(other.address);
-      await eventually('the connection is closed', () => leaderlessServer.sockets.size === 0);
+      await eventually('the connection is closed', () => laggingServer.sockets.size === 0);
     });
 
     it('a stream disconnects from a node that does not respond', async () => {

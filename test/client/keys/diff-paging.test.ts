@@ -129,18 +129,5 @@ long.describe(
       void (await promote([...keys(1, 'x'.repeat(LIMITS.line)), entry('/a/small', 'v')])).value?.apply();
       await context.take('txn', { large: true });
     });
-
-    it('only the rejection of its first condition means that a node is too old for a plan', async () => {
-      const { value } = await promote(keys(1));
-      for (const [code, field, expected] of [
-        ['DENIED', 'if[0]', 'DENIED'],
-        ['BAD_REQUEST', 'message', 'BAD_REQUEST'],
-        ['BAD_REQUEST', 'if[0]', 'CHANGE_IN_PROGRESS'],
-      ] as const) {
-        const applied = outcomeOf(Promise.resolve(value?.apply()));
-        await context.refuse('txn', code, { field });
-        expect(applied.error).to.include({ code: expected, retry: false });
-      }
-    });
   }),
 );

@@ -11,7 +11,6 @@ import { OWNER_LOGIN } from '../../../src/state/access.ts';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { Store } from '../../../src/state/store.ts';
 import { type Failure, failure, rejectRequest } from '../../../src/wire/errors.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-levels.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Reply } from '../../../tools/shared/line-client.ts';
@@ -37,13 +36,12 @@ const setUser = (user: string, fields: object = {}) => ({
 const basic = (credentials: string) => `Basic ${Buffer.from(credentials).toString('base64')}`;
 
 /** The users are root, and ann, who may write below /ann/ and send one request per second. */
-function storeWithUsers(isOn = true, level = MAX_FEATURE_LEVEL): Store {
-  const limits = level >= FEATURE_LEVEL.auditLog && { limits: { rate: 1 } };
+function storeWithUsers(isOn = true): Store {
   return write(
     new Store(),
-    { op: 'upgrade', level, version: 'test' },
+    { op: 'upgrade', level: MAX_FEATURE_LEVEL, version: 'test' },
     set('/a'),
-    { op: 'set-role', role: 'app', write: ['/ann/'], ...limits },
+    { op: 'set-role', role: 'app', write: ['/ann/'], limits: { rate: 1 } },
     setUser('root', { all: true }),
     setUser('ann', { roles: ['app'] }),
     { op: 'access', on: isOn },
