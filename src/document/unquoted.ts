@@ -32,7 +32,8 @@ export function storedJsonOf({ text, spelling }: Literal, stored: unknown, place
 /** The advice to a user, which has both spellings unless the value must not be shown. */
 export function describeAmbiguity({ literal }: Ambiguity, isMasked: boolean): string {
   const { spelling, text, isWord } = literal;
-  if (isMasked) return 'has an unquoted value that YAML parsers read differently; put it in quotes';
+  if (isMasked)
+    return 'has an unquoted value that YAML parsers read differently; write true, false or a number without a leading zero, or put it in quotes';
   const typed = isWord ? String(/^(?:yes|on)$/i.test(spelling)) : text;
   return `has an unquoted ${spelling}, which YAML parsers read differently; write ${typed} or "${spelling}"`;
 }

@@ -24,9 +24,15 @@ describe(
       },
     );
 
-    slow.it('do not show an encrypted value in apply --check', async () => {
-      repo.write({ 'prod.yaml': 'db:\n  host: pg\n  password: 04711\n' });
-      expect(await repo.expectNoWrite(2, 'prod.yaml:3', '--check')).not.to.match(/4711|2505/);
+    slow.it('are not shown by apply --check in a list that has an encrypted member', async () => {
+      const user = `{name: a, password: ${await repo.token('hunter2')}, pin: 04711}`;
+      repo.write({ 'prod.yaml': `db: {host: pg}\nusers: [${user}]\n` });
+      const message = await repo.expectNoWrite(
+        2,
+        'prod.yaml:2: /prod/users has an unquoted value',
+        '--check',
+      );
+      expect(message).not.to.match(/4711|2505/);
     });
 
     slow.it('pass if they are stored already, which apply --check cannot know', async () => {
