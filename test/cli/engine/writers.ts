@@ -51,13 +51,7 @@ function differences(layer: string, before: Document, after: Document, isPartial
 /** The random files have real passwords, so a warning that one replaces a stored secret excuses nothing. */
 async function runImport(team: Team, layer: string, document: Document, flags: readonly string[]) {
   const file = team.write('json', JSON.stringify(document));
-  const outcome = await team.change(
-    'import',
-    file,
-    '--prefix',
-    layer,
-    ...flags,
-  );
+  const outcome = await team.change('import', file, '--prefix', layer, ...flags);
   const hasWarning = /warning: (?!the text of the file replaces)/.test(outcome.err);
   return { ...outcome, isQuiet: outcome.status === 0 && !hasWarning };
 }

@@ -51,7 +51,9 @@ describe(
   'a client after a mistake with its login or permissions',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
-    const warnings = collectProcessWarnings(/is denied|is allowed again|is not kept up to date|the registration of/);
+    const warnings = collectProcessWarnings(
+      /is denied|is allowed again|is not kept up to date|the registration of/,
+    );
     allowWarnings('wrong-passwords');
     const app = (options: ClientOptions = {}): Client => cluster.client(['n1'], { user: 'app', ...options });
     let operator: Operator;
