@@ -98,8 +98,7 @@ long.describe(
         const { state } = read.loaded;
         expect(state.rev).to.be.at.least(rev);
         expect(state.get('/acknowledged')?.value).to.equal(id);
-        expect(state.level, 'without users and roles, every version can restore it').to.equal(1);
-        state.raiseFeatureLevel(MAX_FEATURE_LEVEL); // the CLI prints the hash at the cluster's feature level
+        expect(state.level).to.equal(MAX_FEATURE_LEVEL);
         expect(result.out).to.include(state.hash).and.to.include(`revision ${state.rev}`);
         expect(statSync(file).mode & 0o777).to.equal(0o600);
       }
