@@ -1,6 +1,5 @@
 import { ClientError, connect } from '../../../client/client.ts';
 import { resolveAddress, type Targets } from '../../../client/connection/addresses.ts';
-import { ignoreUnsupported } from '../../../client/errors.ts';
 import { type BackupReply, streamBackup } from '../../../client/tooling/backup.ts';
 import { loadBackup } from '../../../src/disk/backup-file.ts';
 import { errorCodeOf } from '../../../src/disk/disk-errors.ts';
@@ -102,7 +101,7 @@ position, and the exit status is 2. The check loads the data, and needs about as
 async function recordBackup(invocation: Invocation): Promise<void> {
   await using client = clientFor({ ...invocation, flags: { ...invocation.flags, timeout: PING_TIMEOUT_MS } });
   try {
-    await sendRequest({ client }, 'note-backup', {}).catch(ignoreUnsupported);
+    await sendRequest({ client }, 'note-backup', {});
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
     printError(
