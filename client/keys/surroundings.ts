@@ -2,7 +2,7 @@
 import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
 import { parentsOf } from '../../src/document/paths.ts';
 import type { ClientContext } from '../context/context.ts';
-import { ignoring } from '../errors.ts';
+import { ignoreUnsupported, ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 
@@ -44,12 +44,25 @@ export async function readPermitted(
 ): Promise<Entry[]> {
   const entries: Entry[] = [];
   for (const key of keys) {
-    const page = await context
-      .request('range', { key, rev }, options)
-      .catch(ignoring('DENIED', 'COMPACTED', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE'));
-    entries.push(...(page?.entries ?? []).filter(({ lease }) => lease === undefined));
+    const found = await readKey(context, key, options, rev).catch(
+      ignoring('DENIED', 'COMPACTED', 'TOO_LARGE'),
+    );
+    if (found !== undefined && found.lease === undefined) entries.push(found);
   }
   return entries;
+}
+
+async function readKey(
+  context: Pick<ClientContext, 'request'>,
+  key: string,
+  options: CallOptions,
+  rev: number | undefined,
+): Promise<Entry | undefined> {
+  const page = await context.request('range', { key, rev }, options).catch(ignoreUnsupported);
+  if (page !== undefined) return page.entries[0];
+  // Stages before 4 have no ranges, and no history.
+  const entry = await context.request('get', { key }, options);
+  return entry.value === null ? undefined : { ...entry, key };
 }
 
 export function textsOf(entries: Iterable<Pick<Entry, 'key' | 'value'>>): Map<string, string> {
