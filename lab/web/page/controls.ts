@@ -118,6 +118,9 @@ export class TimeBar {
   }
 }
 
+/** Cut off and Heal links replace each other, although their shortcuts differ. */
+const OPPOSITE_SHORTCUTS: Readonly<Record<string, string>> = { c: 'h', h: 'c' };
+
 /** The action buttons. Each runs a lab command. */
 export class ActionBar {
   readonly #bar = elementById('actions');
@@ -182,7 +185,9 @@ export class ActionBar {
   #show(...content: readonly Node[]): void {
     const focusedKey = this.#bar.querySelector(':focus kbd')?.textContent;
     this.#bar.replaceChildren(...content);
-    if (focusedKey) this.#buttonFor(focusedKey)?.focus({ preventScroll: true });
+    if (!focusedKey) return;
+    const successor = this.#buttonFor(focusedKey) ?? this.#buttonFor(OPPOSITE_SHORTCUTS[focusedKey] ?? '');
+    successor?.focus({ preventScroll: true });
   }
 
   #buttonFor(key: string): HTMLButtonElement | undefined {

@@ -56,4 +56,15 @@ long.describe(`the page with a keyboard${CHROMIUM === undefined ? ` (${NO_BROWSE
     await page.getByRole('button', { name: 'Keep writing' }).waitFor();
     expect(await page.locator('#time .main').getAttribute('aria-label')).to.match(/^Stop/);
   });
+
+  it('Cut off and Heal links hand the focus to each other', async () => {
+    await go('stage-6');
+    await page.locator('.node[data-node=n2]').click();
+    await page.getByRole('button', { name: 'Cut off' }).press('Enter');
+    await page.getByRole('button', { name: 'Heal links' }).waitFor();
+    expect(await focusedText()).to.equal('Heal links h');
+    await page.keyboard.press('Enter');
+    await page.getByRole('button', { name: 'Cut off' }).waitFor();
+    expect(await focusedText()).to.equal('Cut off c');
+  });
 });
