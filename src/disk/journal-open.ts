@@ -93,7 +93,9 @@ export async function openJournal(
     const { release } = lock;
     assertWritable(path);
     const journal = openLocked(path, identity, { ...options, release });
-    return { ...journal, deletionDetector: new DeletionDetector(journal.directory) };
+    const deletionDetector = new DeletionDetector(journal.directory);
+    journal.storage.isDirectoryDeleted = () => deletionDetector.isDeleted;
+    return { ...journal, deletionDetector };
   } catch (error) {
     lock?.release();
     throw withHint(path, error);

@@ -53,6 +53,8 @@ export class Journal implements Storage<Store> {
   listener: StorageListener | undefined;
   /** Called after each sync of the log with the milliseconds that it took. */
   onSynced: ((milliseconds: number) => void) | undefined;
+  /** Creating a segment in a deleted directory would stop the node, so the current one then grows beyond its size. */
+  isDirectoryDeleted = (): boolean => false;
 
   /** Batches that are not written yet. */
   readonly #queue: Batch[] = [];
@@ -175,7 +177,7 @@ export class Journal implements Storage<Store> {
       this.#storeLatestVote();
       return false;
     }
-    if (batch.entries.length === 0 || !this.#log.isSegmentFull) return true;
+    if (batch.entries.length === 0 || !this.#log.isSegmentFull || this.isDirectoryDeleted()) return true;
     // The batch stays in the queue until `#sync` has made the full segment durable.
     if (this.#isSyncing || !this.#log.isFullyDurable) return false;
     this.#blockedBy = 'segment';

@@ -2,13 +2,17 @@ import type { ExtendedHeartbeat, ExtendedHeartbeatResponse } from '../peers/hear
 import { BrokenInvariantError } from '../raft/invariant-error.ts';
 import type { AppendEntries, Envelope, Message, StoredEntryRange } from '../raft/messages.ts';
 import { THRESHOLDS } from '../tuning/thresholds.ts';
+import { holdsLastCopy } from './cluster/last-copy.ts';
 import type { Components } from './components.ts';
 import type { ReplicaContext } from './context.ts';
 
 /** Limits one message from disk, since tiny entries take many times the size of their records once they are decoded. */
 const MAX_STORED_ENTRIES = 8_192;
 
-type Context = Pick<ReplicaContext, 'state' | 'storage' | 'transport' | 'scheduleReadyCycle'>;
+type Context = Pick<
+  ReplicaContext,
+  'state' | 'storage' | 'transport' | 'isDirectoryDeleted' | 'scheduleReadyCycle'
+>;
 type Dependencies = Pick<
   Components,
   'compaction' | 'consistency' | 'failedLogins' | 'health' | 'preference' | 'renewals' | 'time'
@@ -37,14 +41,20 @@ export class Messenger {
     const { transport, scheduleReadyCycle } = this.#context;
     for (const { to, message } of envelopes) {
       if (message.type === 'append' && message.stored !== undefined) {
-        this.#sendStored(to, message, message.stored);
+        if (this.#mayOpenFiles) this.#sendStored(to, message, message.stored);
       } else if (message.type === 'install') {
+        if (!this.#mayOpenFiles) continue;
         for (const chunk of this.#dependencies.compaction.readChunks(to, message)) {
           transport.send(to, chunk);
           scheduleReadyCycle(); // the core asks for more in the next cycle
         }
       } else transport.send(to, this.#annotate(to, message));
     }
+  }
+
+  /** Opening a deleted file stops the node. A learner that has fallen behind must not cost the last copy. */
+  get #mayOpenFiles(): boolean {
+    return !holdsLastCopy(this.#context);
   }
 
   /** Holds messages back until `sendDurable` reaches the batch `mark`. */

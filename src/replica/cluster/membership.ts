@@ -10,6 +10,7 @@ import { failed, type Outcome, outcomeOfError } from '../../wire/reply.ts';
 import type { ReplicaContext } from '../context.ts';
 import type { ClusterStatus } from './cluster-status.ts';
 import { emptyNodeAdvice } from './empty-node-advice.ts';
+import { directoryDeleted, holdsLastCopy } from './last-copy.ts';
 import { notLeader, shuttingDown } from './leadership.ts';
 import type { ClusterOrigin } from './origin.ts';
 
@@ -42,7 +43,10 @@ export interface AdmissionOptions {
   readonly directoryIdOf: (id: string) => string | undefined;
 }
 
-type Context = Pick<ReplicaContext, 'core' | 'state' | 'store' | 'clock' | 'scheduleReadyCycle'>;
+type Context = Pick<
+  ReplicaContext,
+  'core' | 'state' | 'store' | 'clock' | 'isDirectoryDeleted' | 'scheduleReadyCycle'
+>;
 
 interface ReceivedRequest {
   readonly request: MembershipRequest;
@@ -132,6 +136,8 @@ export class MembershipChanges {
 
   /** Validates the new node's status, and then adds it. */
   #addLearner(node: NodeAddress, received: ReceivedRequest): void {
+    // The new node would need the snapshot or the log on disk.
+    if (holdsLastCopy(this.#context)) throw new RaftlineError(directoryDeleted(this.#context.state.id));
     const { responder } = received;
     const { nodes } = this.#configuration;
     const { id, address } = node;

@@ -1,4 +1,5 @@
 import { cpSync, renameSync, rmSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect } from 'chai';
 import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -54,6 +55,57 @@ long.describe('the data directory of a running node', () => {
     renameSync(original, directory);
     await eventually('the notice is gone', async () => !(await isReported()));
     await cluster.set('n1', '/after', '1');
+  });
+});
+
+long.describe('the only voter, once its data directory is deleted', () => {
+  const limits = { tail: 0, catchUp: 0 };
+  const cluster = TestCluster.forEachTest({ nodes: 1, segmentBytes: 200, limits });
+
+  beforeEach(async function () {
+    if (process.platform === 'win32') skip(this, 'does not run on Windows');
+    await eventually('node.json is final', () => identityOf(cluster.node('n1'))?.level === MAX_FEATURE_LEVEL);
+  });
+
+  async function deleteDirectory(): Promise<void> {
+    await cluster.set('n1', '/before', '1');
+    await cluster.request('n1', { op: 'snapshot' });
+    rmSync(cluster.node('n1').directory, { recursive: true });
+    await eventually('the deletion is reported', async () =>
+      (await cluster.status('n1')).notices?.some(({ code }: { code: string }) => code === 'data-deleted'),
+    );
+  }
+
+  const expectToServe = async () =>
+    expect(await cluster.request('n1', { op: 'get', key: '/before' })).to.include({ value: '1' });
+
+  it('stays up when renewals fill a segment of its log', async () => {
+    const client = cluster.client();
+    const leases = await Promise.all(Array.from({ length: 8 }, () => client.request('grant', { ttl: 60 })));
+    await deleteDirectory();
+    // The first renewal of a lease is logged.
+    for (const { lease } of leases) await client.request('renew', { lease });
+    await expectToServe();
+  });
+
+  it('rejects a new member, to which it could not send its snapshot', async () => {
+    await deleteDirectory();
+    await cluster.start('n2');
+    expect((await cluster.addLearner('n2', 'n1')).error).to.include({ code: 'NO_SPACE' });
+    await expectToServe();
+  });
+
+  it('stays up when a learner returns that needs its snapshot', async () => {
+    await cluster.start('n2');
+    await cluster.addLearner('n2', 'n1');
+    await cluster.waitForEqualState('n1', 'n2');
+    await cluster.stop('n2');
+    for (const value of ['1', '2', '3']) await cluster.set('n1', '/missed', value);
+    await deleteDirectory();
+    await cluster.node('n2').start();
+    await eventually('n2 has a leader', async () => (await cluster.status('n2')).leader !== null);
+    await delay(500); // the leader probes its log, and then turns to the snapshot
+    await expectToServe();
   });
 });
 
