@@ -28,11 +28,15 @@ export interface Targets {
   readonly tls: ClientTls | undefined;
 }
 
+/** Lets a command give a client a password file other than `RAFTLINE_PASSWORD_FILE`. */
+export const LOGIN: unique symbol = Symbol('login');
+
 /** The user and the certificates of a client. Missing values are taken from the environment. */
 export interface Credentials {
   readonly user?: string | undefined;
   readonly password?: string | undefined;
   readonly tls?: TlsOptions | false | undefined;
+  readonly [LOGIN]?: Login;
 }
 
 /**
@@ -55,7 +59,7 @@ export function parseTargets(
     .flatMap(text => text.split(ADDRESS_SEPARATORS))
     .filter(text => text !== '');
   const addressUser = rawAddresses.map(parseAddressUser).find(name => name !== undefined);
-  const login = resolveLogin(user ?? addressUser, password);
+  const login = credentials[LOGIN] ?? resolveLogin(user ?? addressUser, password);
   const texts = rawAddresses.map(withoutUser);
   const schemes = texts.map(text => SCHEME_PATTERN.exec(text)?.slice(1).join('').toLowerCase() ?? 'raftline');
   const isGrpc = schemes.some(scheme => scheme.startsWith('grpc'));

@@ -42,24 +42,27 @@ export function resolveLogin(
   if (!user) return undefined;
   const password = explicitPassword ?? promptedPassword ?? (RAFTLINE_PASSWORD || undefined);
   if (password !== undefined) return { user, password: () => password, isFixed: true };
-  if (file) {
-    let lastPassword = readPasswordFile(file);
-    const password = () => {
-      try {
-        lastPassword = readPasswordFile(file);
-      } catch {
-        // The file may be in the middle of being replaced, so keep the previous password.
-      }
-      return lastPassword;
-    };
-    return { user, password };
-  }
+  if (file) return loginFromFile(user, file);
   const hint = 'set RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE';
   rejectRequest('BAD_REQUEST', `the password of the user ${user} is missing: ${hint}`);
 }
 
+/** Reads the file at once, and again for each login. */
+export function loginFromFile(user: string, path: string): Login {
+  let lastPassword = readPasswordFile(path);
+  const password = () => {
+    try {
+      lastPassword = readPasswordFile(path);
+    } catch {
+      // The file may be in the middle of being replaced, so keep the previous password.
+    }
+    return lastPassword;
+  };
+  return { user, password };
+}
+
 /** Reads only the first line, since editors and secret stores append a newline. */
-export function readPasswordFile(path: string): string {
+function readPasswordFile(path: string): string {
   try {
     return decodeTextFile(readSmallFile(path), `the password file ${path}`).split(/\r?\n/, 1)[0] ?? '';
   } catch (error) {

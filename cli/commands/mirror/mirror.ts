@@ -1,6 +1,6 @@
 import { type Client, ClientError, type ClientOptions, connect } from '../../../client/client.ts';
-import { ADDRESS_SEPARATORS } from '../../../client/connection/addresses.ts';
-import { parseAddressUser, readPasswordFile } from '../../../client/connection/login.ts';
+import { ADDRESS_SEPARATORS, type Credentials, LOGIN } from '../../../client/connection/addresses.ts';
+import { loginFromFile, parseAddressUser } from '../../../client/connection/login.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
@@ -295,7 +295,7 @@ async function connectToTarget({ flags }: MirrorInvocation): Promise<Client> {
       setting('to-user') ?? address.split(ADDRESS_SEPARATORS).map(parseAddressUser).find(Boolean) ?? '';
     const options: ClientOptions = {
       user,
-      ...(user !== '' && { password: await passwordFor(user) }),
+      ...(user !== '' && (await credentialsFor(user))),
       tls: isEncrypted && { ...(ca && { ca }), ...(cert && { cert }), ...(key && { key }) },
       failFast: true,
       ...(flags.timeout !== undefined && { timeout: flags.timeout }),
@@ -307,11 +307,12 @@ async function connectToTarget({ flags }: MirrorInvocation): Promise<Client> {
   }
 }
 
-async function passwordFor(user: string): Promise<string> {
+async function credentialsFor(user: string): Promise<Credentials> {
   const { RAFTLINE_TO_PASSWORD: password, RAFTLINE_TO_PASSWORD_FILE: passwordFile } = process.env;
-  if (password) return password;
-  if (passwordFile) return readPasswordFile(passwordFile);
-  if (process.stdin.isTTY) return promptSecret(`Password for ${quoteIfNeeded(user)} in the target cluster: `);
+  if (password) return { password };
+  if (passwordFile) return { [LOGIN]: loginFromFile(user, passwordFile) };
+  if (process.stdin.isTTY)
+    return { password: await promptSecret(`Password for ${quoteIfNeeded(user)} in the target cluster: `) };
   throw new UsageError(
     `mirror: the password of ${quoteIfNeeded(user)} is missing: set RAFTLINE_TO_PASSWORD or RAFTLINE_TO_PASSWORD_FILE`,
   );

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { FaultyCluster } from '../../../shared/faulty-cluster.ts';
 import { slow } from '../../../shared/long.ts';
+import { cheapHash } from '../../../shared/passwords.ts';
 import { InProcessProgram } from '../../../shared/program.ts';
 import { advance, simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -120,6 +121,31 @@ describe(
         await asRoot(source, { op: 'remove-user', user: 'ann' });
         expect(await Promise.race([program.exit, advance(59_000)])).to.equal(undefined);
         expect(await Promise.race([program.exit, advance(20_000)])).to.include({ status: 4 });
+      });
+    });
+
+    slow.describe('with a password file for its target', () => {
+      allowWarnings('wrong-passwords');
+
+      it('outlasts a rotation, however late the file follows', async () => {
+        const root = target.client(['t1'], { user: 'root', password: PASSWORD });
+        const setPassword = (user: string, password: string) =>
+          root.request('set-user', { user, hash: cheapHash(password), all: true });
+        await setPassword('root', PASSWORD);
+        await setPassword('copier', 'first');
+        await root.request('access', { on: true });
+        const file = target.write('password', 'first\n');
+        const { program } = await startMirror('n3', {
+          RAFTLINE_TO_USER: 'copier',
+          RAFTLINE_TO_PASSWORD_FILE: file,
+        });
+        await setPassword('copier', 'second');
+        await source.set('n1', '/app/flag', 'on');
+        expect(await Promise.race([program.exit, advance(80_000)])).to.equal(undefined);
+        expect(await root.get('/app/flag')).to.include({ value: null });
+        target.write('password', 'second\n');
+        await advance(15_000);
+        expect(await root.get('/app/flag')).to.include({ value: 'on' });
       });
     });
 
