@@ -19,7 +19,7 @@ import { long, slow } from '../shared/long.ts';
 import { Program, runInProcess } from '../shared/program.ts';
 import { advance, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
-import { allowWarnings } from '../shared/warnings.ts';
+import { allowWarnings, collectProcessWarnings } from '../shared/warnings.ts';
 
 /*
  * Runs every client command against every feature of the store. COMMANDS has the usual result of each command line,
@@ -225,12 +225,9 @@ const auth: Feature = {
       },
     );
 
-    long.it('when a permission is revoked, watching commands exit with 4', async () => {
-      await admin.request('set-role', {
-        role: 'app',
-        write: ['/app/'],
-        read: ['/shared/', '/services/web/'],
-      });
+    long.it('watching commands go on once a revoked permission is back', async () => {
+      const role = { role: 'app', write: ['/app/'], read: ['/shared/', '/services/web/'] };
+      await admin.request('set-role', role);
       await admin.set('/shared/a', 'ready');
       const registration = await admin.register('web', { id: 'ready', address: '127.0.0.1:80' });
       const template = cluster.write('shared.liquid', '{{ "/shared/a" | key }}');
@@ -246,9 +243,15 @@ const auth: Feature = {
       for (const program of printers) await program.waitForOutput(/ready/);
       for (const path of [watched, rendered]) await waitForFile(path, 'ready');
       await admin.request('set-role', { role: 'app', write: ['/app/'] });
-      for (const program of [...printers, ...writers])
-        expect((await program.exit).status, program.errors).to.equal(4);
-      await registration.withdraw();
+      await admin.set('/shared/a', 'again');
+      await advance(5_000);
+      expect(readFileSync(rendered, 'utf8'), 'during the denial').to.equal('ready');
+      await admin.request('set-role', role);
+      const second = await admin.register('web', { id: 'again', address: '127.0.0.1:81' });
+      for (const program of printers) await program.waitForOutput(/again/);
+      for (const path of [watched, rendered]) await waitForFile(path, 'again');
+      for (const program of [...printers, ...writers]) await program.terminate();
+      await Promise.all([registration.withdraw(), second.withdraw()]);
     });
   },
 };
@@ -555,6 +558,7 @@ describe(
     allowWarnings('user-reset');
 
     it('the feature matrix covers every command', () => {
+      collectProcessWarnings(/is denied, and keeps trying|is allowed again/);
       const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
       expect([...names, ...OFFLINE_COMMANDS, ...OTHER_COMMANDS]).to.have.members(
         Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
