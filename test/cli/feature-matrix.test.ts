@@ -556,9 +556,9 @@ describe(
   'each command combined with each feature',
   simulated(() => {
     allowWarnings('user-reset');
+    collectProcessWarnings(/is denied, and keeps trying|is allowed again/);
 
     it('the feature matrix covers every command', () => {
-      collectProcessWarnings(/is denied, and keeps trying|is allowed again/);
       const names = new Set(Object.keys(COMMANDS).map(line => line.split(' ')[0]));
       expect([...names, ...OFFLINE_COMMANDS, ...OTHER_COMMANDS]).to.have.members(
         Object.keys({ ...CLIENT_COMMANDS, ...STANDALONE_COMMANDS }),
