@@ -145,7 +145,7 @@ permission is still an error.
         then === undefined ? undefined : new DueHook(out, view.cacheFile, () => runThen(invocation));
       const write = (rendering: Rendering) => writeOutput(rendering, invocation, report);
       const loop = new RenderLoop({ renderer, view, changeTracker, subject, out, hook, write }, stopSignal);
-      return loop.run().finally(() => hook?.warnIfForgotten());
+      return loop.run().finally(() => hook?.close(stopSignal));
     });
   },
 });

@@ -99,25 +99,30 @@ describe(
       describe('when render restarts after its hook has failed', () => {
         const cached = (then = hook()) => ['--cache-file', cluster.path('cache'), '--then', then];
 
-        /** Starts the command, and stops it before its first retry. Resolves with the runs of its hook. */
+        /** Starts the command, and stops it, by default before its first retry. Resolves with the runs of its hook. */
         async function countRuns(
           flags: readonly string[],
           signal: NodeJS.Signals = 'SIGKILL',
+          uptimeMs = 500,
         ): Promise<number> {
           cluster.write('runs', '');
           const program = render(TEMPLATE, ...flags);
-          await advance(500);
+          await advance(uptimeMs);
           program.kill(signal);
           await program.exit;
           return read('runs').length;
         }
 
-        for (const signal of ['SIGTERM', 'SIGKILL'] as const)
+        for (const [signal, uptimeMs, failures] of [
+          ['SIGTERM', 6_000, 3],
+          ['SIGKILL', 500, 1],
+        ] as const)
           slow.it(`the hook stays due after ${signal}, until it has succeeded`, async () => {
-            const runs = [await countRuns(cached(), signal), await countRuns(cached(), signal)];
+            const restart = () => countRuns(cached(), signal, uptimeMs);
+            const runs = [await restart(), await restart()];
             rmSync(cluster.path('broken'));
-            runs.push(await countRuns(cached(), signal), await countRuns(cached(), signal));
-            expect(runs, 'the runs after each start').to.deep.equal([1, 1, 1, 0]);
+            runs.push(await restart(), await restart());
+            expect(runs, 'the runs after each start').to.deep.equal([failures, failures, 1, 0]);
             expect(readdirSync(cluster.temporaryDirectory)).to.have.members([
               'cache',
               'out',
@@ -166,6 +171,12 @@ describe(
             },
           );
 
+        slow.it('a hook that fails before the restart that it has asked for causes no loop', async () => {
+          const restart = () => countRuns(cached(), 'SIGTERM');
+          const runs = [await restart(), await restart(), await restart()];
+          expect(runs, 'the runs after each start').to.deep.equal([1, 1, 0]);
+        });
+
         slow.it('a hook is not due if its stop signal came before that of the command', async () => {
           expect(await countRuns(cached(`${hook()}; kill $$`), 'SIGTERM')).to.equal(1);
           expect(await countRuns(cached())).to.equal(0);
@@ -183,6 +194,7 @@ describe(
           expect(await errorsOf(['--then', hook()])).to.include(warning);
           expect(await errorsOf(['--then', 'true'])).not.to.include(warning);
           expect(await errorsOf(cached())).not.to.include(warning);
+          expect(await errorsOf(cached()), 'after the hook may have restarted it').to.include(warning);
         });
       });
     });
