@@ -13,7 +13,7 @@ import { type Channel, OutputQueue } from './output-queue.ts';
 import { dieOfSignal, observeStopSignals } from './signals.ts';
 
 /** How long a command that was told to stop waits for its reader. */
-const STOP_WAIT_MS = 1_000;
+export const STOP_WAIT_MS = 1_000;
 
 /** By device and inode. Two streams to the same file share a queue, which keeps their order. */
 const queues = new Map<string, OutputQueue>();

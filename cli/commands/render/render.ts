@@ -1,4 +1,4 @@
-import { existsSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { parseLayers } from '../../../client/views/layer-names.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
@@ -11,6 +11,7 @@ import { printError, printLogLine, quoteIfNeeded, write } from '../../program/ou
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
+import { writeToDevice } from './device-output.ts';
 import { DueHook } from './due-hook.ts';
 import { RenderLoop } from './render-loop.ts';
 import { RenderPolicies } from './render-policies.ts';
@@ -201,7 +202,7 @@ async function writeOutput(
     saveCache();
     if (out === undefined) report(standardOutputCheck()(decryptedKeys));
     if (out === undefined) await write(content);
-    else writeFileSync(out, content);
+    else await writeToDevice(out, content);
     return { status: 0, isReplaced: false };
   }
   const name = quoteIfNeeded(out);

@@ -198,6 +198,18 @@ long.describe('a command that keeps running', function () {
       child.kill('SIGTERM');
       expect(await exit).to.include({ signal: 'SIGTERM' });
     });
+
+    it('render --out /dev/stdout dies of SIGTERM', async () => {
+      await setSize('x'.repeat(400_000));
+      const data = await openLog('pipe');
+      data.pause();
+      const args = ['render', '/app/', '--format=json', '--out=/dev/stdout', '--watch'];
+      const { child, exit } = start(args, data, await openLog('pipe'));
+      await eventually('it has begun to write', () => data.hasUnreadBytes);
+      child.kill('SIGTERM');
+      await eventually('render has ended', () => child.signalCode !== null || child.exitCode !== null);
+      expect(await exit).to.include({ signal: 'SIGTERM' });
+    });
   });
 
   describe('after the reader has gone', () => {
