@@ -9,6 +9,7 @@ import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf, rootKeyOf } from '../../document/paths.ts';
 import { type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
 import { layerOf, type Member, membersOf, READERS, type ReadOptions, read } from '../read.ts';
+import { isBlankName } from '../reading/precedence.ts';
 import { findOverriddenInSpring, listProperties } from '../reading/property-names.ts';
 import { type Change, nullsOf, type ResolvedChange } from './merge-outlines.ts';
 import type { PlanFinding } from './warnings.ts';
@@ -122,6 +123,8 @@ function differingMembers(
 ): string[] {
   const keys = [tried, promoted].flatMap(member => member?.source?.key ?? []);
   if (keys.some(keeps)) return [];
+  // The section that such a name leaves alone is not among the keys that are compared.
+  if (promoted === undefined && isBlankName(tried?.source)) return [];
   const isValue = (member?: Member) => member?.value !== undefined && !(member.value instanceof Map);
   if (isValue(tried) && isValue(promoted) && isSameValue(tried?.value, promoted?.value)) return [];
   const [triedMembers, promotedMembers] = [membersOf(tried), membersOf(promoted)];

@@ -111,6 +111,12 @@ describe(
       }
     });
 
+    long.it('is no difference between a canary and the section that its promotion leaves alone', async () => {
+      await p.import('a.yaml', 'cache:\n  ttl: 60\nworkers: 1\n');
+      await p.import('a.yaml', COMMENTED, '--prefix', '/canary/');
+      expect(await p.cluster.run('promote', '/canary/', '/p/')).to.include({ status: 0, err: '' });
+    });
+
     long.it('stays one through an edit as JSON, a promotion and a move', async () => {
       await p.import('a.yaml', COMMENTED);
       await p.edit('{"cache": null, "workers": 5}', 'json');
