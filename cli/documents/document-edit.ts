@@ -2,6 +2,7 @@
 import type { Client, Violation } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { loadDocument } from '../../client/tooling/edit.ts';
+import { isSecretText } from '../../src/config/secrets.ts';
 import { isEmptyDocument } from '../../src/document/flatten.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -44,6 +45,7 @@ export async function planDocument(
     prunes: true,
     readStored: async () => stored,
     ...writingRulesOf(policies, prefix),
+    isSecret: (path, value) => isSecretText(policies, prefix + path, value),
     warn: message => warnings.push(message),
   }).catch(error => {
     if (!(error instanceof SettingsError)) throw error;

@@ -6,6 +6,7 @@ import { decryptForEditing } from '../../client/tooling/reader.ts';
 import { loadStateAt } from '../../client/tooling/states.ts';
 import type { Finding } from '../../src/config/findings.ts';
 import { isOutline, layerOf, READERS, read } from '../../src/config/read.ts';
+import { isSecretText } from '../../src/config/secrets.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeControls, excerpt } from '../../src/wire/text.ts';
@@ -50,8 +51,8 @@ export interface DocumentView {
   readonly shape: Shape;
   readonly isMasked: Masking;
   readonly escapeLine?: Escaper;
-  /** The keys whose values are not guessed to be numbers or booleans. */
-  readonly decryptedKeys?: ReadonlySet<string>;
+  /** Whether a value is not guessed to be a number or a boolean. */
+  isSecret?(key: string, text: string): boolean;
 }
 
 /** Identifies the document that was read, so that an edit can be saved later. It contains no stored values. */
@@ -92,7 +93,7 @@ export async function documentOf(
   // A reading takes far more memory than its tree, so it is dropped before printing.
   const readShown = () => {
     const storedKeyOf = (key: string) => prefix + key.slice(1);
-    const isSecret = (key: string) => view.decryptedKeys?.has(storedKeyOf(key)) === true;
+    const isSecret = (key: string, text: string) => view.isSecret?.(storedKeyOf(key), text) === true;
     const reading = read([{ ...layerOf('/', shown, view.shape), isSecret }], READERS.export, parseJson);
     const hidden = [...reading.hiddenKeys().keys()].map(storedKeyOf);
     const findings = reading.typeFindings().map(each => ({ ...each, keys: each.keys.map(storedKeyOf) }));
@@ -138,6 +139,7 @@ export async function readDocument(
     format,
     shape: shapeOfPrefix(policies, prefix),
     isMasked: documentMaskingOf(policies, reveal, identity !== undefined),
+    isSecret: (key: string, text: string) => isSecretText(policies, key, text),
   };
   const shown: Entry[] = [];
   for (const entry of entries)

@@ -41,7 +41,7 @@ export const TYPED_FORMATS: readonly SettingFormat[] = ['json', 'toml', 'yaml'];
 
 export interface SettingsOptions
   extends ParseOptions,
-    Pick<Destination, 'editedAs' | 'prunes' | 'hasEmptyStrings'> {
+    Pick<Destination, 'editedAs' | 'prunes' | 'hasEmptyStrings' | 'isSecret'> {
   /** What the schemas say about the document. */
   readonly shape?: Shape | undefined;
   /** Reads the texts that are stored now, by path. Only those whose paths begin with these segments are needed. */
@@ -97,11 +97,19 @@ export async function parseSettings(
   const stored = (await options.readStored?.(segments)) ?? new Map();
   const parseJson = await loadJsonParser();
   const settings = asSettingsError(() => {
-    const { shape, editedAs, prunes, hasEmptyStrings } = options;
+    const { shape, editedAs, prunes, hasEmptyStrings, isSecret } = options;
     const document = mergeMaps(layers);
     if (!TYPED_FORMATS.includes(format))
       return flattenUntyped(document, shape, { stored, keepsJsonAsText: format === 'properties' });
-    const destination = { stored, editedAs, prunes, hasEmptyStrings, keptValue: KEPT_VALUE, parseJson };
+    const destination = {
+      stored,
+      editedAs,
+      prunes,
+      hasEmptyStrings,
+      isSecret,
+      keptValue: KEPT_VALUE,
+      parseJson,
+    };
     const { values, ambiguities } = flatten(document, shape, destination);
     reportAmbiguities(ambiguities, options);
     return values;

@@ -217,6 +217,12 @@ export function looksSecret({ key, text }: ValuePart): boolean {
   return PASSWORD_NAME.test(name) || (CREDENTIAL_NAME.test(name) && !/^\d+$/.test(text));
 }
 
+/** Whether readers take a value without a type for a string, even if it looks like a number or a boolean. */
+export function isSecretText(policies: readonly PlanPolicy[], key: string, text: string): boolean {
+  // A sensitive pattern such as `db/*` covers a port too.
+  return encryptsKey(policies, key) || (looksSecret({ key, text }) && isSensitive(policies, key, text));
+}
+
 /**
  * The pattern of `encrypt` that would match a key but for its case or a dot. Whoever writes `*password` or `db.password`
  * expects it to protect `DB_PASSWORD` or `db/password`.

@@ -57,6 +57,8 @@ export interface Destination {
   readonly prunes?: boolean | undefined;
   /** Whether a YAML name without a value is the empty string, and not null. */
   readonly hasEmptyStrings?: boolean | undefined;
+  /** Whether readers do not guess a number or a boolean for this text of a path. Only an edit asks. */
+  readonly isSecret?: ((path: string, text: string) => boolean) | undefined;
   /** The text that stands for a stored value. Inside a stored JSON object it is replaced here, since it gets no key. */
   readonly keptValue?: string;
   readonly parseJson?: JsonParser;
@@ -137,7 +139,8 @@ class Flattener {
       members.set(memberPath, member);
       const path = directory + memberPath;
       const texts = { before: this.#stored.textAt(path), after: this.texts.byPath.get(path) };
-      needsOutline ||= !records.outline && !isEvident(memberPath, member, shape, texts);
+      const isSecret = (text: string): boolean => this.#destination.isSecret?.(path, text) === true;
+      needsOutline ||= !records.outline && !isEvident(memberPath, member, shape, texts, isSecret);
     }
     const needsOrder = records.order || isReordered(members, directory, this.#stored);
     if (!(records.outline || needsOutline || needsOrder)) return;

@@ -6,6 +6,7 @@ import { plainScalar } from './plain-scalar.ts';
 import { readValue, type Shape } from './shape.ts';
 import type { StoredKeys } from './stored-keys.ts';
 import { Literal } from './tree.ts';
+import { isGuessedLiteral } from './unquoted.ts';
 
 /** Whether a reader would guess the name of a member from its path, and its type from its text. */
 export function isEvident(
@@ -13,12 +14,15 @@ export function isEvident(
   { name, type, strict }: Member,
   parent: Shape,
   { before, after }: Readonly<Record<'before' | 'after', string | undefined>>,
+  isSecret: (text: string) => boolean,
 ): boolean {
   const [step, next] = splitPath(path, parent);
   if (step?.name !== name || next !== undefined) return false;
   if (after === undefined) return type === 'object';
   if (strict && after !== before) return false;
-  const isString = typeof readValue(after, step.shape.types) === 'string';
+  const isString =
+    typeof readValue(after, step.shape.types) === 'string' ||
+    (isGuessedLiteral(after, step.shape) && isSecret(after));
   if (type === 'yaml') return isString && isStringLiteral(after);
   return type === (isString ? 'string' : guessTypeOf(after));
 }

@@ -1,7 +1,7 @@
 /* What an unquoted value of a file stands for. The schema and the stored value may decide that it is a string. */
 import type { Place } from './json-text.ts';
 import { allowsType, jsonTypeOf, type Shape } from './shape.ts';
-import { AmbiguousLiteral, isBlank, type Literal } from './tree.ts';
+import { AmbiguousLiteral, isBlank, Literal, unquotedValue } from './tree.ts';
 
 /** A value such as `no` or `0644` that needs another spelling, since nothing says what it means. */
 export interface Ambiguity {
@@ -20,6 +20,11 @@ export function isTextBySchema(literal: Literal, { types }: Shape): boolean {
   if (literal instanceof AmbiguousLiteral && literal.isWord) return !types.has('boolean');
   // A date is a string already, and its literal spares it the quotes in a YAML export.
   return !literal.text.startsWith('"') && !allowsType(types, jsonTypeOf(JSON.parse(literal.text)));
+}
+
+/** Whether a stored text without a type looks like a number or a boolean, but the schema allows a string too. */
+export function isGuessedLiteral(text: string, { types }: Shape): boolean {
+  return allowsType(types, 'string') && unquotedValue(text.trim()) instanceof Literal;
 }
 
 /** The JSON text that a stored list or object has for a literal. Undefined if it has another value in that place. */

@@ -7,7 +7,7 @@ import { describeMissingHistory, type MissingHistory } from '../../../client/key
 import { decryptEach } from '../../../client/tooling/secret-keys.ts';
 import type { Finding } from '../../../src/config/findings.ts';
 import { findingsOfKey } from '../../../src/config/read.ts';
-import { mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { isSecretText, mayHoldCiphertext } from '../../../src/config/secrets.ts';
 import { loadBackup } from '../../../src/disk/backup-file.ts';
 import { isBinaryKey, keyToBytes } from '../../../src/wire/binary-key.ts';
 import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts';
@@ -244,11 +244,12 @@ async function exportDocument(
   const escapeLine = process.stdout.isTTY ? escapeInvisible : escapeForPipe;
   const policies = await readPolicies();
   const isMasked = documentMaskingOf(policies, invocation.flags.reveal === true, decryptedKeys !== undefined);
+  const decrypted = new Set(decryptedKeys);
   const view = {
     format,
     shape: shapeOfPrefix(policies, prefix),
     isMasked,
-    decryptedKeys: new Set(decryptedKeys),
+    isSecret: (key: string, text: string) => decrypted.has(key) || isSecretText(policies, key, text),
     escapeLine,
   };
   const document = await documentOf(prefix, entries, view);

@@ -13,8 +13,8 @@ import {
   recordedOrderOf,
 } from '../../document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../document/paths.ts';
-import { allowsType, type Shape, trimName } from '../../document/shape.ts';
-import { Literal, unquotedValue } from '../../document/tree.ts';
+import { type Shape, trimName } from '../../document/shape.ts';
+import { isGuessedLiteral } from '../../document/unquoted.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 
 export interface LayerEntry {
@@ -212,8 +212,7 @@ export class TypedLayer {
     const { isSecret } = this.#layer;
     node.text = text;
     if (text === undefined || isSecret === undefined || node.isTyped) return;
-    const isGuessed = allowsType(node.shape.types, 'string') && unquotedValue(text.trim()) instanceof Literal;
-    if (isGuessed && isSecret(key, text)) node.type = 'string';
+    if (isGuessedLiteral(text, node.shape) && isSecret(key, text)) node.type = 'string';
   }
 
   #outlineOf(directory: string): Outline | undefined {

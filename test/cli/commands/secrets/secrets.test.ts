@@ -29,6 +29,14 @@ describe('encrypted values in commands', function () {
     writeFileSync(join(directory, name), text);
     return join(directory, name);
   }
+  async function edit(script: string, ...args: string[]): Promise<void> {
+    const before = process.env.VISUAL;
+    process.env.VISUAL = `sed -i ${script}`;
+    await run('edit', ...args, '--identity', key).finally(() => {
+      if (before === undefined) delete process.env.VISUAL;
+      else process.env.VISUAL = before;
+    });
+  }
   const stored = async (name: string) => (await cluster.client().get(name)).value ?? '';
   const decrypted = async (name: string, identity = key) =>
     new Identity(identity).decrypt(name, await stored(name));
@@ -175,18 +183,41 @@ describe('encrypted values in commands', function () {
     await run('set', '/prod/a/password', 'first');
     await run('set', '/prod/b/password', 'second');
     const untouched = await stored('/prod/b/password');
-    const edit = async (script: string, ...args: string[]) => {
-      const before = process.env.VISUAL;
-      process.env.VISUAL = `sed -i ${script}`;
-      await run('edit', ...args, '--identity', key).finally(() => {
-        if (before === undefined) delete process.env.VISUAL;
-        else process.env.VISUAL = before;
-      });
-    };
     await edit('s/first/third/', '/prod/', '--format', 'yaml');
     await edit('s/third/fourth/', '/prod/a/password');
     expect(await decrypted('/prod/a/password')).to.equal('fourth');
     expect(await stored('/prod/b/password')).to.equal(untouched);
+  });
+
+  long.it(
+    'a secret of digits stays a string if its document is edited, or exported and imported',
+    async () => {
+      const client = cluster.client();
+      await client.setPolicy('/prod/', { sensitive: ['db/*'] });
+      const secrets = { passphrase: '111', password: '222' };
+      for (const [name, value] of Object.entries({ host: 'old', ...secrets, port: '5432' }))
+        await client.set(`/prod/db/${name}`, value);
+      const rendered = async () =>
+        JSON.parse(await run('render', '/prod/', '--format=json', '--identity', key)).db;
+      const flags = ['--format=yaml', '--reveal'];
+
+      await edit('s/old/new/', '/prod/', ...flags);
+      expect(await stored('/prod/db/.raftline-outline'), 'the outline of an edit that needs none').to.equal(
+        '',
+      );
+      const exported = file('exported.yaml', await run('export', '/prod/', ...flags, '--identity', key));
+      await edit('s/new/null/', '/prod/', ...flags);
+      expect(await rendered(), 'after an edit').to.deep.equal({ host: null, ...secrets, port: 5432 });
+      await run('import', exported, '--prefix', '/prod/');
+      expect(await rendered(), 'after an import').to.deep.equal({ host: 'new', ...secrets, port: 5432 });
+    },
+  );
+
+  long.it('an encrypted value becomes a number if an edit removes its quotes', async () => {
+    await run('set', '/prod/db/password', '222');
+    await edit('s/.222./222/', '/prod/', '--format=yaml');
+    const rendered = await run('render', '/prod/', '--format=json', '--identity', key);
+    expect(JSON.parse(rendered)).to.deep.equal({ db: { password: 222 } });
   });
 
   long.it(
