@@ -81,6 +81,8 @@ export interface Command<Declared extends Flags = Flags> {
   readonly takesCommand?: boolean;
   /** Replaces the error that quotes a surplus argument, if that argument is likely to be a secret. */
   readonly surplusArgumentError?: string;
+  /** Set if the first argument may contain a secret. Error messages then do not start with it. */
+  readonly hasSecretArgument?: true;
   /** False if the invocation touches only files and so needs no login. Default: true. */
   contactsNode?(invocation: Invocation<Declared>): boolean;
   /** Resolves with the exit status (see `EXIT_STATUS_HELP`). */

@@ -9,8 +9,9 @@ import { PROGRAM_NAME } from './npm.ts';
 import { printError, quoteIfNeeded, writeToStandardError } from './output.ts';
 
 /** The prefix of an error message: the command and its first argument. */
-export function errorPrefixOf({ name }: Command, { args: [first] }: Invocation): string {
-  return first === undefined ? name : `${name} ${first === '' ? '""' : truncateText(quoteIfNeeded(first))}`;
+export function errorPrefixOf({ name, hasSecretArgument }: Command, { args: [first] }: Invocation): string {
+  if (first === undefined || hasSecretArgument) return name;
+  return `${name} ${first === '' ? '""' : truncateText(quoteIfNeeded(first))}`;
 }
 
 /** Prints on one line what failed, at which node, why, and what to do. Returns the exit status. */

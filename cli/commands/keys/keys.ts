@@ -498,6 +498,7 @@ in one revision; otherwise the "else" operations do. Prints each result as a lin
   END`,
   flags: MESSAGE_FLAG,
   arity: [0, 1],
+  hasSecretArgument: true,
   async perform(invocation, context) {
     const [jsonArg] = invocation.args;
     const arg = jsonArg === '-' ? undefined : jsonArg;
