@@ -50,9 +50,10 @@ export class ViewHold {
       this.#reason = 'the cluster has been replaced, and the new one has none of its keys; restore them';
     else {
       if (isEmpty && hasDefaults) this.#requiredLayers = [];
-      // A reader without defaults has its own rule for having no key at all.
-      const hasNoKey = isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0);
-      this.#reason = hasNoKey ? undefined : this.#describeMissingLayers(feeds);
+      this.#reason = this.#describeMissingLayers(feeds);
+      // A reader without defaults has its own rule for having no key at all. That test copies the entries, so it is last.
+      if (this.isActive && isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0))
+        this.#reason = undefined;
     }
     if (this.isActive === wasActive || !feeds.some(({ isLoaded }) => isLoaded)) return;
     this.#onWarning(

@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import type { Client, ClientError } from '../../../client/client.ts';
+import type { Feed } from '../../../client/views/view-feed.ts';
+import { ViewHold } from '../../../client/views/view-hold.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -179,3 +181,29 @@ describe(
     });
   }),
 );
+
+describe('the check for a hold, which runs for each change', () => {
+  it('visits no entries unless a layer is missing, even if all of them have a lease', () => {
+    function countVisits(required: string[]): number {
+      let visits = 0;
+      const prefixes = ['/a/', '/b/'];
+      const feeds = prefixes.map(prefix => ({
+        target: { prefix },
+        nextUnleasedCount: 0,
+        nextEntries: {
+          values() {
+            visits += 1;
+            return [];
+          },
+        },
+      }));
+      const hold = new ViewHold({ subject: 'layers', layers: { prefixes, required } }, () => {});
+      hold.update(feeds as unknown as Feed[], false);
+      return visits;
+    }
+    expect({ optional: countVisits([]), required: countVisits(['/a/']) }).to.deep.equal({
+      optional: 0,
+      required: 2,
+    });
+  });
+});
