@@ -50,5 +50,5 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
   'vanished-layer': ({ keys }) =>
     `all keys under ${listKeys(keys)} were removed, so their settings now come from other layers or the defaults; unless that is intended, restore the keys or read their new prefix`,
   'hidden-variable': ({ keys, hiddenBy }) =>
-    `the variables include ${listKeys(keys)}, which settings and render drop because of ${listKeys(hiddenBy)}; remove or rename one of them`,
+    `the variables include ${listKeys(keys)}, which settings, JSON and YAML lack because of ${listKeys(hiddenBy)}; remove or rename one of them`,
 };

@@ -192,7 +192,7 @@ describe(
       const { out, err } = await env();
       expect(out).to.equal('DB_HOST=old\nDB=off\n');
       expect(err).to.include(
-        'include "/common/db/host", which settings and render drop because of "/canary/db"',
+        'include "/common/db/host", which settings, JSON and YAML lack because of "/canary/db"',
       );
     });
 
