@@ -226,8 +226,8 @@ long.describe(
       await context.stream.end('CLUSTER_MISMATCH');
       await context.stream.accept(1);
       await context.stream.push(1, [n1, members, n2]);
-      await context.stream.end('DENIED');
-      expect([updates, outcome.error?.code]).to.deep.equal([[n1, members, n2], 'DENIED']);
+      await context.stream.end('BAD_REQUEST');
+      expect([updates, outcome.error?.code]).to.deep.equal([[n1, members, n2], 'BAD_REQUEST']);
     });
 
     it('a watch of the cluster that cannot start fails only with an explicit timeout', async () => {

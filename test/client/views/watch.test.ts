@@ -286,16 +286,16 @@ describe(
       expect(await failureOf<ClientError>(take(silentClient.watch('/a/'), 1))).to.include({
         code: 'TIMEOUT',
       });
-      const denyingServer = await server((request, socket, requestNumber) => {
+      const laterRejectingServer = await server((request, socket, requestNumber) => {
         if (requestNumber === 1) {
           acceptWatch(socket, request, 10);
           push(socket, 11);
           socket.end();
-        } else reply(socket, request.id, rejection('DENIED', true, false));
+        } else reply(socket, request.id, rejection('BAD_REQUEST', true, false));
       });
-      const updates = newClient(denyingServer.address).watch('/a/');
+      const updates = newClient(laterRejectingServer.address).watch('/a/');
       await take(updates, 1);
-      expect(await failureOf<ClientError>(take(updates, 1))).to.include({ code: 'DENIED' });
+      expect(await failureOf<ClientError>(take(updates, 1))).to.include({ code: 'BAD_REQUEST' });
     });
 
     it('a watch ends when it is aborted, when its loop ends, and when its client is closed', async () => {
