@@ -63,7 +63,7 @@ export function unknownPeerTests(stage: number, { takesLines }: { takesLines: bo
 
     if (!takesLines) return;
 
-    const handshake = JSON.stringify({ op: 'peer', protocol: 1, ...validHandshake });
+    const handshake = JSON.stringify({ op: 'peer', protocol: 1, incarnation: 'first', ...validHandshake });
 
     it('a received message is acknowledged with a blank line', async () => {
       const client = await connectAndSend(handshake);

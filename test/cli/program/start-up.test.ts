@@ -7,7 +7,7 @@ import { PROGRAM } from '../../shared/program.ts';
 /** What the program has loaded once it has printed the help of a command. */
 function loadedBy(command: string): { bundles: string[]; hasChildProcess: boolean } {
   const script = `
-    process.on('exit', () => console.log(JSON.stringify([...Object.keys(require.cache), ...process.moduleLoadList])));
+    process.on('exit', () => fs.writeSync(1, JSON.stringify([...Object.keys(require.cache), ...process.moduleLoadList])));
     require(process.argv[1]);`;
   const output = execFileSync(process.execPath, ['-e', script, PROGRAM, command, '--help'], {
     encoding: 'utf8',

@@ -1,7 +1,8 @@
+import { cpSync } from 'node:fs';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
-import { backUpAndRestore, clientAs, logIn, startFromBackup } from '../../shared/features.ts';
+import { backUpAndRestore, clientAs, logIn } from '../../shared/features.ts';
 import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -78,12 +79,18 @@ describe(
 
     long.it('the id does not depend on a sensitive value, but notices that it was written', async () => {
       await client.setPolicy('/p/', { sensitive: ['*/password'] });
-      const backup = cluster.path('before.ndjson');
+      const node = cluster.node('n1');
+      const before = cluster.path('before');
       const promote = [...PROMOTE, '--include-encrypted'];
       const ids = [];
-      await cluster.run('backup', backup);
+      await node.stop();
+      cpSync(node.directory, before, { recursive: true });
       for (const password of ['hunter2', 'guess']) {
-        client = await startFromBackup(cluster, backup);
+        await node.stop();
+        node.wipe();
+        cpSync(before, node.directory, { recursive: true });
+        await node.start();
+        client = cluster.client();
         await client.set('/s/db', JSON.stringify({ password }));
         ids.push(await idOf(...promote), await idOf(...promote, '--reveal'));
       }

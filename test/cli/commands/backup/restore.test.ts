@@ -255,7 +255,7 @@ describe(
         'without a line': [lines.toSpliced(3, 1).join('\r\n'), /is corrupt at byte/],
         'with a changed value': [crlf.replace('of /ä', 'of /a'), /checksum/],
         'with a line after its last': [`${crlf}more`, /data after its last record/],
-        'in UTF-16 without a mark': [Buffer.from(text, 'utf16le'), /is UTF-16 without a byte-order mark/],
+        'in UTF-16 without a mark': [Buffer.from(text, 'utf16le'), /save the file as UTF-8/],
       } as const;
       for (const [name, [content, message]] of Object.entries(alteredBackups)) {
         expect(await restore(name, content), name)

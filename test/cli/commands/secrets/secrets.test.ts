@@ -307,7 +307,7 @@ describe('encrypted values in commands', function () {
 
   long.it('rotate includes a JSON object above the prefix that has encrypted members under it', async () => {
     await run('set', '/prod', '{"db":{"password":"hunter2"}}');
-    await run('set', '/prod/tls', 'key');
+    await cluster.client().set('/prod/tls', 'key');
     await run('policy', 'set', '/prod/', '--recipient', otherRecipient);
     expect(await run('secrets', 'rotate', '/prod/', '--identity', key)).to.include('2 keys');
     expect(await decrypted('/prod', otherKey)).to.equal('{"db":{"password":"hunter2"}}');
