@@ -39,6 +39,7 @@ export function coordinationWorkloads(): Record<string, Workload> {
         id,
         holders: new Holders(`/locks/once/job/${id}/`),
         starts: 0,
+        stops: 0,
         callers: [],
       };
       jobs.set(id, job);
@@ -108,6 +109,8 @@ interface Job {
   readonly id: string;
   readonly holders: Holders;
   starts: number;
+  /** The starts that the caller's signal or `close` has stopped. They need not count as attempts. */
+  stops: number;
   /** Whether each caller has had a fault, which can use up an attempt before the callback starts. */
   readonly callers: (() => boolean)[];
   /** `finished`: a callback has returned. `recorded`: `once` has resolved somewhere. */
@@ -115,19 +118,21 @@ interface Job {
 }
 
 async function runOnce(application: Application, signal: AbortSignal, job: Job): Promise<void> {
-  const { client, run, name } = application;
+  const { client, run, name, closing } = application;
   job.callers.push(application.trackFaults());
   const details = `${name} in run ${job.id}`;
   let hasFinished = false;
   const work = async (turn: Turn): Promise<void> => {
     job.starts += 1;
-    run.check('a job starts at most `attempts` times', job.starts <= MAX_ATTEMPTS, details);
+    run.check('a job starts at most `attempts` times', job.starts - job.stops <= MAX_ATTEMPTS, details);
     run.check(
       'a completed job does not run again',
       job.progress !== 'recorded' || turn.signal.aborted,
       details,
     );
-    await job.holders.hold(application, turn);
+    await job.holders.hold(application, turn).finally(() => {
+      if (signal.aborted || closing.aborted) job.stops += 1;
+    });
     application.throwSometimes();
     hasFinished = true;
     job.progress ??= 'finished';
@@ -135,7 +140,7 @@ async function runOnce(application: Application, signal: AbortSignal, job: Job):
   const options = { ttl: TTL_SECONDS, attempts: MAX_ATTEMPTS, signal };
   const call = (checked: Work) => client.once('job', job.id, checked, options);
   const isMine = await checkTurns(application, signal, 'once', work, call).catch(error => {
-    const isExhausted = job.starts === MAX_ATTEMPTS || job.callers.some(hadFault => hadFault());
+    const isExhausted = job.starts >= MAX_ATTEMPTS || job.callers.some(hadFault => hadFault());
     if (error instanceof ClientError && error.code === 'CONFLICT')
       run.check('a job that fails is tried `attempts` times', isExhausted, details);
     throw error;
