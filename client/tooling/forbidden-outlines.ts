@@ -3,7 +3,7 @@ import type { Plan } from '../../src/config/plan.ts';
 import { hasOutlineName } from '../../src/document/listing.ts';
 import { findFirstRecords } from '../../src/document/outline-changes.ts';
 import type { ClientContext } from '../context/context.ts';
-import { ignoring } from '../errors.ts';
+import { ignoreUnsupported } from '../errors.ts';
 
 /** An outline stays in the plan if it contradicts the stored one, since the import would otherwise do less in silence. */
 export async function withoutForbiddenOutlines(
@@ -20,7 +20,7 @@ export async function withoutForbiddenOutlines(
     ),
   );
   if (optional.size === 0) return plan;
-  const user = await context.request('whoami', {}).catch(ignoring('UNKNOWN_OP', 'WRONG_STAGE'));
+  const user = await context.request('whoami', {}).catch(ignoreUnsupported);
   if (user === undefined || !user.access || user.all) return plan;
   const mayWrite = (key: string): boolean => user.write.some(prefix => key.startsWith(prefix));
   // A reviewer who may only read needs the diff of whoever will write it, with the same id.

@@ -6,7 +6,7 @@ import { type KeyRange, rangeOfKey, rangesOverlap, successorOf } from '../../src
 import { LIMITS } from '../../src/wire/limits.ts';
 import { keyBytes } from '../../src/wire/text.ts';
 import type { ClientContext } from '../context/context.ts';
-import { hasCode, ignoring } from '../errors.ts';
+import { hasCode, ignoreUnsupported, ignoring } from '../errors.ts';
 import { rangeOfPrefix } from '../keys/key-selection.ts';
 import type { Entry } from '../results.ts';
 
@@ -88,7 +88,7 @@ async function readRanges(
   let chars = 0;
   let rev: number | undefined;
   for (let key = unread[0]?.key; key !== undefined; ) {
-    const page = await context.request('range', { key, to }, {}).catch(ignoring('UNKNOWN_OP', 'WRONG_STAGE'));
+    const page = await context.request('range', { key, to }, {}).catch(ignoreUnsupported);
     if (page === undefined) return undefined;
     rev ??= page.rev;
     for (const entry of page.entries.filter(isWanted)) {
