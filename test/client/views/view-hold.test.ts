@@ -50,7 +50,7 @@ describe(
 
     const countWarnings = (text: string) => warnings.filter(warning => warning.includes(text)).length;
 
-    describe('of a layer', () => {
+    describe('because a required layer is missing', () => {
       it('rejects $ready and warns if the layer is missing at the start, and loads once it exists', async () => {
         await write({ '/common/host': 'dev' });
         await client.set('/prod/size', '5', { ttl: 60 });
