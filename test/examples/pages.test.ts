@@ -68,7 +68,7 @@ long.describe('the programs in the documentation', function () {
   });
 
   it('the testing example starts its own store', () => {
-    const [program = ''] = programsOf('guides/testing.md');
+    const [program = ''] = programsOf('guides/client-library.md', 'Testing your application');
     expect(run(program)).to.equal('true\n');
   });
 
@@ -78,12 +78,10 @@ long.describe('the programs in the documentation', function () {
 
   const pages: [page: string, heading?: string][] = [
     ['guides/client-library.md'],
-    ['reference/errors.md'],
     ['guides/keys-and-transactions.md'],
     ['guides/coordination.md', 'Locks'],
     ['guides/coordination.md', 'Service discovery'],
     ['guides/settings.md'],
-    ['guides/watches.md'],
   ];
   for (const [page, heading] of pages)
     it(`the examples of ${page}${heading ? ` (${heading})` : ''} print what their comments say`, () => {
