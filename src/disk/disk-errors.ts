@@ -28,7 +28,7 @@ export class DataDirectoryError extends Error {
 
 /** Why a running node stops when a path in its data directory does not exist. */
 export const DELETED_FILES_REASON =
-  'its files were deleted or moved: see "Lost disks" in docs/guides/disaster-recovery.md';
+  'its files were deleted or moved: see "Lost disks" in docs/guides/backup-and-restore.md';
 
 const CORRUPTION_HINT =
   `Nothing was changed. Do not restore an older copy: it lacks what this node has acknowledged since. ${REJOIN_HINT}. If there ` +

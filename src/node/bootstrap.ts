@@ -334,7 +334,7 @@ export class Bootstrap {
         unknown.length > 0
           ? `bring back ${unknown.join(', ')}, which may have the only copy`
           : 'start the node that still has it, or create a new cluster if no node does';
-      return `will not bootstrap a cluster, since ${lost.join(', ')} lost the data of an earlier one: ${hint} (see docs/guides/disaster-recovery.md)`;
+      return `will not bootstrap a cluster, since ${lost.join(', ')} lost the data of an earlier one: ${hint} (see "Lost disks" in docs/guides/backup-and-restore.md)`;
     }
     const unreachable = this.#peersThatAre('away');
     if (unreachable.length === 0) return undefined;

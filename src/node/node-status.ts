@@ -157,7 +157,7 @@ export function deletionNotices(
   if (deletionDetector?.isDeleted !== true) return [];
   const problem = `the data directory of ${id}, ${directory.path}, was deleted or replaced`;
   const effect = `${id} loses its data when it stops`;
-  const hint = 'run raftline backup FILE now, then see "Lost disks" in docs/guides/disaster-recovery.md';
+  const hint = 'run raftline backup FILE now, then see "Lost disks" in docs/guides/backup-and-restore.md';
   return [notice('data-deleted', `${problem}, so ${effect}: ${hint}`)];
 }
 

@@ -8,7 +8,7 @@ import { Deployment, withoutNodes } from './deployment.ts';
 import type { Machine } from './machine.ts';
 import { DATA, NODES, Runbook } from './runbook.ts';
 
-const GUIDE = 'disaster-recovery';
+const GUIDE = 'backup-and-restore';
 
 long.describe(
   'the disaster recovery guide',

@@ -181,7 +181,7 @@ long.describe(
         'has lost its data',
         { ...EMPTY, lost: true },
         false,
-        'n1 has no data, and will not bootstrap a cluster, since n3 lost the data of an earlier one: start the node that still has it, or create a new cluster if no node does (see docs/guides/disaster-recovery.md)',
+        'n1 has no data, and will not bootstrap a cluster, since n3 lost the data of an earlier one: start the node that still has it, or create a new cluster if no node does (see "Lost disks" in docs/guides/backup-and-restore.md)',
       ],
       ['is a member that lists it', MEMBER, true, unreached],
       ['is a member without data that has not connected', EMPTY_MEMBER, true, unreached],
