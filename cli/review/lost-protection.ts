@@ -2,6 +2,7 @@
 
 import type { Policy } from '../../client/client.ts';
 import { hasEncryptedPart } from '../../src/config/secrets.ts';
+import { policiesNear } from '../../src/document/policy-index.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { isInDocument } from '../../src/schema/document-validation.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
@@ -34,12 +35,14 @@ const PROTECTIONS = new Map<
 /** How many versions of a key are kept. */
 function keptVersionsOf(policies: readonly Policy[], key: string): number {
   // Policies are listed in order, so the longest prefix comes last.
-  const policy = policies.findLast(({ prefix, keepVersions }) => keepVersions && key.startsWith(prefix));
+  const policy = policiesNear(policies, key).findLast(
+    ({ prefix, keepVersions }) => keepVersions && key.startsWith(prefix),
+  );
   return policy?.keepVersions ?? 0;
 }
 
 function hasSchema(policies: readonly Policy[], key: string): boolean {
-  return policies.some(policy => policy.schema !== undefined && isInDocument(policy, key));
+  return policiesNear(policies, key).some(policy => policy.schema !== undefined && isInDocument(policy, key));
 }
 
 /** The warning that a policy change has discarded kept versions under a prefix; undefined if it has not. */

@@ -4,6 +4,7 @@ import { hasCode, ignoring } from '../../client/errors.ts';
 import { unwrapTokens } from '../../src/config/secrets.ts';
 import { hasOutlineName } from '../../src/document/listing.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
+import { policiesNear } from '../../src/document/policy-index.ts';
 import { addedViolations, isInDocument } from '../../src/schema/document-validation.ts';
 import { exactViolations } from '../../src/schema/exact-validation.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
@@ -57,7 +58,7 @@ export async function findViolations(
   const exactPolicies = new Set<SchemaPolicy>();
   for await (const write of writes) {
     const { key, value, isLeased } = write;
-    const covering = policies.filter(policy => isInDocument(policy, key));
+    const covering = policiesNear(policies, key).filter(policy => isInDocument(policy, key));
     if (isToOutline(write)) for (const policy of covering) if (policy.isStandard) exactPolicies.add(policy);
     const isExact = covering.some(policy => exactPolicies.has(policy));
     // A `validate` request cannot carry a large value, so the node checks such a value only when it is written.

@@ -1,5 +1,6 @@
 import { outlinesIn } from '../../src/document/outline.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
+import { policiesNear } from '../../src/document/policy-index.ts';
 import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { loadValidator } from '../age/packages.ts';
@@ -68,6 +69,8 @@ export class PlainValueChecker {
   }
 
   #schemasOf(key: string): SchemaPolicy[] {
-    return this.#schemas.filter(({ prefix }) => key.startsWith(prefix) || key === rootKeyOf(prefix));
+    return policiesNear(this.#schemas, key).filter(
+      ({ prefix }) => key.startsWith(prefix) || key === rootKeyOf(prefix),
+    );
   }
 }

@@ -1,3 +1,4 @@
+import { policiesNear } from '../../src/document/policy-index.ts';
 import type { Reply } from '../connection/link.ts';
 
 /** From this stage on, a cluster has policies. */
@@ -19,6 +20,8 @@ type Knowledge = 'pending' | 'unknown' | 'known';
  */
 export class EncryptedPrefixes {
   readonly #prefixes = new Set<string>();
+  /** `#prefixes` as a list for `policiesNear`. Built on first use. */
+  #policies: readonly { readonly prefix: string }[] | undefined;
   #knowledge: Knowledge = 'pending';
   #hasStatus = false;
   /** The revision of the latest linearizable read of policies. A node that has reached it is up to date. */
@@ -36,6 +39,7 @@ export class EncryptedPrefixes {
 
   add(prefixes: readonly string[]): void {
     for (const prefix of prefixes) this.#prefixes.add(prefix);
+    if (this.#policies?.length !== this.#prefixes.size) this.#policies = undefined;
   }
 
   observeStatus(status: Reply): void {
@@ -63,8 +67,9 @@ export class EncryptedPrefixes {
 
   /** The longest known prefix that may apply to a key. It may lie below the key, whose value can be a JSON object. */
   prefixOf(key: string): string | undefined {
+    this.#policies ??= Array.from(this.#prefixes, prefix => ({ prefix }));
     let longest: string | undefined;
-    for (const prefix of this.#prefixes)
+    for (const { prefix } of policiesNear(this.#policies, key))
       if ((key.startsWith(prefix) || prefix.startsWith(`${key}/`)) && prefix.length >= (longest?.length ?? 0))
         longest = prefix;
     return longest;

@@ -1,4 +1,5 @@
 import { plainParts } from '../../src/document/encrypted.ts';
+import { policiesNear } from '../../src/document/policy-index.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Call, Fields } from '../connection/call.ts';
 import type { EncryptionGate } from '../connection/encryption-gate.ts';
@@ -180,7 +181,7 @@ export class RequestEncrypter implements EncryptionGate {
     const omitted = policies.filter(({ hasSchema }) => hasSchema);
     const checkedKeys = batch
       .flatMap(call => secretKeysOf(call, policies))
-      .filter(key => omitted.some(({ prefix }) => `${key}/`.startsWith(prefix)));
+      .filter(key => policiesNear(omitted, key).some(({ prefix }) => `${key}/`.startsWith(prefix)));
     if (checkedKeys.length === 0) return policies;
     return distinctPolicies([...policies, ...(await this.#loader.withSchemas(checkedKeys, options))]);
   }

@@ -15,7 +15,8 @@ import {
 import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from '../document/json-members.ts';
 import { isOutline } from '../document/outline.ts';
 import { parentsOf } from '../document/paths.ts';
-import { isSensitive } from '../document/sensitive.ts';
+import { policiesNear } from '../document/policy-index.ts';
+import { isSensitive, sensitivePoliciesOf } from '../document/sensitive.ts';
 import { mayHoldToken, unwrapTokens } from '../document/token.ts';
 import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
 import type { SecretFinding } from './secrets/warnings.ts';
@@ -177,10 +178,7 @@ export function* secretsOf(
   key: string,
   value: string | null | undefined,
 ): Generator<ValuePart, void> {
-  const relevant = policies.filter(
-    ({ prefix, sensitive, encrypt }) =>
-      (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
-  );
+  const relevant = sensitivePoliciesOf(policies, key);
   if (relevant.length === 0) yield* ciphertextsOf(key, value);
   else for (const leaf of eachLeafOf(key, value)) if (isSecret(relevant, leaf)) yield leaf;
 }
@@ -229,7 +227,7 @@ export function isSecretText(policies: readonly PlanPolicy[], key: string, text:
  */
 export function nearMissOf(policies: readonly EncryptionPolicy[], key: string): string | undefined {
   const normalise = (text: string): string => text.toLowerCase().replaceAll('.', '/');
-  return policies
+  return policiesNear(policies, key)
     .filter(({ prefix }) => key.startsWith(prefix))
     .flatMap(({ prefix, base = '', encrypt = [] }) => {
       const path = normalise(base + key.slice(prefix.length));
@@ -243,7 +241,7 @@ export function forbiddenPartsOf(
   key: string,
   value: string | null | undefined,
 ): (ValuePart & { readonly prefix: string })[] {
-  return policies.flatMap(({ prefix, forbidden }) =>
+  return policiesNear(policies, key).flatMap(({ prefix, forbidden }) =>
     forbidden === undefined
       ? []
       : plainParts([{ prefix, encrypt: forbidden }], key, value ?? '')
@@ -256,7 +254,8 @@ export function forbiddenPartsOf(
 export function mayBeRefused(policies: readonly PlanPolicy[], key: string, value: string): boolean {
   if (mayHoldToken(value) || forbiddenPartsOf(policies, key, value).length > 0) return true;
   return (
-    policies.some(({ encrypt }) => encrypt !== undefined) && leavesOf(key, value, looksSecret).length > 0
+    policiesNear(policies, key).some(({ encrypt }) => encrypt !== undefined) &&
+    leavesOf(key, value, looksSecret).length > 0
   );
 }
 

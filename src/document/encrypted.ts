@@ -2,9 +2,11 @@
  * What a policy encrypts. Clients encrypt exactly these parts of a value, and nodes reject a value in which one of them
  * is plain text. Nothing here is cryptography: a node has no key, and sees only that a text has the form of an age file.
  */
+
 import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from './json-members.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
+import { policiesNear } from './policy-index.ts';
 
 export interface EncryptionPolicy {
   readonly prefix: string;
@@ -52,7 +54,7 @@ function matches(
   key: string,
   test: (pattern: string, path: string) => boolean,
 ): boolean {
-  return policies.some(
+  return policiesNear(policies, key).some(
     ({ prefix, base = '', [setting]: patterns }) =>
       key.startsWith(prefix) && patterns?.some(pattern => test(pattern, base + key.slice(prefix.length))),
   );
@@ -62,7 +64,7 @@ function matches(
 export function recipientsOf(policies: readonly EncryptionPolicy[], key: string): readonly string[] {
   // In a namespace, all enclosing policies have the same prefix, and the nearest has the shortest `base`.
   const depthOf = ({ prefix, base = '' }: EncryptionPolicy) => prefix.length - base.length;
-  const [nearest] = policies
+  const [nearest] = policiesNear(policies, key)
     .filter(({ prefix, recipients }) => recipients !== undefined && key.startsWith(prefix))
     .sort((a, b) => depthOf(b) - depthOf(a));
   return nearest?.recipients ?? [];
@@ -108,7 +110,7 @@ function* findEncryptedParts(
   value: string,
   isKept: (part: ValuePart, keptCount: number) => boolean = () => true,
 ): Generator<undefined, ValuePart[]> {
-  const relevant = policies.filter(
+  const relevant = policiesNear(policies, key).filter(
     ({ prefix, encrypt }) =>
       encrypt !== undefined && (key.startsWith(prefix) || prefix.startsWith(`${key}/`)),
   );

@@ -8,6 +8,11 @@ export function matchesKeyPattern(pattern: string, path: string): boolean {
   return matchesWhole(wanted, actual) || matchesWhole(`${directory}*`, actual);
 }
 
+/** The part of a pattern before its first wildcard, without a leading slash. */
+export function literalStartOf(pattern: string): string {
+  return pattern.replace(/^\/|\*.*/gs, '');
+}
+
 /** Takes the first occurrence of each literal part, so that no pattern can cause backtracking. */
 function matchesWhole(pattern: string, text: string): boolean {
   const [first = '', ...parts] = pattern.split('*');

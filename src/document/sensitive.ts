@@ -3,6 +3,7 @@ import { encryptedParts } from './encrypted.ts';
 import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from './json-members.ts';
 import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
+import { policiesNear } from './policy-index.ts';
 
 interface SensitivePatterns {
   readonly prefix: string;
@@ -21,10 +22,7 @@ export function isSensitive(
   key: string,
   ...values: readonly (string | null | undefined)[]
 ): boolean {
-  const relevant = policies.filter(
-    ({ prefix, sensitive, encrypt }) =>
-      (sensitive ?? encrypt) !== undefined && (key.startsWith(prefix) || prefix.startsWith(key)),
-  );
+  const relevant = sensitivePoliciesOf(policies, key);
   if (relevant.length === 0) return false;
   if (values.some(value => value && encryptedParts(relevant, key, value).length > 0)) return true;
   const isMarked = (name: string) => relevant.some(policy => marksAsSensitive(policy, name));
@@ -37,6 +35,14 @@ export function isSensitive(
         ([...expandValue(key, value).keys()].some(isMarked) || hasMarkedItem(key, value, isMarked)),
     )
   );
+}
+
+/** The policies whose patterns could mark a key, or a member of its value. */
+export function sensitivePoliciesOf<Policy extends SensitivePatterns>(
+  policies: readonly Policy[],
+  key: string,
+): Policy[] {
+  return policiesNear(policies, key).filter(({ sensitive, encrypt }) => (sensitive ?? encrypt) !== undefined);
 }
 
 /** Searches the lists of a value, which `expandValue` leaves whole. What is too deeply nested to search is masked. */

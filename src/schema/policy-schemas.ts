@@ -1,6 +1,7 @@
 /* Loads the schema of a policy when it is first needed. The leader has checked it before it was stored. */
 
 import { type EncryptionPolicy, encryptsKey, isCiphertext } from '../document/encrypted.ts';
+import { policiesNear } from '../document/policy-index.ts';
 import { compiledPartsVersion } from '../memory/compiled-parts.ts';
 import { NoRoomError } from '../memory/load-guard.ts';
 import type { BrokenRule, CiphertextTest } from './evaluator.ts';
@@ -22,10 +23,7 @@ export function withEncryption<Policy extends SchemaPolicy>(
   policy: Policy,
   all: readonly EncryptionPolicy[],
 ): Policy {
-  const encryption = all.filter(
-    ({ prefix, encrypt }) =>
-      encrypt !== undefined && (prefix.startsWith(policy.prefix) || policy.prefix.startsWith(prefix)),
-  );
+  const encryption = policiesNear(all, policy.prefix).filter(({ encrypt }) => encrypt !== undefined);
   return encryption.every(other => other === policy) ? policy : { ...policy, encryption };
 }
 

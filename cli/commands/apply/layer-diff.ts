@@ -38,11 +38,12 @@ export async function printLayerDiff(
         : formatDifference(difference, `(policy) ${setting}`, false),
     );
   }
+  const maskingPolicies = [...policies, layer];
   for (const change of changes.members) {
     const difference = differenceOf(change);
     const { type, path } = difference;
     const masked = [change.before, change.after].some(
-      member => member && isSecret([...policies, layer], prefix + path, member),
+      member => member && isSecret(maskingPolicies, prefix + path, member),
     );
     await show(
       masked ? { type, path, masked } : difference,

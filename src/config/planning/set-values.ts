@@ -1,14 +1,16 @@
 /* Plans the goals that give keys new values: an import, an edit, an update, a promotion and a rollback. */
 
 import { isPinned } from '../../document/encrypted.ts';
+import { literalStartOf } from '../../document/key-pattern.ts';
 import { directoriesOf, EMPTY_OUTLINE, isOutline, outlineKeyOf } from '../../document/outline.ts';
 import { PathPatterns } from '../../document/path-patterns.ts';
+import { policiesNear } from '../../document/policy-index.ts';
 import { byCodePoint } from '../../wire/key-order.ts';
 import { layerOf, READERS, read } from '../read.ts';
 import { SecretKeeper } from '../secrets/keep-secrets.ts';
 import { hasEncryptedPart, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
 import { reviewPromotion } from './canary-differences.ts';
-import type { CopyGoal, Draft, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
+import type { CopyGoal, Draft, PlanPolicy, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
 import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
 import { findRespelledNumbers } from './respelled-numbers.ts';
 import { findingsOfHidden, type PlanFinding } from './warnings.ts';
@@ -98,6 +100,8 @@ function isCopy(goal: ValuesGoal): goal is CopyGoal {
 /** The keys that a plan leaves alone. */
 class Skips {
   readonly findings: PlanFinding[] = [];
+  /** The policies with `pinned`, each under the text that its patterns begin with. */
+  #pinning: { readonly prefix: string; readonly policy: PlanPolicy }[] | undefined;
   readonly reasons = new Map<string, SkipReason>();
   readonly #target: Target;
   readonly #goal: ValuesGoal;
@@ -160,13 +164,18 @@ class Skips {
   #changesPinnedMember(name: string, before: string | null, after: string | null): boolean {
     if (this.#goal.kind !== 'promote') return false;
     const key = this.#target.canonicalKey?.(name) ?? name;
-    return this.#target.policies.some(({ prefix, base, pinned = [] }) => {
-      // In a namespace, the patterns of an enclosing policy begin at `base`.
-      if (base !== undefined)
-        return new PathPatterns(pinned).isChangedBy(base + key.slice(prefix.length), before, after);
-      const patterns = pinned.map(pattern => prefix + pattern.replace(/^\//, ''));
-      return new PathPatterns(patterns).isChangedBy(key, before, after);
-    });
+    this.#pinning ??= this.#target.policies.flatMap(policy =>
+      policy.pinned === undefined ? [] : { prefix: literalStartOf(policy.prefix), policy },
+    );
+    return policiesNear(this.#pinning, literalStartOf(key)).some(
+      ({ policy: { prefix, base, pinned = [] } }) => {
+        // In a namespace, the patterns of an enclosing policy begin at `base`.
+        if (base !== undefined)
+          return new PathPatterns(pinned).isChangedBy(base + key.slice(prefix.length), before, after);
+        const patterns = pinned.map(pattern => prefix + pattern.replace(/^\//, ''));
+        return new PathPatterns(patterns).isChangedBy(key, before, after);
+      },
+    );
   }
 }
 

@@ -8,6 +8,7 @@ import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../.
 import { isOutline } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
+import { policiesNear } from '../../document/policy-index.ts';
 import { isSensitive } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
 import type { Change, Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
@@ -237,29 +238,44 @@ function* nearMisses({ goal, policies, stored, writes, keyOf }: Change): Iterabl
 /** A value that looks like a secret stays plain, although its prefix encrypts others. */
 function* plainSecrets({ goal, policies, stored, writes }: Change): Iterable<SecretFinding> {
   if (!policies.some(({ encrypt }) => encrypt !== undefined)) return;
+  const isEncryptedElsewhere = encryptionTestOf(policies);
+  const findIn = (key: string, value?: string | null) =>
+    findPlainSecrets(policies, { key, text: value ?? '' }, isEncryptedElsewhere);
   // Whoever rotates expects that all secrets of the prefix are encrypted afterwards.
-  if (goal.kind === 'rotate')
-    for (const [key, { value }] of stored) yield* findPlainSecrets(policies, key, value ?? '');
-  else for (const { key, after } of writes) yield* findPlainSecrets(policies, key, after?.value ?? '');
+  if (goal.kind === 'rotate') for (const [key, { value }] of stored) yield* findIn(key, value);
+  else for (const { key, after } of writes) yield* findIn(key, after?.value);
+}
+
+/** Tests whether any policy would encrypt a text at a path below its own prefix. Many policies have the same patterns. */
+function encryptionTestOf(policies: readonly PlanPolicy[]): (path: string, text: string) => boolean {
+  const distinct = [
+    ...new Map(policies.map(policy => [JSON.stringify([policy.base, policy.encrypt]), policy])).values(),
+  ];
+  return (path, text) => distinct.some(policy => hasEncryptedPart([policy], policy.prefix + path, text));
 }
 
 /**
  * The members of a value that look like secrets, but that its policy does not encrypt. A partial prefix is a layer over
  * others, so there a path also counts if another policy encrypts it.
  */
-function findPlainSecrets(policies: readonly PlanPolicy[], key: string, value: string): SecretFinding[] {
-  const around = policies.filter(({ prefix }) => key.startsWith(prefix) || prefix.startsWith(`${key}/`));
+function findPlainSecrets(
+  policies: readonly PlanPolicy[],
+  { key, text }: ValuePart,
+  isEncryptedElsewhere: (path: string, text: string) => boolean,
+): SecretFinding[] {
+  const around = policiesNear(policies, key).filter(
+    ({ prefix }) => key.startsWith(prefix) || prefix.startsWith(`${key}/`),
+  );
   if (!around.some(({ encrypt, partial }) => encrypt !== undefined || partial)) return [];
   const suspects: ValuePart[] = [];
-  for (const leaf of markedLeavesOf(around, key, value))
+  for (const leaf of markedLeavesOf(around, key, text))
     if (!leaf.isEncrypted && looksSecret(leaf)) suspects.push(leaf);
   return suspects.flatMap(leaf => {
-    const isEncryptedElsewhere = (path: string) =>
-      policies.some(policy => hasEncryptedPart([policy], policy.prefix + path, leaf.text));
     const policy = around.findLast(
       ({ prefix, encrypt, partial }) =>
         leaf.key.startsWith(prefix) &&
-        (encrypt !== undefined || (partial && isEncryptedElsewhere(leaf.key.slice(prefix.length)))),
+        (encrypt !== undefined ||
+          (partial && isEncryptedElsewhere(leaf.key.slice(prefix.length), leaf.text))),
     );
     return policy === undefined ? [] : { code: 'plain-secret', keys: [leaf.key], prefix: policy.prefix };
   });
@@ -289,7 +305,7 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
       const oldKey = after?.key === undefined ? undefined : keyOf(after.key) + part.key.slice(key.length);
       const old = oldKey === undefined ? [] : recipientsOf(policies, oldKey);
       if (recipients.length === 0 || areSameRecipients(recipients, old)) continue;
-      const policy = policies.find(other => other.recipients === recipients);
+      const policy = policiesNear(policies, part.key).find(other => other.recipients === recipients);
       yield { code: 'foreign-ciphertext', keys: [part.key], prefix: policy?.prefix ?? '' };
     }
   }
