@@ -208,7 +208,7 @@ export function completionCommand(load: () => Promise<readonly Command[]>): Comm
     name: 'completion',
     about: 'prints a shell completion script for commands, options and keys',
     usage: `completion ${Object.keys(SHELLS).join('|')}`,
-    details: `Add the line for your shell to its startup file:
+    details: `Completion does not work through npx. Add the line for your shell to its startup file:
 
   source <(raftline completion bash)            ~/.bashrc
   source <(raftline completion zsh)             ~/.zshrc, after compinit

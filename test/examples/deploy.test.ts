@@ -88,7 +88,7 @@ describe('the files for deploying a node', () => {
       writeFileSync(node, read('deploy/raftline.service'));
       writeFileSync(
         wrapped,
-        /```ini\n([^`]+)```/.exec(readProjectFile('docs/guides/command-line.md'))?.[1] ?? '',
+        /```ini\n([^`]+)```/.exec(readProjectFile('docs/guides/other-languages.md'))?.[1] ?? '',
       );
       const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', node, wrapped], {
         encoding: 'utf8',

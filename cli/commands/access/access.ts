@@ -87,7 +87,7 @@ const ROLE_FLAGS = {
   'max-keys': {
     type: 'string',
     value: 'N',
-    about: 'maximum keys per user; the word none removes a limit',
+    about: 'maximum keys per user',
   },
   'max-bytes': {
     type: 'string',
@@ -111,8 +111,7 @@ permission. Each "role set" that gives permissions replaces all previous ones. A
 needs --yes, unless it is a stored key and matches no longer name.
 
 The --max-… options set quotas for each user with the role, so that one application cannot starve the others. A quota stays until
-it is changed, or removed with "none". Setting only quotas leaves the permissions unchanged. A key is charged to the user who wrote
-it last. Watches and requests are counted per node. If a user has several roles, the largest quota applies.
+it is changed, or removed with "none". Setting only quotas leaves the permissions unchanged. PROTOCOL.md says how usage is counted.
 
   raftline role set web --read /app/ --write /app/web/,/locks/web/
   raftline role set web --max-keys 1000 --max-bytes 10M --max-leases 10
@@ -253,8 +252,7 @@ export const users = clientCommand({
   name: 'users',
   about: 'lists the users and their roles',
   usage: 'users [--usage]',
-  details: `With --usage, also shows each user's quota usage: the number of keys whose last writer is that user, their size in
-bytes, and the user's leases and sessions.`,
+  details: `In --usage, as in quotas, a key counts for the user who wrote it last.`,
   flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};

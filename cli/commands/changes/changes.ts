@@ -19,7 +19,7 @@ export const changes = clientCommand({
 message. Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all
 permissions also see changes of permissions and policies, and failed logins, whatever the PREFIX.
 
-TIME is local time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. Nodes retain only
+Nodes retain only
 recent history (see raftline serve --help), and a warning is printed if earlier changes were compacted. Exits with 1 if there are
 no changes.
 
@@ -27,7 +27,10 @@ no changes.
   raftline changes --since 2h --json | jq 'select(.user == "ann")'
   raftline export /app/ --at 18:00     all keys as they were then`,
   flags: {
-    since: { type: 'time', about: 'start at this time' },
+    since: {
+      type: 'time',
+      about: 'start at this local time, such as "2026-12-22 18:00", yesterday, or 2h for two hours ago',
+    },
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     ...REVEAL_FLAG,
     json: { type: 'boolean', about: 'print a JSON object for each change' },

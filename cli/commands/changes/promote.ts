@@ -14,14 +14,14 @@ export const promote = clientCommand({
   hasSession: true,
   about: 'copies the keys of one prefix to another, in one revision',
   usage: 'promote PREFIX TO [--exclude PATTERN] [--prune] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
-  details: `Writes the keys whose values differ. With --prune, also removes the keys under TO that PREFIX does not have.
+  details: `Writes the keys whose values differ.
 
 ${PLAN_HELP}
 
   raftline promote /staging/ /production/ --exclude 'db/*' --dry-run
   raftline promote /staging/ /production/ --exclude 'db/*' --diff-id "$ID" -m 'release 12'`,
   flags: {
-    prune: { type: 'boolean', about: 'remove the keys that PREFIX does not have' },
+    prune: { type: 'boolean', about: 'also remove the keys under TO that PREFIX does not have' },
     ...PLAN_FLAGS,
   },
   arity: [2, 2],

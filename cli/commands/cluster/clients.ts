@@ -14,7 +14,7 @@ export const clients = clientCommand({
   name: 'clients',
   about: 'lists the connected clients, busiest first',
   usage: 'clients [NODE]',
-  details: `Lists the clients of every member, or only of NODE. REQUESTS is the rate per second, averaged over the last 5 to 10 seconds.
+  details: `Without a NODE, every member is asked. REQUESTS is the rate per second, averaged over the last 5 to 10 seconds.
 With access control, this needs a role with --cluster. Exits with 3 if a member does not respond.
 
   raftline clients

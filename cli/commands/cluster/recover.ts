@@ -59,9 +59,7 @@ and with --yes the node continues with what is left. The corrupt log files are k
 If a node stopped serving because it bootstrapped a second cluster after losing its disk, this command makes it continue with the
 data of that second cluster. Stop the nodes of the first cluster before you do that.
 
-The cluster gets a new id, so it rejects old members that come back. Revisions and the ids of new leases and sessions start at
-a number that rises with the node's clock, so that fencing tokens keep increasing. Watches restart from the current keys, leases
-get their full TTL again, and all sessions expire.`,
+The cluster gets a new id, so it rejects old members that come back. Revisions, watches, leases and sessions behave as after raftline restore.`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
     id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or corrupt' },

@@ -62,8 +62,7 @@ export const lock = clientCommand({
   hasSession: true,
   about: 'runs a command while holding a lock',
   usage: 'lock NAME [--wait SECONDS | --once RUN] -- COMMAND…',
-  details: `Acquires the lock, runs COMMAND, releases the lock, and exits with the status of COMMAND. Waiters are served in FIFO order.
-Signals are forwarded to COMMAND. Processes that outlive COMMAND are terminated before the lock is released,
+  details: `Waiters are served in FIFO order. raftline forwards signals to COMMAND, and exits with its status (see docs/reference/cli-conventions.md). Processes that outlive COMMAND are terminated before the lock is released,
 unless they have their own process group (setsid).
 
 COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAFTLINE_LOCK_KEY. A write with the condition
@@ -71,7 +70,7 @@ COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAF
 
 If the lease cannot be renewed in time, the lock is lost: COMMAND and its descendants get SIGTERM and then SIGKILL (on Windows
 they are killed at once), and the exit status is 3. If --wait expires, the exit status is ${EXIT_LOCK_HELD} if another client holds the lock,
-and 3 if no node responded. It is 127 if COMMAND is not found.
+and 3 if no node responded.
 
 With --once, COMMAND succeeds only once for each RUN id, such as a date, even if another machine starts later. The others wait
 until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. If SIGTERM or SIGINT arrives

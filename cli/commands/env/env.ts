@@ -52,10 +52,14 @@ interface WatchedKeys {
 const ENV_FLAGS = {
   watch: { type: 'boolean', about: 'restart COMMAND when its variables change' },
   ...SETTLE_FLAG,
-  splay: { type: 'duration', about: 'the maximum random delay before a restart', min: 0 },
+  splay: {
+    type: 'duration',
+    about: 'delay each restart by a random part of TIME, so that machines do not restart at once',
+    min: 0,
+  },
   format: { type: 'string', value: 'FORMAT', about: 'how to quote the printed variables: shell or dotenv' },
   'keep-case': { type: 'boolean', about: 'do not change the names to upper case' },
-  sources: { type: 'boolean', about: 'print which layer and key each variable comes from' },
+  sources: { type: 'boolean', about: 'print the name, layer and key of each variable instead of its value' },
   ...VIEW_FLAGS,
   json: { type: 'boolean', about: 'print the variables as one JSON object' },
 } satisfies Flags;
@@ -69,31 +73,32 @@ export const env = clientCommand({
   usage:
     'env PREFIX… [--format FORMAT | --json] [--sources] | env PREFIX… [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
   details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
-but letters and digits: with the prefix /app or /app/, /app/db/host becomes DB_HOST, and with /app/web_, /app/web_port becomes
-PORT. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
-A binary value is passed as its data URL. With --keep-case, /app/db/host becomes db_host.
+but letters and digits: with the prefix /app/, /app/db/host becomes DB_HOST. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
+A binary value is passed as its data URL. \${NAME} in a value is never expanded.
 
 Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. Write
 optional:PREFIX for a layer that may be empty. An imported null removes the variables of earlier layers at and below its path.
-A later pool-name overrides an earlier poolName too, and a later hosts[0] the whole list, as in Spring.
---sources prints the name, the layer and the key of each variable instead of its value.
+Any other value leaves those below its path, with a warning. A later hosts[0] overrides the whole list, as in Spring. A later
+pool-name overrides an earlier poolName, unless one layer has both spellings or you pass --keep-case.
 
 With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
 start, they are used instead, and a warning gives their revision and age. A denied login or permission is still an error.
 
 Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning names
 the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
-spelling of a value. Never pass that output to a shell, nor to docker run --env-file, which keeps the quotes.
+spelling of a value. Node.js (--env-file), dotenv, python-dotenv, Docker Compose and
+raftline import read the same values from it, but python-dotenv needs interpolate=False to leave \${NAME} alone. Never pass it to a
+shell, nor to docker run --env-file, which keeps the quotes around a value with a space, & or ;.
 
 If no key matches or a layer is missing, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
 With --watch, COMMAND is restarted when its variables have changed: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
 It keeps running with its current variables while the cluster is unreachable, the keys are invalid or a layer is gone, or the system
-could not start it again, as with a value that is too large for a variable. A restart also waits until the program exists,
-and has not changed for 2 s. --splay delays each restart by a random part of TIME,
-so that several machines do not restart at once. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
+could not start it again, as with a value that is too large for a variable. If the restarted COMMAND exits, so does env: to validate
+values first, use render --check. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
 (5 s), for the rest of a move or import.
+docs/reference/cli-conventions.md has more on signals and on acting on changes.
 
   raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server

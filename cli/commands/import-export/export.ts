@@ -23,7 +23,7 @@ import {
 } from '../../documents/prefix-document.ts';
 import { withFileErrors } from '../../files/atomic-file.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
-import { KEPT_VALUE, MAX_SETTINGS_CHARS } from '../../formats/settings.ts';
+import { MAX_SETTINGS_CHARS } from '../../formats/settings.ts';
 import { hasIdentityVariable, IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
 import { resolvePast } from '../../options/past.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../../options/prefix.ts';
@@ -50,10 +50,21 @@ const EXPORT_FLAGS = {
     about: 'decrypt values with the secret keys in this age file; repeatable',
   },
   rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
-  at: { type: 'time', about: 'export the keys as of this time' },
-  from: { type: 'string', value: 'BACKUP', about: 'read from this backup file (- for standard input)' },
+  at: {
+    type: 'time',
+    about:
+      'export the keys as of this local time, such as "2026-12-22 18:00", yesterday, or 2h for two hours ago',
+  },
+  from: {
+    type: 'string',
+    value: 'BACKUP',
+    about: 'read from this backup file (- for standard input), without contacting a node',
+  },
   to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
-  bytes: { type: 'boolean', about: 'with --to: write binary values as raw bytes' },
+  bytes: {
+    type: 'boolean',
+    about: 'with --to: write binary values as raw bytes, which import --bytes reads back',
+  },
   prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
   leased: {
     type: 'boolean',
@@ -72,30 +83,25 @@ const exportFromCluster = clientCommand({
     'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --format FORMAT [--reveal] | --to DIRECTORY [--bytes] [--prune]]',
   details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
 consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
-is printed on standard error. --as replaces PREFIX with another prefix in the output.
+is printed on standard error.
 
-A binary value is printed as its data URL, which import understands but other stores do not. To copy keys to another store, use
---base64: each line then has the field "base64", with the exact bytes of the value, instead of "value". A key that is not
+A binary value is printed as its data URL, which import understands but other stores do not. With --base64, each line has the field "base64", with the exact bytes of the value, instead of "value". A key that is not
 UTF-8 also has its exact bytes in "keyBase64".
 
-With --format yaml or json, the keys are read at one revision and printed as one nested document. The schema of the prefix decides
-their types. Importing the document into PREFIX changes no value. Sensitive values are printed as "${KEPT_VALUE}", for
-which import keeps the stored value; --reveal prints them.
+With --format yaml or json, the keys are read at one revision and printed as one nested document. docs/reference/documents.md has the rules for
+its types and secrets. Importing the document into PREFIX changes no value.
 
 With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
 a directory has the same name, nothing is written, and the error names the key. A binary value is written as its data URL, with
-a warning. With --bytes, every file gets the exact bytes of its value, and import --bytes reads them back. A new file with a
+a warning. A new file with a
 decrypted or sensitive value has mode 600.
 
---rev and --at export the keys as of that revision or time, within the retained history (see raftline serve --help). TIME is local
-time, such as "2026-12-22 18:00", 18:00, yesterday or "yesterday 18:00"; 2h means two hours ago. All keys under PREFIX must fit in
-memory. If the history does not reach back to that point, nothing is exported and the exit status is 1.
+With --rev or --at, all keys under PREFIX must fit in memory. If the history does not reach back to that point (see raftline serve
+--help), nothing is exported and the exit status is 1.
 
 With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document. If only
 RAFTLINE_IDENTITY is set, an encrypted value is an error: give --identity, or make the variable empty.
-
---from reads the keys from a backup file, without contacting a node.
 
 To copy keys between environments, use raftline promote. To undo changes, use raftline rollback.
 

@@ -6,7 +6,7 @@ import type { ImportCounts, ImportWriter } from '../../../client/tooling/import-
 import { findFirstRecords, type TextChange } from '../../../src/document/outline-changes.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
-import { KEPT_VALUE, loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
+import { loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { containsName, keyPrefix } from '../../options/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
@@ -47,7 +47,8 @@ const IMPORT_FLAGS = {
   document: {
     type: 'string',
     value: 'N[,M…]',
-    about: 'the documents to read from a file that has several; later ones override earlier ones',
+    about:
+      'the documents to read from a YAML or Spring properties file, counted from 1; later ones override earlier ones',
   },
   exact: { type: 'boolean', about: 'has no effect: an import is always exact' },
   'keep-order': { type: 'boolean', about: 'has no effect: an import always keeps the order of the names' },
@@ -91,42 +92,33 @@ export const importKeys = clientCommand({
   about: 'writes keys from a file, a directory or another store',
   usage:
     'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
-  details: `Reads a FILE, a DIRECTORY, or standard input. Recognises the output of raftline export, consul kv export and
-etcdctl get -w json. The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply.
+  details: `The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply. To copy between
+environments, use raftline promote, because an import overwrites pinned keys and secrets.
+
+The output of raftline export, consul kv export and etcdctl get -w json is recognised, and may have any size. A list without
+Consul's "flags" is base64-decoded if every value decodes to text; --format raftline prevents that. A note counts the keys whose
+Consul flags are lost. An etcd listing without any value is refused if it would empty a stored key.
 
 In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
-the key db/host. A list becomes one JSON value. JSON may have comments. If a YAML or Spring properties file has several documents,
---document 2 reads the second, and --document 1,2 applies the second over the first. The value "${KEPT_VALUE}", which
-export --format prints for a secret, leaves its key as it is.
+the key db/host. The file is merged into the stored document. docs/reference/documents.md has the rules for types, lists and
+secrets, and docs/reference/cli-conventions.md the accepted syntax. The import refuses an encrypted token that does not fit its
+key, and a new key that an encrypted pattern misses only by case or by a dot.
 
-YAML, JSON and TOML are stored exactly: each object also gets a key named .raftline-outline, which records its types, nulls, names
-and order, so export and render print the same document again. The file is merged into the stored document. Any value but an object
-replaces what was there, except that a YAML name without a value leaves a stored section alone. An unquoted yes, no, on, off or 0644
-is refused, since YAML parsers read it differently. In the other formats, readers guess the types, but a text such as 1.10 stays a
-string. A list in a properties file replaces the stored one.
-
-A secret is a value that a policy encrypts or marks as sensitive. A blank, null or missing value leaves a stored secret alone, even
-with --prune, and a note names its key. In a list, a secret stays with the one item that has the same other members, or else the same
-name. A warning names each secret that has no such item, that a text in the file replaces, or that is created empty. The import
-refuses a value in the place of a section with a secret, a token that does not fit its key, and a new key that an encrypted
-pattern misses only by case or by a dot.
-
-In a DIRECTORY, each file becomes a key with the file's content as its value. .git, names that start with "..", and files such
+In a DIRECTORY, each file becomes a key with the file's exact content, including a final newline. .git, names that start with "..", and files such
 as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
 
 The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written and the
 error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or in batches
-of ${LIMITS.operations} if they exceed about 1 MB. Keys that had a lease or a Consul session are skipped, because they would never expire. Empty input is an error,
+of ${LIMITS.operations} if they exceed about 1 MB or 16,384 keys. Keys that had a lease or a Consul session are skipped, because they would never expire. Empty input is an error,
 because the command feeding it may have failed; --allow-empty accepts it.
 
-PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. With --prune, keys under PREFIX
-that are not in the DIRECTORY or configuration file are removed, except those with a lease.
+PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. --prune applies to the keys under PREFIX, except those with a lease.
 
---compare writes nothing. It prints a line for each key that would change, and exits with 1 if there is any. Each line has the state
+--compare and --dry-run print a line for each key that would change. It has the state
 ("missing", "different", "leased" if the value matches but the key has a lease, or "extra" with --prune), the key, its value in the
-cluster, and its value in the source. A type or an order that the store has never recorded is no difference.
+cluster, and its value in the source.
 
---dry-run prints the same lines, but exits with 0, and prints the id of the diff on standard error. With
+--dry-run exits with 0, and prints the id of the diff on standard error. With
 --diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
 
   raftline import app.ndjson

@@ -30,7 +30,7 @@ import { rejectViolations } from '../../review/violations.ts';
 import { editFile } from './editor.ts';
 
 const EDIT_FLAGS = {
-  bytes: { type: 'boolean', about: 'edit a binary value as raw bytes' },
+  bytes: { type: 'boolean', about: 'edit a binary value as raw bytes, instead of its data URL' },
   'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
   format: {
     type: 'string',
@@ -53,15 +53,13 @@ is written if the value is unchanged or the editor failed. If another client has
 written, the exit status is 1, and the error names a file that contains your edits.
 
 A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
-new value of a missing or an encrypted key is a single line. With --bytes, the editor gets the raw bytes of a binary value instead of its data URL, and
-the file is stored exactly as it was saved.
+new value of a missing or an encrypted key is a single line. With --bytes, the file is stored exactly as it was saved.
 
 Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
 your own unless you have all permissions.
 
 With --format yaml or json, the editor gets the document that export prints for PREFIX. Your changes, including removed settings, are
-validated and committed in one revision. If the text is invalid, or any key of the document has been modified in the meantime, nothing
-is written, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that
+validated and committed in one revision. Invalid text, or a concurrent change of any of its keys, writes nothing, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that
 text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
 
 With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.

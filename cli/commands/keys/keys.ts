@@ -72,9 +72,6 @@ export const get = clientCommand({
   details: `Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default prints that
 VALUE and exits with 0. An unreachable cluster is an error even with --default.
 
-With --rev, prints the value at that revision, unless it has been compacted (see history). With --stale, the node reads its
-local state, which works without a leader but may be out of date.
-
 A binary value is printed as a data URL. --bytes writes the original bytes that were stored with set --bytes.
 
   raftline get /app/db
@@ -86,7 +83,12 @@ A binary value is printed as a data URL. --bytes writes the original bytes that 
     raw: { type: 'boolean', about: 'print no newline after the value' },
     bytes: { type: 'boolean', about: 'write a binary value as raw bytes' },
     default: { type: 'string', value: 'VALUE', about: 'the value to print if the key does not exist' },
-    rev: { type: 'integer', value: 'REV', about: 'read at this revision', min: 1 },
+    rev: {
+      type: 'integer',
+      value: 'REV',
+      about: 'read at this revision, unless it has been compacted (see history)',
+      min: 1,
+    },
     stale: STALE_FLAG,
     ...IDENTITY_FLAG,
   },
@@ -151,19 +153,14 @@ export const set = clientCommand({
   name: 'set',
   about: 'writes a key',
   usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS]',
-  details: `Writes the key and prints its new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
+  details: `Prints the key's new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
 nothing is written and the exit status is 1. An empty pipe never overwrites a value, because the command feeding it may have
 failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
 loses its line end, if a policy masks or encrypts the key.
 
-A write that readers of a document would misread is refused: False or off for an imported boolean, a new db.url beside db/url,
-a new db/url beside an imported db.url, and, in a prefix with an outline or a policy, a new key that a JSON object or an imported
-value would hide.
+A write that readers of a document would misread, such as off for an imported boolean, is refused (see docs/reference/documents.md).
 
-With --if-changed, nothing is written if the key already has this VALUE, so there is no new revision and no watch event. This
-suits scripts that run repeatedly.
-
-With --ttl, the key expires after that time unless it is set again.
+--if-changed suits scripts that run repeatedly: an unchanged value causes no new revision and no watch event.
 
   raftline set /app/db postgres
   raftline set /app/db mysql --if-mod 1
@@ -180,7 +177,7 @@ With --ttl, the key expires after that time unless it is set again.
     },
     'if-absent': { type: 'boolean', about: 'write only if the key does not exist' },
     bytes: { type: 'boolean', about: 'read standard input byte for byte, as for binary data' },
-    ttl: { type: 'seconds', about: 'expire the key after this time', min: 1 },
+    ttl: { type: 'seconds', about: 'expire the key after this time, unless it is set again', min: 1 },
     lease: { type: 'string', value: 'ID', about: 'attach the key to this lease' },
     identity: {
       type: 'strings',
@@ -292,8 +289,7 @@ export const add = clientCommand({
   details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0. Concurrent increments are never
 lost.
 
-With --ttl, a newly created key expires after that time, which restarts the count. An existing key keeps its expiry,
-or stays without one. --window also makes an existing key expire, which is what a rate limiter needs.
+The count restarts when the key expires. --ttl leaves an existing key as it is, so a rate limiter needs --window.
 
   raftline add /visits
   raftline add /stock -3
@@ -334,7 +330,7 @@ export const remove = clientCommand({
 
 With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not asked, but a prefix
 such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a letter or digit must not match a
-longer name, as /tenants/1 matches /tenants/10/.
+longer name, as /tenants/1 matches /tenants/10/. Write /tenants/1/, or remove the plain prefix in a txn.
 
   raftline remove /app/db
   raftline remove /app/ --prefix     everything that begins with /app/`,

@@ -32,7 +32,7 @@ const MIRROR_FLAGS = {
   to: { type: 'string', value: 'A[,B…]', about: 'nodes of the target cluster (RAFTLINE_TO_ADDRESS)' },
   as: { type: 'string', value: 'PREFIX', about: 'the target prefix (default: PREFIX)' },
   status: { type: 'boolean', about: 'print the replication lag and exit' },
-  compare: { type: 'boolean', about: 'list the keys that differ and exit' },
+  compare: { type: 'boolean', about: 'list the keys that differ, and exit with 1 if there are any' },
   overwrite: {
     type: 'boolean',
     about: 'let the source found at the start replace keys that were not copied from it',
@@ -80,8 +80,6 @@ Policies are not copied either. A warning says which of their settings the targe
 Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
 cluster. If several mirrors run for the same copy, one is active and the others stand by. The active one resigns when it has
 been unable to read a cluster for 5 s. Keys that already exist under the target prefix are replaced only with --overwrite.
-
---status prints the replication lag. --compare lists the keys that differ, and exits with 1 if there are any.
 
 --address, --user and --tls-… apply to the source cluster; the --to… options apply to the target.
 

@@ -36,7 +36,7 @@ const SETTING_FLAGS = {
   'keep-versions': {
     type: 'string',
     value: 'N',
-    about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS}); the word none removes the setting`,
+    about: `keep the last N versions of each key (at most ${MAX_KEPT_VERSIONS})`,
   },
   'keep-leased': {
     type: 'boolean',
@@ -46,7 +46,7 @@ const SETTING_FLAGS = {
   schema: {
     type: 'string',
     value: 'FILE',
-    about: 'reject values that violate this JSON Schema; the word none removes the schema',
+    about: 'reject values that violate this JSON Schema',
   },
   partial: {
     type: 'boolean',
@@ -57,26 +57,25 @@ const SETTING_FLAGS = {
     type: 'string',
     value: 'GLOB[,GLOB…]',
     isRepeatable: true,
-    about:
-      'mask the values of the keys that match these globs, relative to PREFIX; the word none clears the list',
+    about: 'mask the values of the keys that match these globs, relative to PREFIX',
   },
   encrypt: {
     type: 'string',
     value: 'GLOB[,GLOB…]',
     isRepeatable: true,
-    about: 'reject plain text at the keys that match these globs; the word none clears the list',
+    about: 'reject plain text at the keys that match these globs',
   },
   recipient: {
     type: 'string',
     value: 'KEY[,KEY…]',
     isRepeatable: true,
-    about: 'the age public keys (age1…) for which values are encrypted; the word none clears the list',
+    about: 'the age public keys (age1…) for which values are encrypted',
   },
   pinned: {
     type: 'string',
     value: 'GLOB[,GLOB…]',
     isRepeatable: true,
-    about: 'promote never overwrites the keys that match these globs; the word none clears the list',
+    about: 'promote never overwrites the keys that match these globs',
   },
 } satisfies Flags;
 
@@ -94,25 +93,20 @@ export const policy = commandGroup(
     about: 'sets, removes or lists the policies of prefixes',
     usage:
       'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] [--yes] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
-    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given, and "none"
-removes one. If policies are nested, a key gets --keep-versions from the longest prefix that sets it, and is sensitive if any of them
-says so. With access control, "set", "remove" and "purge" require all permissions, and appear in the audit log.
+    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given. A list
+replaces the stored one, and the word none removes a setting. With access control, all but "policy list" require all
+permissions. docs/reference/schemas.md and PROTOCOL.md have the rules for schemas, kept versions and nested policies.
 
-Kept versions are not subject to the limits of the history, and count toward memory and quotas even after their key is removed.
-"policy purge" discards them for a key and all keys under it. Lowering or removing --keep-versions discards the excess at once.
-None of this erases a value from the recent history, or from backups.
+Kept versions count toward memory and quotas even after their key is removed. "policy purge" discards them for a key and all
+keys under it. That does not erase a value from the recent history, or from backups.
 
-The schema is a JSON Schema of draft 4 to 2020-12 for the document that the keys below PREFIX form. A write must meet the schemas of
-all policies above its key. Stored keys that violate a new schema are reported and left unchanged, and the exit status is still 0.
-A layer that holds only a few overrides needs --partial. The schema of its policy then checks the keys that it has, and does not
-ask for others. A JSON object in one key must still be complete, because it replaces that of earlier layers.
+Stored keys that violate a new schema, or are still plain text under --encrypt, are reported and left unchanged. The exit status
+is still 0.
 
---sensitive replaces the list of globs. It only masks values on display, and is not encryption. Globs also match the members
-of a JSON object or list, and then mask the whole value: */password masks the key db while it holds {"password":"x"}.
-
---encrypt takes the same globs, and needs a --recipient. Clients then encrypt these keys and members before they send them, and nodes
-reject plain text. Keys that are still plain are reported and left unchanged. --encrypt, --recipient and --pinned each replace their list.
-A new list of --sensitive or --encrypt needs --yes if a stored secret would lose its mask or its encryption.
+--sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and then
+mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and needs a
+--recipient. Clients then encrypt these keys and members before they send them. A new list needs --yes if a stored secret would
+lose its mask or its encryption.
 
   raftline policy set /production/ --keep-versions 50
   raftline policy set /production/ --schema schema.json

@@ -28,7 +28,7 @@ import { warnWhenStale, watchAndWarn } from '../../watching/stale-warning.ts';
 
 const WATCH_FLAGS = {
   from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
-  who: { type: 'boolean', about: 'also print when each change was made, and by whom' },
+  who: { type: 'boolean', about: 'append the time and user of each change' },
   ...SETTLE_FLAG,
   cluster: { type: 'boolean', about: 'watch the leader and the members instead of keys' },
   json: { type: 'boolean', about: 'print a JSON object for each event' },
@@ -43,12 +43,12 @@ export const watch = clientCommand({
   usage: 'watch PREFIX [--from REV] [--who] | watch PREFIX [--settle TIME] -- COMMAND… | watch --cluster',
   details: `Prints one tab-separated line per event: revision, "set", key and value, or revision, "remove" and key. Keys and values are
 quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
-the revision and "reset", followed by all current keys as "set" events. --who appends the time and user of each change.
+the revision and "reset", followed by all current keys as "set" events.
 
 With a COMMAND, runs it at the start and again after each change. COMMAND gets the current keys on standard input, one JSON
 object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger
-one more run. A failure is reported, and COMMAND runs again after the next change. With --settle, a move or import that takes
-several revisions counts as one change.
+one more run. A failure is reported, and COMMAND runs again after the next change. docs/reference/cli-conventions.md has more
+on acting on changes.
 
   raftline watch /app/
   raftline watch /app/ --from 42     replays changes from revision 42

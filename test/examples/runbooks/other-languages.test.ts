@@ -109,7 +109,7 @@ long.describe('the guide to other languages', function () {
   });
 
   it('the command of the systemd unit runs the service, and exits on SIGTERM with a status that the unit accepts', async () => {
-    const unit = readProjectFile('docs/guides/command-line.md').replace(
+    const unit = readProjectFile('docs/guides/other-languages.md').replace(
       /\/(?:etc|opt|var\/cache)\/shop\//g,
       `${project}/`,
     );
