@@ -1,9 +1,11 @@
+import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { describeDisk, makeDirectory } from './disk.ts';
 import { buildBenchmarkTool, findEtcd } from './etcd.ts';
+import { features } from './features/features.ts';
 import { FIGURES, type Figure, type MeasuredFigure } from './figures.ts';
 import { type FleetPlan, LEASE_TTL_SECONDS, measureFleet, userCountOf } from './fleet.ts';
 import { describeFleet, FLEET_TITLE, formatFleet } from './fleet-report.ts';
@@ -28,6 +30,7 @@ const MEASUREMENT_OVERHEAD_MS = 60;
 const SUBJECT_START_MS = 2_500;
 
 const WORKLOADS_TABLE = 'workloads';
+const FEATURES_TABLE = 'features';
 const FLEET_TABLE = 'fleet';
 const ETCD_TABLES = [WORKLOADS_TABLE, FLEET_TABLE, 'etcd', 'open', 'values', 'slow'];
 /** The minimum duration of a workload's run, and for the time estimate, that of the runs before it. */
@@ -64,6 +67,7 @@ const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
        npm run bench -- --beside PROGRAM [--quick] [--only WORD,…]
        npm run bench -- --beside PROGRAM --table fleet,grpc
+       npm run bench -- --table features [--only WORD,…] [--seed N] [--json FILE] [--markdown FILE]
        npm run bench -- --scale [--keys N] [--directory DIR]
 
 Benchmarks raftline against a plain echo server, and against etcd if Go or etcd is installed. Every node is a separate
@@ -89,6 +93,10 @@ Each of these flags measures something else instead:
   --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
                    and "beside-values", and it adds that version to the tables "fleet", "leases", "leader-loss"
                    and "grpc"
+  --table features each feature through each interface, at a usual size and at ten times that: CPU time and peak memory,
+                   worst first. Exits with 1 if a row fails, or if its CPU time grows more than 15 times with its input,
+                   or 1.5 times with unrelated data. This runs for about ten minutes, and needs Linux
+  --seed N         with --table features: generates the inputs of an earlier run again (default: a random seed)
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
   --keys N         with --scale: the number of keys (default 1000000)
@@ -105,7 +113,7 @@ function selectTables(
   { tables, only }: Flags,
 ): Table[] {
   const listed = [...allTables, ...figures].map(({ name }) => name);
-  const names = [...new Set([...listed, GRPC_TABLE, WORKLOADS_TABLE, FLEET_TABLE])];
+  const names = [...new Set([...listed, GRPC_TABLE, WORKLOADS_TABLE, FLEET_TABLE, FEATURES_TABLE])];
   for (const name of tables ?? []) {
     if (!names.includes(name))
       throw new Error(`unknown table "${name}"; expected one of ${names.join(', ')}`);
@@ -209,6 +217,7 @@ async function main(): Promise<void> {
       directory: { type: 'string' },
       json: { type: 'string' },
       markdown: { type: 'string' },
+      seed: { type: 'string' },
       scale: { type: 'boolean' },
       transports: { type: 'boolean' },
       keys: { type: 'string', default: '1000000' },
@@ -219,6 +228,12 @@ async function main(): Promise<void> {
   const directory = makeDirectory(values.directory);
   if (values.scale) return scale(Number(values.keys), directory);
   const flags = { tables: values.table?.split(','), only: values.only?.split(',') };
+  if (flags.tables?.includes(FEATURES_TABLE)) {
+    if (flags.tables.length > 1)
+      throw new Error(`the table ${FEATURES_TABLE} runs on its own: name no other table`);
+    const seed = parseCount('--seed', values.seed, randomInt(1, 2 ** 32));
+    return features({ only: flags.only, seed, directory, json: values.json, markdown: values.markdown });
+  }
   const isDefaultSuite = values.beside === undefined && !values.transports;
   const hasFleet = flags.tables?.includes(FLEET_TABLE) ?? isDefaultSuite;
   const hasGrpc = flags.tables?.includes(GRPC_TABLE) ?? isDefaultSuite;

@@ -1,0 +1,3 @@
+import type { Row } from '../row.ts';
+
+export const ACCESS_ROWS: readonly Row[] = [];

@@ -1,0 +1,3 @@
+import type { Row } from '../row.ts';
+
+export const DOCUMENT_ROWS: readonly Row[] = [];

@@ -1,0 +1,56 @@
+import { join } from 'node:path';
+import { type Cost, costOf, type RunCost } from './cost.ts';
+import { Fixture } from './fixture.ts';
+import { Meter, type RunUsage, type Usage } from './meter.ts';
+import { type Interface, nameOf } from './row.ts';
+import { ROWS } from './rows.ts';
+
+// Measures one row at one size. Each trial has its own process and nodes, so that none inherits a heap or optimised code.
+
+export interface Trial {
+  readonly name: string;
+  readonly size: number;
+  readonly seed: number;
+  readonly directory: string;
+  /** The work is repeated until all processes together have used this much CPU time. */
+  readonly budgetMs: number;
+}
+
+export type TrialResult = Cost | { readonly error: string };
+
+const MIN_RUNS = 8;
+const MAX_RUNS = 100;
+/** Work that has used this many budgets is not repeated, even if it has had fewer runs. */
+const MAX_BUDGETS = 3;
+
+/** The clients of the line protocol and of etcd are not ours, and their cost would dilute that of the nodes. */
+function clientUsage(via: Interface, { self, commands }: RunUsage): Usage {
+  return via === 'library' ? self : commands;
+}
+
+async function runTrial({ name, size, seed, directory, budgetMs }: Trial): Promise<Cost> {
+  const row = ROWS.find(candidate => nameOf(candidate) === name);
+  if (row === undefined) throw new Error(`unknown row "${name}"`);
+  const meter = new Meter(join(directory, 'reports'));
+  const steps = await row.setUp(new Fixture(seed, directory, meter.nodeFlags), size);
+  const { prepare, work } = typeof steps === 'function' ? { prepare: undefined, work: steps } : steps;
+  await meter.collectGarbage();
+
+  const runs: RunCost[] = [];
+  const setUpMs = meter.totalCpuMs();
+  do {
+    await prepare?.(runs.length);
+    const usage = await meter.measure(() => work(runs.length));
+    runs.push({ nodes: usage.nodes, client: clientUsage(row.via, usage) });
+  } while (
+    runs.length < MAX_RUNS &&
+    meter.totalCpuMs() - setUpMs < budgetMs * (runs.length < MIN_RUNS ? MAX_BUDGETS : 1)
+  );
+
+  return costOf(runs);
+}
+
+const send = (result: TrialResult) => process.send?.(result);
+const sendError = (error: Error) => send({ error: error.message });
+process.on('uncaughtException', sendError).on('disconnect', () => process.kill(-process.pid, 'SIGKILL'));
+runTrial(JSON.parse(process.argv[2] ?? '')).then(send, sendError);
