@@ -1,0 +1,90 @@
+/* Prints a tree as block-style YAML, which parsers of YAML 1.1 and 1.2 read alike. */
+import { type ConfigMap, type ConfigNode, Literal } from '../../src/document/tree.ts';
+import type { Escaper } from './printer.ts';
+
+const INDENT = '  ';
+/** A longer name needs the indicator `?` (§7.4.2). */
+const MAX_IMPLICIT_KEY_CHARS = 1024;
+/** White space that a reader cannot see, an editor may trim, or `parse` rejects outside quotes. */
+const FRAGILE_SPACE = /^\s| $|(?![ \n])[\s\p{Cf}]| \n|\n\n$/u;
+/** A character that is allowed only as an escape (§5.1). */
+const UNPRINTABLE = /(?!\n)[\p{Cc}\p{Cs}]/u;
+/** What would start another kind of node, or end a plain scalar (§7.3.3). */
+const INDICATOR = /^[,[\]{}#&*!|>'"%@`]|^[?-](?: |$)|:(?: |$)| #/;
+const DOCUMENT_MARKER = /^(?:---|\.\.\.)/;
+/** The plain scalars that are not strings in one of the versions. Helm reads `no`, `0777` and `12:30` as 1.1 does. */
+const OTHER_TYPE = wholeTextOf([
+  /|~|[Nn]ull|NULL/,
+  /[Tt]rue|TRUE|[Ff]alse|FALSE|[YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF/,
+  /0o[0-7]+|[-+]?(?:0b[01_]+|0x[\da-fA-F_]+)/,
+  /[-+]?(?:\d[\d_]*)?(?:\.[\d_]*(?:[eE][-+]?\d+)?|[eE][-+]?\d+)/,
+  /[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)/,
+  /[-+]?\d[\d_]*(?:(?::[0-5]?\d)+(?:\.[\d_]*)?)?/,
+  /\d{4}-\d\d?-\d\d?(?:(?:[Tt]| +)\d\d?:\d\d?:\d\d?(?:\.\d+)?(?: *(?:Z|[-+][012]?\d(?::\d\d)?))?)?/,
+  // The merge key and the default value. Without quotes, PyYAML refuses the whole file.
+  /<<|=/,
+]);
+
+export function printYaml(tree: ConfigMap, escapeLine: Escaper): string {
+  /** `indent` is that of the lines after the first, which the caller has begun. */
+  function printNode(node: ConfigNode, indent: string): string {
+    if (node === null) return 'null';
+    if (node instanceof Literal) return node.spelling;
+    if (typeof node === 'string') return printString(node, indent);
+    if (isEmpty(node)) return Array.isArray(node) ? '[]' : '{}';
+    const lines: string[] = [];
+    if (Array.isArray(node)) for (const item of node) lines.push(`- ${printNode(item, indent + INDENT)}`);
+    else for (const [name, member] of node) lines.push(printMember(name, member, indent));
+    return lines.join(`\n${indent}`);
+  }
+
+  function printMember(name: string, node: ConfigNode, indent: string): string {
+    const needsQuotes = name.includes('\n') || (indent === '' && DOCUMENT_MARKER.test(name));
+    const key = needsQuotes ? quote(name) : printString(name, indent);
+    const value = printNode(node, indent + INDENT);
+    const space = value === '' ? '' : ' ';
+    if (isLongKey(name, key)) return `? ${key}\n${indent}:${space}${value}`;
+    const isBlock = (node instanceof Map || Array.isArray(node)) && !isEmpty(node);
+    return isBlock ? `${key}:\n${indent}${INDENT}${value}` : `${key}:${space}${value}`;
+  }
+
+  function printString(text: string, indent: string): string {
+    if (needsEscapes(text)) return quote(text);
+    if (text.includes('\n')) return printBlockScalar(text, indent);
+    return INDICATOR.test(text) || OTHER_TYPE.test(text) ? quote(text) : text;
+  }
+
+  function quote(text: string): string {
+    const prefersSingle = text.includes('"') && !/['\n]/.test(text) && !needsEscapes(text);
+    return prefersSingle ? `'${text}'` : escapeLine(JSON.stringify(text));
+  }
+
+  function needsEscapes(text: string): boolean {
+    if (/^[!-~]*$/.test(text)) return false;
+    return (
+      FRAGILE_SPACE.test(text) ||
+      UNPRINTABLE.test(text) ||
+      text.split('\n').some(line => escapeLine(line) !== line)
+    );
+  }
+
+  return printNode(tree, '');
+}
+
+/** The length is that before `escapeLine`, which keeps the layout of a document the same for each terminal. */
+function isLongKey(name: string, key: string): boolean {
+  return (key.startsWith('"') ? JSON.stringify(name) : key).length > MAX_IMPLICIT_KEY_CHARS;
+}
+
+function printBlockScalar(text: string, indent: string): string {
+  const [header, lines] = text.endsWith('\n') ? ['|', text.slice(0, -1)] : ['|-', text];
+  return `${header}\n${indent}${lines.replace(/\n+/g, `$&${indent}`)}`;
+}
+
+function isEmpty(node: ConfigMap | ConfigNode[]): boolean {
+  return (Array.isArray(node) ? node.length : node.size) === 0;
+}
+
+function wholeTextOf(patterns: readonly RegExp[]): RegExp {
+  return new RegExp(`^(?:${patterns.map(({ source }) => source).join('|')})$`);
+}
