@@ -27,11 +27,11 @@ export function instanceKey(service: string, id: string): string {
   throw localError('BAD_REQUEST', 'the id of an instance must not be empty or contain a /', { op: 'set' });
 }
 
-/** Parses an entry as an instance. Empty if the key is in a subdirectory, has no lease, or has a malformed value. */
-export function instanceOf(directory: string, { key, value, lease }: Entry): Instance[] {
-  const id = key.slice(directory.length);
-  if (id.includes('/') || lease === undefined) return [];
-  const instance = parseInstance(id, value);
+/** Parses an entry as an instance. Empty if it is missing, is in a subdirectory, has no lease, or has a malformed value. */
+export function instanceOf(directory: string, entry: Entry | undefined): Instance[] {
+  if (entry?.lease === undefined) return [];
+  const id = entry.key.slice(directory.length);
+  const instance = id.includes('/') ? undefined : parseInstance(id, entry.value);
   return instance === undefined ? [] : [instance];
 }
 

@@ -22,9 +22,9 @@ export class LastInstances {
   /** Records the changes of one revision, at a monotonic time. Those of other keys are ignored. */
   record(changes: readonly CacheChange[], now: number): void {
     for (const { key, entry, before } of changes) {
-      if (before === undefined || !key.startsWith(this.#prefix)) continue;
+      if (!key.startsWith(this.#prefix)) continue;
       const [instance] = instanceOf(this.#prefix, before);
-      if (instance === undefined || (entry && instanceOf(this.#prefix, entry).length > 0)) continue;
+      if (instance === undefined || instanceOf(this.#prefix, entry).length > 0) continue;
       for (const [id, { at }] of this.#departures) {
         if (now - at <= DEPARTURE_WINDOW_MS) break;
         this.#departures.delete(id);

@@ -1,9 +1,12 @@
+import { partitionPoint } from '../../src/collections/partition-point.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warn } from '../connection/notifications.ts';
 import type { ClientContext } from '../context/context.ts';
 import type { CallOptions, ServicesOptions } from '../options.ts';
 import { Cached } from '../views/cached.ts';
 import { ENDING_FOR_RESTART, endsForRestart } from '../views/denials.ts';
+import type { CacheChange } from '../views/view-feed.ts';
 import { type Instance, instanceOf, SERVICES_PREFIX, servicePrefix } from './instance.ts';
 import { keptListMessage, LastInstances } from './last-instances.ts';
 
@@ -11,6 +14,8 @@ import { keptListMessage, LastInstances } from './last-instances.ts';
 export class Services {
   readonly service: string;
   readonly #cache: Cached;
+  /** In the order of their ids. */
+  readonly #registered: Instance[] = [];
   /** Set with the option `keepLast`. */
   readonly #last: LastInstances | undefined;
   #isKeepingLast = false;
@@ -19,6 +24,9 @@ export class Services {
     this.service = service;
     const cacheOptions = endsForRestart(options) ? ENDING_FOR_RESTART : {};
     this.#cache = new Cached(context, servicePrefix(service), failsOnTimeout, cacheOptions);
+    this.#cache.onChange(changes => {
+      for (const change of changes) this.#apply(change);
+    });
     if (!options?.keepLast) return;
     const last = new LastInstances(this.#cache.prefix);
     this.#last = last;
@@ -50,8 +58,7 @@ export class Services {
 
   /** All registered instances, in the order of their ids. If there are none, `keepLast` lists the last ones. */
   list(): readonly Instance[] {
-    const registered = this.#registered();
-    return registered.length > 0 ? registered : (this.#last?.list() ?? []);
+    return this.#registered.length > 0 ? [...this.#registered] : (this.#last?.list() ?? []);
   }
 
   /** Calls the listener with the whole list after each change. Returns a function that removes the listener. */
@@ -69,12 +76,16 @@ export class Services {
     this.#cache.close();
   }
 
-  #registered(): readonly Instance[] {
-    return this.#cache.entries().flatMap(entry => instanceOf(this.#cache.prefix, entry));
+  #apply({ key, entry }: CacheChange): void {
+    const [registered, { prefix }] = [this.#registered, this.#cache];
+    const id = key.slice(prefix.length);
+    const isBefore = (index: number) => byCodePoint((registered[index] as Instance).id, id) < 0;
+    const index = partitionPoint(0, registered.length, isBefore);
+    registered.splice(index, registered[index]?.id === id ? 1 : 0, ...instanceOf(prefix, entry));
   }
 
   #warnOfKeptList(): void {
-    const keptCount = this.#registered().length > 0 ? 0 : this.list().length;
+    const keptCount = this.#registered.length > 0 ? 0 : this.list().length;
     const isKeepingLast = keptCount > 0;
     if (isKeepingLast === this.#isKeepingLast) return;
     this.#isKeepingLast = isKeepingLast;

@@ -1,9 +1,11 @@
-import type { Client, Instance, Registration, Services } from '../../../client/client.ts';
+import type { CacheChange, Client, Instance, Registration } from '../../../client/client.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
+import { instanceOf, servicePrefix } from '../../../client/coordination/instance.ts';
 import { isTemporary } from '../../../client/coordination/registration.ts';
 import { ClientError, isDenial } from '../../../client/errors.ts';
 import { ENDING_FOR_RESTART } from '../../../client/views/denials.ts';
 import { parseJson } from '../../../src/wire/json.ts';
+import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { ChildCommand } from '../../program/child-command.ts';
 import { sleep } from '../../program/clock.ts';
 import {
@@ -309,13 +311,12 @@ instance is registered ("up" and the same fields) or removed ("down" and its id)
       if (watch) throw new UsageError('services: --watch requires a SERVICE');
       return listServices(invocation, context);
     }
+    if (watch)
+      return runUntilStopped(context, stopSignal =>
+        watchInstances(context.client, service, Boolean(json), stopSignal),
+      );
     const serviceList = context.client.services(service, ENDING_FOR_RESTART);
     try {
-      if (watch) {
-        return await runUntilStopped(context, stopSignal =>
-          printInstanceChanges(serviceList, Boolean(json), stopSignal),
-        );
-      }
       await serviceList.ready;
       const instances = serviceList.list();
       const subject = `services ${quoteIfNeeded(service)} at ${context.client.address}`;
@@ -346,33 +347,47 @@ async function listServices(invocation: Invocation, { client, signal }: CommandC
 /**
  * Prints a line for each instance that is registered or removed. Writes are chained, so that the lines stay in order.
  */
-async function printInstanceChanges(
-  serviceList: Services,
+async function watchInstances(
+  client: Client,
+  service: string,
   isJson: boolean,
   stopSignal: AbortSignal,
 ): Promise<number> {
-  let previous = new Map<string, string>();
+  const cache = client.cached(servicePrefix(service), ENDING_FOR_RESTART);
   let printQueue = Promise.resolve();
-  serviceList.onChange(instances => {
-    const current = new Map(instances.map(instance => [instance.id, formatInstance(instance)]));
-    const removedIds = [...previous.keys()].filter(id => !current.has(id));
-    const added = instances.filter(instance => previous.get(instance.id) !== formatInstance(instance));
-    previous = current;
-    const down = removedIds.map(id =>
-      isJson ? JSON.stringify({ type: 'down', id }) : `down\t${quoteIfNeeded(id)}`,
-    );
-    const up = added.map(instance =>
-      isJson ? JSON.stringify({ type: 'up', ...instance }) : `up\t${formatInstance(instance)}`,
-    );
-    for (const line of [...down, ...up]) printQueue = printQueue.then(() => print(line));
+  cache.onChange(changes => {
+    for (const line of describeChanges(cache.prefix, changes, isJson))
+      printQueue = printQueue.then(() => print(line));
   });
-  await Promise.race([serviceList.ready, whenAborted(stopSignal)]);
-  warnWhenStale(serviceList, `services ${quoteIfNeeded(serviceList.service)}`);
-  await Promise.race([serviceList.ended, whenAborted(stopSignal)]);
-  await printQueue;
-  // A list that outlasts a denial has a failure too.
-  if (serviceList.failure !== undefined && !stopSignal.aborted) throw serviceList.failure;
-  return 0;
+  try {
+    await Promise.race([cache.ready, whenAborted(stopSignal)]);
+    warnWhenStale(cache, `services ${quoteIfNeeded(service)}`);
+    await Promise.race([cache.ended, whenAborted(stopSignal)]);
+    await printQueue;
+    // A cache that outlasts a denial has a failure too.
+    if (cache.failure !== undefined && !stopSignal.aborted) throw cache.failure;
+    return 0;
+  } finally {
+    cache.close();
+  }
+}
+
+/** The lines for one revision: the removed instances and then the registered ones, each in the order of their ids. */
+function describeChanges(prefix: string, changes: readonly CacheChange[], isJson: boolean): string[] {
+  const down: string[] = [];
+  const up: string[] = [];
+  for (const { entry, before } of changes.toSorted((a, b) => byCodePoint(a.key, b.key))) {
+    const [instance] = instanceOf(prefix, entry);
+    const [previous] = instanceOf(prefix, before);
+    if (instance !== undefined) {
+      if (previous === undefined || formatInstance(previous) !== formatInstance(instance))
+        up.push(isJson ? JSON.stringify({ type: 'up', ...instance }) : `up\t${formatInstance(instance)}`);
+    } else if (previous !== undefined) {
+      const { id } = previous;
+      down.push(isJson ? JSON.stringify({ type: 'down', id }) : `down\t${quoteIfNeeded(id)}`);
+    }
+  }
+  return [...down, ...up];
 }
 
 function formatInstance(instance: Instance): string {
