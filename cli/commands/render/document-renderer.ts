@@ -136,11 +136,9 @@ function prepareFile(
   { format, isQuiet }: DocumentOptions,
 ): PreparedFile {
   const { reading, findings: listFindings } = readAs(format, layers);
-  const binaryValues = isQuiet ? [] : findBinaryValues(reading);
-  const sources = new Set(allMembers(reading.document()).flatMap(({ source, base }) => source ?? base ?? []));
-  const isSensitive = [...sources].some(({ key, layer, text }) =>
-    isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text),
-  );
+  const members = allMembers(reading.document());
+  const binaryValues = isQuiet ? [] : findBinaryValues(members);
+  const isSensitive = hasSensitiveValue(members, layers, notes);
   if (format === 'properties') {
     const { documents, secrets, findings } = readProperties(reading);
     return {
@@ -158,7 +156,7 @@ function prepareFile(
     );
   const tree = fileTreeOf(reading.document(), format);
   const findings = [...listFindings, ...binaryValues];
-  const keys = allMembers(reading.document()).flatMap(member => guessedKeyOf(member) ?? []);
+  const keys = members.map(guessedKeyOf).filter(key => key !== undefined);
   if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
   return {
     secrets: reading.secrets(),
@@ -166,6 +164,18 @@ function prepareFile(
     findings,
     print: () => printTree(tree, format, escapeControls),
   };
+}
+
+function hasSensitiveValue(
+  members: readonly Member[],
+  layers: readonly Layer[],
+  notes: PolicyNotes,
+): boolean {
+  if (notes.sensitive?.length === 0) return false;
+  const sources = new Set(members.flatMap(({ source, base }) => source ?? base ?? []));
+  return [...sources].some(({ key, layer, text }) =>
+    isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text),
+  );
 }
 
 /** An override is as sensitive as what it overrides. */
@@ -178,10 +188,10 @@ function isSensitiveInAnyLayer(
   return layers.some(({ prefix }) => mayBeSensitive(notes, prefix + path, text));
 }
 
-function findBinaryValues(reading: Reading): Finding[] {
-  const keys = allMembers(reading.document()).flatMap(({ value, source }) =>
-    source !== undefined && holdsBinaryValue(value) ? source.key : [],
-  );
+function findBinaryValues(members: readonly Member[]): Finding[] {
+  const keys = members
+    .filter(({ value }) => holdsBinaryValue(value))
+    .flatMap(({ source }) => source?.key ?? []);
   return keys.length === 0 ? [] : [{ code: 'binary-value', keys: [...new Set(keys)] }];
 }
 
