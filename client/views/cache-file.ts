@@ -323,6 +323,13 @@ function findLoss(
   view: SavedView,
   invalidKeysIn: (view: SavedView) => readonly string[],
 ): string | undefined {
+  const invalidKeys = view.notes?.invalidKeys ?? [];
+  const alreadyInvalid = new Set(
+    invalidKeys.length === 0 ? [] : (saved.notes?.invalidKeys ?? invalidKeysIn(saved)),
+  );
+  const invalidKey = invalidKeys.find(key => !alreadyInvalid.has(key));
+  // This is asked at each change, and reading the entries of a view copies them.
+  if (saved.cluster === view.cluster && invalidKey === undefined) return undefined;
   const savedIds = new Set(saved.sections.map(({ target }) => idOfTarget(target)));
   // The saved view is of no use to a reader of other keys. But without any keys, a template reads fewer than usual.
   const targets = view.sections.map(({ target }) => target);
@@ -333,10 +340,6 @@ function findLoss(
   // Within one cluster, someone has removed the keys, and an outage must not bring them back.
   if (saved.cluster !== view.cluster && isEmpty(view) && !isEmpty(saved))
     return 'the cluster has been replaced, and the new one has none of its keys; restore them, or delete the file';
-  const invalidKeys = view.notes?.invalidKeys ?? [];
-  if (invalidKeys.length === 0) return undefined;
-  const alreadyInvalid = saved.notes?.invalidKeys ?? invalidKeysIn(saved);
-  const invalidKey = invalidKeys.find(key => !alreadyInvalid.includes(key));
   return invalidKey === undefined ? undefined : `${excerpt(invalidKey)} is invalid`;
 }
 

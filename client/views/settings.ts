@@ -97,9 +97,12 @@ export function settings<Values extends object>(
 
   const readers = new Map<string, SettingReader>();
   for (const [name, value] of Object.entries(defaults)) {
-    const requiredIn = requiredNames.includes(name) ? directories : undefined;
+    const requiredIn = requiredNames.has(name) ? directories : undefined;
     readers.set(name, new SettingReader(name, value, getOwn(validators, name), requiredIn));
   }
+
+  /** The settings that are missing or have problems, so that an update need not visit the others. */
+  const faultyReaders = new Map([...readers].filter(([, { isMissing }]) => isMissing));
 
   const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined): Reading =>
     read(
@@ -158,7 +161,6 @@ export function settings<Values extends object>(
     });
   }
 
-  const allProblems = () => [...readers.values()].flatMap(({ problems }) => problems);
   /** These are not among the invalid keys of the cache file, since the view saves their last readable values. */
   const undecryptedProblems = () =>
     directories.flatMap((prefix, layer) =>
@@ -176,10 +178,12 @@ export function settings<Values extends object>(
     const findings: Finding[] = [];
     const affected = new Map(readersOf([...changedKeys]));
     // A key that has never existed is in no change.
-    for (const [name, reader] of readers) if (reader.isMissing) affected.set(name, reader);
+    for (const [name, reader] of faultyReaders) if (reader.isMissing) affected.set(name, reader);
     for (const [name, reader] of affected) {
       const knownProblems = new Set(reader.problems.map(({ message }) => message));
       const value = reader.read(reading);
+      if (reader.problems.length > 0) faultyReaders.set(name, reader);
+      else faultyReaders.delete(name);
       findings.push(...reader.findings);
       problems.push(
         ...reader.problems.filter(({ key, message }) => changedKeys.has(key) || !knownProblems.has(message)),
@@ -194,7 +198,8 @@ export function settings<Values extends object>(
       changed.map(({ name }) => name),
     );
     if (vanished.length > 0) warnOfFindings([{ code: 'vanished-layer', keys: vanished }]);
-    if (cacheFile !== undefined) view.checkpoint()({ invalidKeys: allProblems().map(({ key }) => key) });
+    if (cacheFile !== undefined)
+      view.checkpoint()({ invalidKeys: problemsOf(faultyReaders).map(({ key }) => key) });
     if (changed.length > 0)
       notifyListeners(listeners, changed as unknown as readonly SettingChange<Values>[]);
     for (const problem of problems) notifyListeners([onInvalid], problem);
@@ -215,7 +220,7 @@ export function settings<Values extends object>(
     $stale: { get: () => view.stale },
     $failure: { get: () => view.failure ?? view.denial },
     $sources: { get: () => Object.fromEntries([...readers.values()].flatMap(({ sources }) => sources)) },
-    $problems: { get: () => [...allProblems(), ...undecryptedProblems()] },
+    $problems: { get: () => [...problemsOf(readers), ...undecryptedProblems()] },
     $onChange: {
       value: (listener: (changes: readonly SettingChange<Values>[]) => void) => {
         listeners.add(listener);
@@ -224,6 +229,10 @@ export function settings<Values extends object>(
     },
     $close: { value: () => view.close() },
   }) as Settings<Values>;
+}
+
+function problemsOf(readers: ReadonlyMap<string, SettingReader>): SettingProblem[] {
+  return [...readers.values()].flatMap(({ problems }) => problems);
 }
 
 /** Keys with a lease come and go, and `apply --prune` leaves them behind. */
@@ -242,15 +251,16 @@ function layersOf(prefixes: string | readonly string[]): Layers {
 }
 
 /** JavaScript has no compiler to notice a misspelt name, which would leave the setting optional. */
-function checkRequired(required: unknown, defaults: object): readonly string[] {
+function checkRequired(required: unknown, defaults: object): ReadonlySet<string> {
   const rejectRequired = (problem: string): never => {
     throw localError('BAD_REQUEST', `"required" ${problem}`, { op: 'watch' }, { field: 'required' });
   };
   if (!Array.isArray(required)) return rejectRequired('must be a list of the names of settings');
+  const names = new Set(Object.keys(defaults));
   for (const name of required)
-    if (!Object.keys(defaults).includes(name))
+    if (!names.has(name))
       rejectRequired(`names ${excerpt(String(name))}, which is not a property of the defaults`);
-  return required;
+  return new Set(required);
 }
 
 /** Rejects a default from which no type can be inferred. */

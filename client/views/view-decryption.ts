@@ -30,9 +30,7 @@ export class ViewDecryption {
   /** The keys whose published values have been decrypted, unless they are overridden. */
   get decryptedKeys(): string[] {
     const { feeds, findSecrets } = this.#parts;
-    const keys = [...feeds.values()].flatMap(({ entries, storedEntries }) =>
-      [...entries.values()].flatMap(({ key, value }) => (value === storedEntries.get(key)?.value ? [] : key)),
-    );
+    const keys = [...feeds.values()].flatMap(({ decryptedKeys }) => [...decryptedKeys]);
     if (keys.length === 0 || findSecrets === undefined) return keys;
     const storedAt = (prefix: string) => feeds.get(idOfTarget({ prefix }))?.storedEntries ?? new Map();
     const usedKeys = new Set(Array.from(findSecrets(storedAt, keys), ({ key }) => key));

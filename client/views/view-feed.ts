@@ -3,6 +3,8 @@ import { inBackground } from '../connection/background.ts';
 import type { ClientContext } from '../context/context.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
+import type { SavedSection } from './cache-file.ts';
+import { EntrySnapshots } from './entry-snapshots.ts';
 import type { StoredEntries, ViewSecrets } from './view-secrets.ts';
 import { type WatchHooks, type WatchTarget, watch } from './watch.ts';
 
@@ -59,6 +61,8 @@ export class Feed {
   readonly storedEntries: Map<string, Entry>;
   /** The keys whose latest value was left out, each with the reason why it cannot be decrypted. */
   readonly ignoredKeys = new Map<string, Error>();
+  /** The published keys whose values have been decrypted. */
+  readonly decryptedKeys = new Set<string>();
   isLoaded = false;
   /** The number of published keys without a lease. */
   unleasedCount = 0;
@@ -75,6 +79,7 @@ export class Feed {
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
   readonly #secrets: ViewSecrets | undefined;
+  readonly #snapshots: EntrySnapshots;
   /** The published keys with a secret that cannot be decrypted, and that the reader has not needed so far. */
   readonly #unreadableKeys = new Set<string>();
   #stopController = new AbortController();
@@ -93,6 +98,7 @@ export class Feed {
     this.#owner = owner;
     this.#secrets = secrets;
     this.storedEntries = secrets === undefined ? this.entries : new Map();
+    this.#snapshots = new EntrySnapshots(this.storedEntries);
   }
 
   get isRead(): boolean {
@@ -105,6 +111,17 @@ export class Feed {
 
   get hasStagedChanges(): boolean {
     return this.#staged !== undefined;
+  }
+
+  /** The present `storedEntries`, for the cache file. They are copied only if they are read. */
+  snapshot(): SavedSection {
+    const entriesOf = this.#snapshots.take();
+    return {
+      target: this.target,
+      get entries() {
+        return entriesOf();
+      },
+    };
   }
 
   /** Reads the target from scratch, and follows it. The published entries stay until they are replaced. */
@@ -242,17 +259,18 @@ export class Feed {
 
   /** The staged entries that have yet to be decrypted. */
   get sealedEntries(): Entry[] {
-    return [...(this.#staged?.changes.values() ?? [])].flatMap(entry =>
-      entry && this.#secrets?.isSealed(entry) ? entry : [],
-    );
+    return this.#stagedEntries.filter(entry => this.#secrets?.isSealed(entry));
   }
 
   /** Those of `nextEntries` that could not be decrypted completely. */
   get unreadableEntries(): Entry[] {
-    const { get } = this.nextEntries;
-    return [...new Set([...this.#unreadableKeys, ...(this.#staged?.changes.keys() ?? [])])]
-      .flatMap(key => get(key) ?? [])
-      .filter(entry => this.#secrets?.errorOf(entry));
+    const isUnreadable = (entry: Entry) => this.#secrets?.errorOf(entry) !== undefined;
+    const known = [...this.#unreadableKeys].flatMap(key => this.#nextEntry(key) ?? []);
+    return [...new Set([...known.filter(isUnreadable), ...this.#stagedEntries.filter(isUnreadable)])];
+  }
+
+  get #stagedEntries(): Entry[] {
+    return [...(this.#staged?.changes.values() ?? [])].filter(entry => entry !== undefined);
   }
 
   /** Whether this key may be unreadable while the reader does not need it: only if it has been so from the start. */
@@ -296,7 +314,10 @@ export class Feed {
       else this.#unreadableKeys.delete(key);
       if (isSameEntry(before, entry)) continue;
       setOrDelete(this.storedEntries, key, stored);
+      this.#snapshots.record(key, stored);
       setOrDelete(this.entries, key, entry);
+      if (entry?.value !== stored?.value) this.decryptedKeys.add(key);
+      else this.decryptedKeys.delete(key);
       published.push({ key, entry, before, rev });
     }
     return published;

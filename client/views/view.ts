@@ -189,8 +189,7 @@ export class View implements SyncableView {
 
   /** Whether the published value of a key with this prefix has been decrypted. */
   isDecrypted(prefix: string, key: string): boolean {
-    const feed = this.#feeds.get(idOfTarget({ prefix }));
-    return feed?.entries.get(key)?.value !== feed?.storedEntries.get(key)?.value;
+    return this.#feeds.get(idOfTarget({ prefix }))?.decryptedKeys.has(key) === true;
   }
 
   /** The keys of a prefix whose latest value was left out, each with the reason why it cannot be decrypted. */
@@ -263,12 +262,7 @@ export class View implements SyncableView {
   checkpoint(): (notes?: ReaderNotes) => void {
     const [file, confirmation, content] = [this.cacheFile, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
-    const sections =
-      content.sections ??
-      [...this.#feeds.values()].map(({ target, storedEntries }) => ({
-        target,
-        entries: [...storedEntries.values()],
-      }));
+    const sections = content.sections ?? Array.from(this.#feeds.values(), feed => feed.snapshot());
     return (notes = content.notes) => {
       Object.assign(content, { sections, notes });
       file.save({ ...confirmation, sections, notes });
