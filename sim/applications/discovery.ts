@@ -15,7 +15,7 @@ interface Member {
   successor?: string | undefined;
 }
 
-/** Service discovery (docs/guides/coordination.md). Some applications share an id, and so displace each other. */
+/** Service discovery (docs/guides/service-discovery.md). Some applications share an id, and so displace each other. */
 export class Discovery {
   readonly #members = new Map<Application, Member>();
 

@@ -41,9 +41,12 @@ long.describe('the programs in the documentation', function () {
 
   it('the scheduled-job example runs its job once', () => {
     const [first = ''] = programsOf('guides/coordination.md', 'Run-once jobs');
-    const program = `const makeReport = async ({ signal }) => 'aborted: ' + signal.aborted;\n${first}`;
-    expect(run(program)).to.equal('the report was made here\n');
-    expect(run(program)).to.equal('another instance has made the report\n');
+    const program = `import { connect } from 'raftline'; const client = connect('${store.address}');
+      const makeReport = async ({ signal }) => 'aborted: ' + signal.aborted;
+      ${first}
+      await client.close();`;
+    expect(run(program)).to.equal('made here\n');
+    expect(run(program)).to.equal('made elsewhere\n');
   });
 
   it('the example for late runs skips those that have waited for more than a minute', () => {
@@ -80,7 +83,6 @@ long.describe('the programs in the documentation', function () {
     ['guides/client-library.md'],
     ['guides/keys-and-transactions.md'],
     ['guides/coordination.md', 'Locks'],
-    ['guides/coordination.md', 'Service discovery'],
     ['guides/settings.md'],
   ];
   for (const [page, heading] of pages)

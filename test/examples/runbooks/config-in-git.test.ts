@@ -177,12 +177,14 @@ long.describe('the guide to configuration in git', function () {
       await sh(steps.next());
       expect(await sh(...job('deploy'))).to.include('~ pageSize: 10 -> 50');
     });
-    await follow('When someone leaves', async steps => {
-      await sh('cp ~/production.key ~/old.key');
-      const old = recipient;
+    const oldRecipient = recipient;
+    await sh('cp ~/production.key ~/old.key');
+    await Runbook.follow(['encryption', 'Rotate a key'], async steps => {
       recipient = await sh(steps.next());
       await sh(steps.next());
-      replace('raftline.yaml', old, recipient);
+    });
+    await Runbook.follow(['encryption', 'In a manifest'], async steps => {
+      replace('raftline.yaml', oldRecipient, recipient);
       await sh(steps.next(), '');
       await openPullRequest();
       expect((await attempt(...job('review'))).out).to.include('(policy) recipients');

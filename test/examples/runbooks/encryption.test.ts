@@ -38,7 +38,7 @@ long.describe('the guide to encrypted values', function () {
     const messages: string[] = [];
     // The cluster's proxies run in this process, so commands must not block it.
     const sh = async (line: string, expectedStatus = 0) => {
-      const env = { ...process.env, RAFTLINE_ADDRESS: cluster.addresses.join(','), PROGRAM };
+      const env = { ...process.env, HOME: directory, RAFTLINE_ADDRESS: cluster.addresses.join(','), PROGRAM };
       const script = `raftline() { node "$PROGRAM" "$@"; }; ${line}`;
       const { status, out, err } = await new Promise<{ status: unknown; out: string; err: string }>(resolve =>
         execFile('sh', ['-c', script], { cwd: directory, env }, (error, out, err) =>
@@ -72,7 +72,7 @@ long.describe('the guide to encrypted values', function () {
       const schema = { properties: { db: { properties: { password: { maxLength: 20 } } } } };
       await client.setPolicy('/staging/', { encrypt: ['*/password'], recipients: [recipient], schema });
       const yaml = `size: ${CONTROL}\ndb: {host: staging, password: ${SECRET}-2}`;
-      await withInput('staging.yaml', yaml, 'raftline import staging.yaml --prefix /staging/ --exact');
+      await withInput('staging.yaml', yaml, 'raftline import staging.yaml --prefix /staging/');
       await withInput('long.txt', SECRET.repeat(2), 'raftline set /staging/db/password - < long.txt', 2);
       await client.set('/staging/mail', JSON.stringify({ password: `${SECRET}-3` }));
       const write = { op: 'set', key: '/staging/db/password', value: `${SECRET}-4` };
@@ -86,18 +86,22 @@ long.describe('the guide to encrypted values', function () {
         await sh(steps.next({ REV: String(rev) }));
         expect(await password('production.key')).to.equal(`${SECRET}-1`);
       });
-      await Runbook.follow(['encryption', 'Import a file again'], async steps => {
-        await withInput('values.yaml', 'db: {host: pg.internal, password: ""}', steps.next());
-      });
+      const blank = 'db: {host: pg.internal, password: ""}';
+      await withInput('values.yaml', blank, 'raftline import values.yaml --prefix /production/ --prune');
       expect(
         messages.filter(text => text.includes('warning')),
         'the warnings of routine commands',
       ).to.deep.equal([]);
+      await sh('cp production.key old.key');
       await Runbook.follow(['encryption', 'Rotate a key'], async steps => {
-        await sh(steps.next({ NEW_RECIPIENT: await sh(steps.next()) }));
+        recipient = await sh(steps.next());
         await sh(steps.next());
       });
-      await sh('raftline get /production/db/password --identity production.key', 2);
+      await Runbook.follow(['encryption', 'In the store'], async steps => {
+        await sh(steps.next({ NEW_RECIPIENT: recipient }));
+        await sh(steps.next());
+      });
+      await sh('raftline get /production/db/password --identity old.key', 2);
       const env = 'raftline env /production/ --identity new.key --cache-file env.json';
       await sh(env);
       await sh('raftline changes /production/ && raftline diff /staging/ /production/', 1);
@@ -132,7 +136,7 @@ long.describe('the guide to encrypted values', function () {
         ).to.equal(true);
       expect(namesWith('AGE ENCRYPTED FILE')).to.include('env.json');
       expect(namesWith(SECRET)).to.deep.equal([]);
-      expect(namesWith('AGE-SECRET-KEY-1')).to.have.members(['production.key', 'new.key']);
+      expect(namesWith('AGE-SECRET-KEY-1')).to.have.members(['production.key', 'old.key', 'new.key']);
     } finally {
       await client.close();
       await cluster.stop();
