@@ -33,15 +33,20 @@ const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[
 ];
 
 /** Commands without a group are listed last, so that none is omitted. */
-function formatCommandGroups(commands: readonly Command[]): string {
+export function groupCommands(
+  commands: readonly Command[],
+): (readonly [title: string, members: Command[]])[] {
   const groups = COMMAND_GROUPS.map(
     ([title, names]) =>
       [title, names.flatMap(name => commands.filter(other => other.name === name))] as const,
   );
   const ungrouped = commands.filter(({ name }) => !COMMAND_GROUPS.some(([, names]) => names.includes(name)));
+  return [...groups, ['Other commands', ungrouped] as const].filter(([, members]) => members.length > 0);
+}
+
+function formatCommandGroups(commands: readonly Command[]): string {
   const width = Math.max(...commands.map(({ name }) => name.length));
-  return [...groups, ['Other commands', ungrouped] as const]
-    .filter(([, members]) => members.length > 0)
+  return groupCommands(commands)
     .map(([title, members]) => {
       const rows = members.map(({ name, about }): [string, string] => [name.padEnd(width), about]);
       return `${colourise('heading', title)}\n${formatColumns(rows)}`;

@@ -1,8 +1,10 @@
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { CLIENT_FLAGS, type Command, MESSAGE_FLAG } from '../../cli/program/command-spec.ts';
 import { Client } from '../../client/client.ts';
 import * as limits from '../../src/wire/limits.ts';
-import { clientApiPage } from '../../tools/docs/client-api.ts';
+import { cliPage } from '../../tools/docs/cli.ts';
+import { abridge, clientApiPage } from '../../tools/docs/client-api.ts';
 import { limitsPage } from '../../tools/docs/limits.ts';
 import { helpBlocks, table } from '../../tools/docs/markdown.ts';
 import { slow } from '../shared/long.ts';
@@ -24,18 +26,75 @@ describe('the reference generator', () => {
     expect(page.join('\n')).not.to.match(/#private|constructor\(|ClientContext/);
   });
 
+  it('the client API reference lists only helper types that a declaration uses', () => {
+    const text = page.join('\n');
+    const helpers = text.slice(text.indexOf('## Helper types')).match(/(?<=^\| `)\w+/gm) ?? [];
+    const declarations = page.filter(block => block.startsWith('```')).join('\n');
+    expect(helpers).to.include('NoTls');
+    expect(helpers.filter(name => !declarations.includes(name))).to.deep.equal([]);
+  });
+
+  it('an abridged declaration keeps its comments, and the types of its required members', () => {
+    const declaration = `interface A {
+    /**
+     * One.
+     *
+     * Two.
+     */
+    readonly ids?: readonly string[] | undefined;
+    /** Three. */
+    readonly last: string | undefined;
+}`;
+    expect(abridge(declaration)).to.equal(`interface A {
+    // One.
+    //
+    // Two.
+    ids?: readonly string[];
+    // Three.
+    last: string | undefined;
+}`);
+  });
+
+  it('the command reference prints a shared option or paragraph once, and refers to it from each command', () => {
+    const { quiet: _, ...flagsWithoutQuiet } = CLIENT_FLAGS;
+    const commands = [CLIENT_FLAGS, CLIENT_FLAGS, flagsWithoutQuiet].map(
+      (flags, index): Command => ({
+        name: `c${index}`,
+        about: 'writes',
+        usage: `c${index}`,
+        details: 'Commits in one revision.',
+        flags: { ...flags, ...MESSAGE_FLAG },
+        arity: [0, 0],
+        run: async () => 0,
+      }),
+    );
+    const text = cliPage(commands).join('\n');
+    const count = (part: string) => text.split(part).length - 1;
+    expect({
+      commonRows: count('`--tls-ca FILE`'),
+      sharedRows: count('`--message TEXT`'),
+      optionReferences: count('(#shared-options): `--message`.'),
+      paragraphs: count('Commits in one revision.'),
+      paragraphReferences: count('The rules of [`c0`](#c0) apply too.'),
+      exceptions: count('It does not take `--quiet`.'),
+    }).to.deep.equal({
+      commonRows: 1,
+      sharedRows: 1,
+      optionReferences: 3,
+      paragraphs: 1,
+      paragraphReferences: 2,
+      exceptions: 1,
+    });
+  });
+
   slow.it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
     const text = limitsPage().join('\n');
     const names = Object.entries(limits).flatMap(([name, value]) =>
       typeof value === 'number' ? [name] : Object.keys(value).map(member => `${name}.${member}`),
     );
-    expect(text.match(/(?<=\| `)[\w.]+(?=` \|$)/gm)).to.have.members(names);
+    expect(text.match(/\| \d[^|]* \|$/gm)).to.have.length(names.length);
     expect(text).to.include('| Leases in one `renew` | 1,000 |');
-    for (const cells of [
-      '256 KiB | `MAX_SCHEMA_BYTES`',
-      '400 ms | `BOOTSTRAP_DELAY_MS`',
-      '65% | `FULL_MEMORY_RATIO`',
-    ])
+    for (const cells of ['comments | 256 KiB |', 'bootstraps | 400 ms |', 'full | 65% |'])
       expect(text).to.include(cells);
   });
 

@@ -59,14 +59,14 @@ function resolveName(name: string, file: string): Declaration | undefined {
   return path === undefined ? undefined : resolveName(name, join(dirname(file), `${path}.d.ts`));
 }
 
-/** The types that these declarations mention, directly or through other types. */
-export function referencedTypes(roots: readonly Declaration[]): Declaration[] {
+/** The types that these declarations mention, directly or through other types, without the `omitted` ones. */
+export function referencedTypes(roots: readonly Declaration[], omitted: readonly string[]): Declaration[] {
   const keyOf = ({ file, name }: Declaration) => `${file} ${name}`;
   const reached = new Map(roots.map(root => [keyOf(root), root]));
   // The loop also visits the entries that it adds.
   for (const { text, file } of reached.values()) {
     for (const name of new Set(text.replace(/\/\*\*[\s\S]*?\*\//g, '').match(/\b[A-Z]\w+/g))) {
-      const found = resolveName(name, file);
+      const found = omitted.includes(name) ? undefined : resolveName(name, file);
       if (found !== undefined && !reached.has(keyOf(found))) reached.set(keyOf(found), found);
     }
   }

@@ -1,7 +1,7 @@
 /** The limits reference: the values that src/wire/limits.ts exports, described by its comments. */
 import { readFileSync } from 'node:fs';
 import * as limits from '../../src/wire/limits.ts';
-import { code, table } from './markdown.ts';
+import { table } from './markdown.ts';
 
 const SOURCES = ['src/wire/request-limits.ts', 'src/wire/limits.ts'];
 
@@ -37,7 +37,7 @@ function* rowsOf(section: string): Generator<string[]> {
       .replace(/\n *\*/g, '')
       .trim()
       .split(/\.(?: |$)/);
-    yield [firstSentence, formatValue(name, value), code(name)];
+    yield [firstSentence, formatValue(name, value)];
   }
 }
 
@@ -51,7 +51,7 @@ export function limitsPage(): string[] {
     'These are the main fixed limits of a node, from [src/wire/limits.ts](../../src/wire/limits.ts) and [request-limits.ts](../../src/wire/request-limits.ts). [Server flags](server-flags.md) has those that you can change, such as the election timeout, the snapshot thresholds and the length of the history. [Quotas](../guides/security.md#quotas-and-rate-limits) limit single users. [Memory](../design/memory.md), [leases](../design/cluster-lifecycle.md#leases), [schemas](schemas.md#limits), [HTTP/2](../design/http2.md), [`apply`](apply.md#concurrent-and-interrupted-runs) and the [client](../guides/client-library.md#connections-and-failover) have further limits on their own pages.',
     ...sections.flatMap(section => [
       ...section.slice(0, section.indexOf('\n\n')).split('\n// '),
-      table(['what', 'value', 'constant'], [...rowsOf(section)]),
+      table(['what', 'value'], [...rowsOf(section)]),
     ]),
   ];
 }

@@ -11,13 +11,12 @@ export function metricsPage(): string[] {
     '# Metrics',
     'A node started with `--http ADDRESS` serves these Prometheus metrics at `/metrics`, together with the standard `process_*` and `nodejs_*` metrics. [Monitoring](../guides/monitoring.md) describes the alerts and the dashboard.',
     table(
-      ['metric', 'type', 'labels', 'description'],
+      ['metric and labels', 'type', 'description'],
       definitions
         .toSorted((a, b) => (a.name < b.name ? -1 : 1))
         .map(({ name, type, labelNames, help }) => [
-          code(name),
+          code(labelNames.length === 0 ? name : `${name}{${labelNames.join(',')}}`),
           type,
-          labelNames.map(code).join(', '),
           escapeText(help),
         ]),
     ),
