@@ -221,7 +221,7 @@ export class Client implements StoreMethods {
     return this.#root.on(event, listener);
   }
 
-  /** Reads one key. For a key that does not exist `value` is null and `mod` is 0. */
+  /** Reads one key. `value` is null if it does not exist. */
   get(key: string, options: ReadOptions = {}): Promise<GetReply> {
     const { read, ...rest } = options;
     const error = unsupportedOptionError('get', rest);
@@ -707,9 +707,9 @@ export class Client implements StoreMethods {
   /**
    * Runs `work` once across all instances that call this with the same name and id. Resolves when it is done: with true
    * if this instance ran it, and with false if another did. If the running instance dies or its `work` throws, the next
-   * one takes over. After `attempts` failures (default: 3), all of them reject. Completion is recorded for `keep`
-   * seconds (default: one day). If `work` has read its `signal`, and the caller's `signal` or `close` stops it, the run is
-   * not done, and the promise rejects. The first ten such stops do not count as attempts.
+   * one takes over. After `attempts` failures, all of them reject. If `work` has read its `signal`, and the caller's
+   * `signal` or `close` stops it, the run is not done, and the promise rejects. The first ten such stops do not count as
+   * attempts.
    *
    *     cron.schedule('0 2 * * *', ({ date }) => client.once('report', date.toISOString(), makeReport));
    */

@@ -44,7 +44,6 @@ export type {
 } from '../src/wire/replies.ts';
 export type { MemberStatus, Notice, Role, RoleLimits };
 
-/** The result of `add`. */
 export interface AddReply extends SetReply {
   /** The new number in the key. */
   readonly value: number;

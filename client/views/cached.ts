@@ -12,9 +12,8 @@ import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
 /**
- * An in-memory copy of all keys with a prefix, kept current by a watch. It is always consistent at one revision. Reads
- * are synchronous, and keep working during an outage. The cache lags slightly behind the cluster; for a linearizable
- * read, use `client.get`.
+ * The cache that `client.cached` returns. It is always consistent at one revision, and keeps working during an outage.
+ * It lags slightly behind the cluster; for a linearizable read, use `client.get`.
  */
 export class Cached {
   readonly prefix: string;

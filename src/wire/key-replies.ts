@@ -20,7 +20,7 @@ export interface Entry<Id extends LeaseId = number> {
   readonly lease?: Id;
 }
 
-/** The result of `get`. For a key that does not exist `value` is null, and `create`, `mod` and `version` are 0. */
+/** For a key that does not exist `value` is null, and `create`, `mod` and `version` are 0. */
 export interface GetReply<Id extends LeaseId = number> extends Success, Entry<Id> {}
 
 /** The value and revisions that a key had before a change. */
@@ -31,7 +31,6 @@ export interface Previous {
   readonly version: number;
 }
 
-/** The result of `set`. */
 export interface SetReply extends Success {
   /** The revision of this write. A later `set` with `if: { mod }` succeeds only if the key was not written since. */
   readonly mod: number;
@@ -39,7 +38,6 @@ export interface SetReply extends Success {
   readonly prev?: Previous | null;
 }
 
-/** The result of `remove`. */
 export interface RemoveReply<Id extends LeaseId = number> extends Success {
   /** The number of keys that were removed; 0 if there were none. */
   readonly removed: number;
@@ -47,7 +45,6 @@ export interface RemoveReply<Id extends LeaseId = number> extends Success {
   readonly entries?: readonly Entry<Id>[];
 }
 
-/** The result of `range`. */
 export interface RangeReply<Id extends LeaseId = number> extends Success {
   readonly entries: readonly Entry<Id>[];
   /** The total number of keys in the range, regardless of `limit` and filters. */

@@ -79,14 +79,12 @@ interface Page<Cursor = string> extends Success {
   readonly next: Cursor | null;
 }
 
-/** The result of `ping`. */
 export interface PingReply extends Success {
   readonly pong: true;
   /** As in `status`. */
   readonly behind?: boolean;
 }
 
-/** The result of `help`. */
 export interface HelpReply extends Success {
   /** The usage and an example request for each operation. */
   readonly ops: Readonly<Record<string, string>>;
@@ -111,7 +109,6 @@ export interface HelloReply extends Success {
   readonly ops: readonly (OpName | (string & {}))[];
 }
 
-/** The state of the connected node. Indexes count log entries, `bytes` are bytes, and `uptime` is in seconds. */
 export interface StatusReply extends Success, Status {}
 
 export interface MembersReply extends Success {
@@ -133,7 +130,6 @@ export interface HoldLevelReply extends Success {
   readonly level: number;
 }
 
-/** The result of `txn`. */
 export interface TxnReply extends Success {
   /** True if all conditions held and `then` ran; false if `else` ran. */
   readonly succeeded: boolean;

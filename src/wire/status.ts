@@ -30,12 +30,9 @@ export interface MemberStatus extends NodeAddress {
   readonly priority?: number;
 }
 
-/**
- * The reply to `status`, shared by the nodes and the client library. Indexes count log entries, sizes are bytes.
- *
- * To add a field, declare it here. Then `src/api/lines/status.ts` and `src/node/node-status.ts` do not compile until
- * they set it, and `npm run check` fails until `StatusReply` of `proto/raftline.proto` has it.
- */
+// To add a field, declare it here. Then `src/api/lines/status.ts` and `src/node/node-status.ts` do not compile until
+// they set it, and `npm run check` fails until `StatusReply` of `proto/raftline.proto` has it.
+/** The state of a node. Indexes count log entries, and sizes are bytes. */
 export interface Status {
   readonly node: string;
   readonly address: string;

@@ -42,7 +42,6 @@ beside it, with the cluster's origin in its name, and the exit status is 1.
 position, and the exit status is 2. The check loads the data, and needs about as much memory as the store does in a node.
 
   raftline backup "backup-$(date +%F).ndjson.gz"
-  raftline backup --check backup-2026-12-24.ndjson.gz
   raftline backup - | ssh archive 'cat > backup.ndjson'`,
   flags: {
     check: { type: 'boolean', about: 'verify a backup file and print a summary' },

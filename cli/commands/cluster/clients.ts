@@ -15,10 +15,7 @@ export const clients = clientCommand({
   about: 'lists the connected clients, busiest first',
   usage: 'clients [NODE]',
   details: `Without a NODE, every member is asked. REQUESTS is the rate per second, averaged over the last 5 to 10 seconds.
-With access control, this needs a role with --cluster. Exits with 3 if a member does not respond.
-
-  raftline clients
-  raftline clients n2`,
+With access control, this needs a role with --cluster. Exits with 3 if a member does not respond.`,
   arity: [0, 1],
   async perform(invocation, context) {
     const [nodeId] = invocation.args;

@@ -63,9 +63,7 @@ export const transferLeader = clientCommand({
   about: 'transfers leadership to another node',
   usage: 'transfer-leader [ID]',
   details: `Without an ID, the node with the highest --leader-priority is chosen, or else that with the longest log. The leader accepts no
-writes until the target has caught up and taken over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.
-
-  raftline transfer-leader n2`,
+writes until the target has caught up and taken over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.`,
   arity: [0, 1],
   async perform(invocation, context) {
     const [to] = invocation.args;
@@ -139,7 +137,6 @@ export const changeMembership = clientCommand({
 the change waits up to --timeout for them to catch up. Voters that are not listed are removed from the cluster; learners that are
 not listed remain learners.
 
-  raftline change-membership --members n1,n2,n4
   raftline change-membership --members n1,n2,n4 --expect n1,n2`,
   flags: {
     members: { type: 'string', value: 'n1,n2,…', about: 'all members that should vote' },
@@ -184,9 +181,7 @@ export const removeNode = clientCommand({
   usage: 'remove-node ID [--force]',
   details: `The node may be a voter or a learner, running or lost. A running node learns that it was removed and stops serving requests,
 but you must stop its process. It can be added again with add-learner. A node that has lost its data and runs with --nodes rejoins
-automatically.
-
-  raftline remove-node n3`,
+automatically.`,
   flags: { force: FORCE_FLAG },
   arity: [1, 1],
   perform: (invocation, context) =>
@@ -197,7 +192,6 @@ export const ping = clientCommand({
   name: 'ping',
   about: 'checks that a node responds, and prints the latency',
   usage: 'ping',
-  details: `  raftline ping --address 127.0.0.1:7001`,
   async perform(invocation, context) {
     const startedAt = monotonicNow();
     await sendRequest(context, 'ping', {});

@@ -22,10 +22,7 @@ with 0 if the cluster is available (its leader reaches a majority of the voters,
 and with 3 if the first node does not respond. A store whose memory is full is reported, but the exit status is 0: it still
 serves reads and deletes.
 
-With --json, prints only the first node's reply, and exits with 0 if there is one.
-
-  raftline status
-  raftline status --watch            every second, until Ctrl-C`,
+With --json, prints only the first node's reply, and exits with 0 if there is one.`,
   flags: { watch: { type: 'boolean', about: 'refresh every second, until Ctrl-C' } },
   perform: ({ flags }, context) => (flags.watch ? watchStatus(context) : printStatus(context, '')),
 });

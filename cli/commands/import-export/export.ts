@@ -91,7 +91,7 @@ UTF-8 also has its exact bytes in "keyBase64".
 With --format yaml or json, the keys are read at one revision and printed as one nested document. docs/reference/documents.md has the rules for
 its types and secrets. Importing the document into PREFIX changes no value.
 
-With --to, each key becomes a file in DIRECTORY: with the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
+With --to and the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
 its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
 a directory has the same name, nothing is written, and the error names the key. A binary value is written as its data URL, with
 a warning. A new file with a
@@ -106,8 +106,7 @@ RAFTLINE_IDENTITY is set, an encrypted value is an error: give --identity, or ma
 To copy keys between environments, use raftline promote. To undo changes, use raftline rollback.
 
   raftline export /app/ > app.ndjson
-  raftline export /app/ --format yaml > values.yaml
-  raftline export /app/ --at '2026-12-22 18:00' --format yaml
+  raftline export /app/ --at 18:00 --format yaml > values.yaml
   raftline export /app/ --from yesterday.ndjson.gz | raftline import
   raftline export | jq -r .key
   raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,

@@ -123,7 +123,6 @@ cluster, and its value in the source.
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/
-  raftline import config/ --prefix /app/ --prune
   raftline import config/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
   etcdctl get --prefix / -w json | raftline import`,

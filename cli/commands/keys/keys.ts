@@ -74,7 +74,6 @@ VALUE and exits with 0. An unreachable cluster is an error even with --default.
 
 A binary value is printed as a data URL. --bytes writes the original bytes that were stored with set --bytes.
 
-  raftline get /app/db
   raftline get /app/db --json        with its revisions
   port=$(raftline get /app/port --default 80) || exit
   raftline get /app/cert --raw > cert.pem
@@ -165,7 +164,6 @@ A write that readers of a document would misread, such as off for an imported bo
   raftline set /app/db postgres
   raftline set /app/db mysql --if-mod 1
   raftline set /app/pageSize 50 -m "raise page size"
-  raftline set /app/owner me --if-absent
   raftline set /app/cert - --if-changed < cert.pem
   raftline set /app/keystore - --bytes < keystore.p12`,
   flags: {
@@ -286,8 +284,7 @@ export const add = clientCommand({
   name: 'add',
   about: 'atomically increments the number in a key',
   usage: 'add KEY [BY] [--ttl SECONDS | --window SECONDS]',
-  details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0. Concurrent increments are never
-lost.
+  details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0.
 
 The count restarts when the key expires. --ttl leaves an existing key as it is, so a rate limiter needs --window.
 
@@ -332,7 +329,6 @@ With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRME
 such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a letter or digit must not match a
 longer name, as /tenants/1 matches /tenants/10/. Write /tenants/1/, or remove the plain prefix in a txn.
 
-  raftline remove /app/db
   raftline remove /app/ --prefix     everything that begins with /app/`,
   flags: {
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
@@ -401,7 +397,6 @@ contains control characters such as a newline, starts or ends with a space, or s
 verbatim. With --depth, deeper keys are collapsed into their directory, which ends in /. With --json, prints one line per page.
 Outlines, the keys that record the types of a document, are listed only without a PREFIX.
 
-  raftline list
   raftline list /app/ --values
   raftline list / --depth 1          the top of the tree`,
   flags: {
@@ -484,8 +479,7 @@ export const txn = clientCommand({
   name: 'txn',
   about: 'runs several operations atomically',
   usage: 'txn [JSON]',
-  details: `Takes a transaction as an argument, or reads it from standard input. If all "if" conditions hold, the "then" operations run
-in one revision; otherwise the "else" operations do. Prints each result as a line of JSON. Exits with 1 if a condition failed.
+  details: `Takes a transaction as an argument, or reads it from standard input. PROTOCOL.md has its format. Prints each result as a line of JSON. Exits with 1 if a condition failed.
 
   raftline txn <<'END'
   { "if": {"key":"/stock","value":"1"},

@@ -108,12 +108,10 @@ mask the whole value: */password masks the key db while it holds {"password":"x"
 --recipient. Clients then encrypt these keys and members before they send them. A new list needs --yes if a stored secret would
 lose its mask or its encryption.
 
-  raftline policy set /production/ --keep-versions 50
-  raftline policy set /production/ --schema schema.json
+  raftline policy set /production/ --keep-versions 50 --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
   raftline policy set /production/ --sensitive 'db/password,tls/*'
   raftline policy set /production/ --encrypt '*password,*PASSWORD' --recipient age1…
-  raftline policy list
   raftline policy purge /production/old/`,
     flags: {
       ...SETTING_FLAGS,
