@@ -1,7 +1,6 @@
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { makeCertificates } from '../../cli/commands/access/certificates.ts';
 import { type Client, connect } from '../../client/client.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
@@ -56,6 +55,8 @@ export function encrypted(size: number): Subject {
         id: `n${index + 1}`,
         address: '127.0.0.1:1',
       }));
+      // Its libraries take longer to load than most trials of the table `features` take to set up.
+      const { makeCertificates } = await import('../../cli/commands/access/certificates.ts');
       await makeCertificates(certificates, { nodes, days: 1 });
       const path = (file: string) => join(certificates, file);
       const flagsOf = (id: string) => [
