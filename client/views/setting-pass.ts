@@ -118,25 +118,28 @@ export class Pass {
 
   /** `outer` is the JSON object that the member may have come from, which is listed once for all its members. */
   #resultOf(member: Member<unknown>, path: string, defaults: unknown, outer?: StoredValue): Result {
-    const { members = new Map(), object, source, base } = member;
-    const properties = propertiesOf(defaults);
-    const parts = new Map<string, Result>();
-    for (const name of new Set([...properties.keys(), ...members.keys()]))
-      if (members.has(name))
-        parts.set(
-          name,
-          this.#resultOf(members.get(name), `${path}/${name}`, properties.get(name), base ?? outer),
-        );
-
+    const { members, object, source, base } = member;
     const stored = source ?? base;
-    const sources = [...parts.values()].flatMap(part => part.sources);
+    const sources: Result['sources'][number][] = [];
     if (stored !== undefined && stored !== outer)
-      sources.unshift([path, { layer: stored.layer.index, prefix: stored.layer.prefix }]);
-    if (properties.size > 0) sources.sort(([, a], [, b]) => a.layer - b.layer);
-    const secrets = [member, ...parts.values()].flatMap(part => part.secrets ?? []);
-    const value = object
-      ? Object.fromEntries([...members.keys()].map(name => [name, parts.get(name)?.value]))
-      : member.value;
+      sources.push([path, { layer: stored.layer.index, prefix: stored.layer.prefix }]);
+    const secrets = [...(member.secrets ?? [])];
+    let { value } = member;
+    if (members !== undefined) {
+      const properties = propertiesOf(defaults);
+      const values = new Map<string, unknown>();
+      for (const name of new Set([...properties.keys(), ...members.keys()])) {
+        const next = members.get(name);
+        if (next === undefined) continue;
+        const part = this.#resultOf(next, `${path}/${name}`, properties.get(name), base ?? outer);
+        values.set(name, part.value);
+        for (const partSource of part.sources) sources.push(partSource);
+        for (const secret of part.secrets) secrets.push(secret);
+      }
+      if (properties.size > 0) sources.sort(([, a], [, b]) => a.layer - b.layer);
+      if (object !== undefined)
+        value = Object.fromEntries([...members.keys()].map(name => [name, values.get(name)]));
+    }
 
     // A default has neither a layer nor a key.
     const { layer, key = '' } = object ?? source ?? {};

@@ -11,7 +11,14 @@
 import { directoryOutlinedBy, isOutline } from '../document/outline.ts';
 import { type ConfigMap, type ConfigNode, type JsonParser, parsePlainJson } from '../document/tree.ts';
 import { findHiders, type Hider } from './reading/hidden-keys.ts';
-import { type Interpreter, lastLayerOf, type Member, membersOf, merge } from './reading/merge.ts';
+import {
+  type Interpreter,
+  lastLayerOf,
+  type Member,
+  mayContribute,
+  membersOf,
+  merge,
+} from './reading/merge.ts';
 import { Place, type StoredValue } from './reading/precedence.ts';
 import { interpreterOf, keepsKeysBelow, type ReadOptions } from './reading/reader-options.ts';
 import { findSuperseded, withSlashes } from './reading/spellings.ts';
@@ -87,7 +94,8 @@ export class Reading {
    */
   versionsOf<Value>(name: string, interpreter: Interpreter<Value>): Member<Value>[] {
     const place = this.#root.member(name);
-    return this.#layers.flatMap(({ index }) => {
+    return place.eachLayer.flatMap((own, index) => {
+      if (!mayContribute(own, interpreter)) return [];
       const member = merge(place.upTo(index), interpreter);
       return member !== undefined && lastLayerOf(member) === index ? member : [];
     });

@@ -80,6 +80,13 @@ function mergeMembers<Value>(
   return { members, object, base: isLowerObject ? base : undefined };
 }
 
+/** False if the layers of a place have nothing that the reader would look at. */
+export function mayContribute(place: Place, { names }: Interpreter<unknown>): boolean {
+  if (place.value !== undefined) return true;
+  if (names === 'all') return place.lastObject !== undefined;
+  return names === 'exact' || names.length > 0;
+}
+
 /** The index of the last layer that contributes to a member. */
 export function lastLayerOf({ object, source }: Member<unknown>): number {
   return (object ?? source)?.layer.index ?? -1;

@@ -30,6 +30,7 @@ interface Site extends LayerKey {
   readonly value: StoredValue | undefined;
   /** Undefined if the site was looked up by name, so that the keys below it are not known yet. */
   readonly subtree?: DocumentNode;
+  lookedUp?: Map<string, Site>;
 }
 
 /** One path in all layers. */
@@ -38,6 +39,7 @@ export class Place {
   readonly value: StoredValue | undefined;
   readonly #sites: readonly Site[];
   readonly #valueIndex: number;
+  #exactLayers: Place | undefined;
 
   static rootOf(layers: readonly TypedLayer[]): Place {
     return new Place(
@@ -78,9 +80,15 @@ export class Place {
     return new Place(this.#sites.filter(({ layer }) => layer.index <= index));
   }
 
+  /** Each layer on its own, lowest first. */
+  get eachLayer(): Place[] {
+    return this.#sites.map(site => new Place([site]));
+  }
+
   /** Only the layers in which the object here is exact, because they or lower ones have its outline. */
   get exactLayers(): Place {
-    return new Place(this.#sites.filter(({ layer, directory }) => layer.isExact(directory)));
+    this.#exactLayers ??= new Place(this.#sites.filter(({ layer, directory }) => layer.isExact(directory)));
+    return this.#exactLayers;
   }
 
   /** Whether an outline lists this path as null, even if keys have been added below it since. */
@@ -101,15 +109,7 @@ export class Place {
 
   /** Looks one name up, usually without scanning the layers. */
   member(name: string): Place {
-    return new Place(
-      this.#sites.map(({ layer, directory }) => {
-        const key = layer.keyOf(directory, name);
-        const node = layer.nodeAt(key);
-        // Only a scan shows whether a key below the null has replaced it.
-        const value = storedValueOf(layer, node.isKeylessNull ? layer.subtreeAt(key) : node, key);
-        return { layer, key, directory: `${key}/`, value };
-      }),
-    );
+    return new Place(this.#sites.map(site => lookUp(site, name)));
   }
 
   /**
@@ -117,27 +117,50 @@ export class Place {
    * order of its keys, or with `sortsNames` in that of its names if it is exact.
    */
   *members(sortsNames = false): Generator<[name: string, place: Place], void> {
-    const objects = this.#sites.map(site => ({ ...site, subtree: subtreeOf(site) }));
+    const sitesByName = new Map<string, Site[]>();
     let order: string[] = [];
-    for (const { layer, directory, subtree } of objects) {
-      const { members, outline } = subtree;
+    for (const site of this.#sites) {
+      const { layer, directory } = site;
+      const { members, outline } = subtreeOf(site);
       if (members === undefined) continue;
       const recorded = layer.orderOf(directory).filter(name => members.has(name));
-      if (recorded.length > 0) order = mergeOrders(order, recorded);
+      if (recorded.some(name => sitesByName.has(name))) order = mergeOrders(order, recorded);
+      else for (const name of recorded) order.push(name);
+      for (const name of recorded) if (!sitesByName.has(name)) sitesByName.set(name, []);
       const names = [...members.keys()];
       if (sortsNames && outline !== undefined) names.sort(byCodePoint);
-      order = [...new Set([...order, ...names])];
+      for (const name of names) {
+        const sites = sitesByName.get(name);
+        const member = siteOf(layer, members.get(name) as DocumentNode);
+        if (sites !== undefined) sites.push(member);
+        else {
+          sitesByName.set(name, [member]);
+          order.push(name);
+        }
+      }
     }
-    for (const name of order) {
-      const sites = objects.flatMap(({ layer, subtree: { members } }) => {
-        const subtree = members?.get(name);
-        if (subtree === undefined) return [];
-        const { key } = subtree;
-        return { layer, key, directory: `${key}/`, subtree, value: storedValueOf(layer, subtree, key) };
-      });
-      yield [name, new Place(sites)];
-    }
+    for (const name of order) yield [name, new Place(sitesByName.get(name) as Site[])];
   }
+}
+
+function siteOf(layer: TypedLayer, subtree: DocumentNode): Site {
+  const { key } = subtree;
+  return { layer, key, directory: `${key}/`, subtree, value: storedValueOf(layer, subtree, key) };
+}
+
+/** A setting is merged once for each layer, so each site remembers its members. */
+function lookUp(parent: Site, name: string): Site {
+  parent.lookedUp ??= new Map();
+  const known = parent.lookedUp.get(name);
+  if (known !== undefined) return known;
+  const { layer, directory } = parent;
+  const key = layer.keyOf(directory, name);
+  const node = layer.mayHaveValueAt(key) ? layer.nodeAt(key) : undefined;
+  // Only a scan shows whether a key below the null has replaced it.
+  const value = node && storedValueOf(layer, node.isKeylessNull ? layer.subtreeAt(key) : node, key);
+  const site = { layer, key, directory: `${key}/`, value };
+  parent.lookedUp.set(name, site);
+  return site;
 }
 
 /** Whether a value is the null of a YAML name without a value. */

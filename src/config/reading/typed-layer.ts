@@ -1,4 +1,5 @@
 /* One layer, read with the names and types that its keys will have once the layers are promoted into one prefix. */
+import { partitionPoint } from '../../collections/partition-point.ts';
 import { Document, type DocumentNode } from '../../document/document.ts';
 import {
   directoriesOf,
@@ -39,6 +40,9 @@ export interface Layer {
   readonly isSecret?: (key: string, text: string) => boolean;
 }
 
+/** A layer is scanned for this many subtrees. For more, it is cheaper to sort its keys. */
+const MAX_SCANS = 4;
+
 /** Looks keys up directly where it can, so that reading one setting does not scan the layer. */
 export class TypedLayer {
   readonly prefix: string;
@@ -46,9 +50,14 @@ export class TypedLayer {
   readonly #layer: Layer;
   /** All layers, lowest first. */
   readonly #stack: readonly TypedLayer[];
+  /** The layers that have an outline for a path, lowest first. All layers of a stack share this. */
+  readonly #outlinedLayers: Map<string, readonly TypedLayer[]>;
   readonly #ownOutlines: OutlineLookup;
-  readonly #outlines = new Map<string, Outline>();
+  readonly #outlines = new Map<string, Outline | undefined>();
   readonly #subtrees = new Map<string, DocumentNode>();
+  /** For each directory, the path at which its outline lists a name. */
+  readonly #listedPaths = new Map<string, ReadonlyMap<string, string>>();
+  #sortedKeys: readonly string[] | undefined;
   #directories: ReadonlySet<string> | undefined;
 
   static stackOf(layers: readonly Layer[]): TypedLayer[] {
@@ -62,6 +71,7 @@ export class TypedLayer {
     this.index = stack.length;
     this.#layer = layer;
     this.#stack = stack;
+    this.#outlinedLayers = stack[0] === undefined ? new Map() : stack[0].#outlinedLayers;
     this.#ownOutlines = outlinesIn(key => this.#textOf(key));
   }
 
@@ -75,6 +85,13 @@ export class TypedLayer {
     return this.#layer.entries.get(key)?.mod ?? 0;
   }
 
+  /** False if a key has no text, and no outline lists it as null. That is far cheaper to tell than its node. */
+  mayHaveValueAt(key: string): boolean {
+    const listsNull = (directory: string) =>
+      this.#outlineOf(directory)?.get(key.slice(directory.length))?.type === 'null';
+    return this.#textOf(key) !== undefined || this.#directoriesOf(key).some(listsNull);
+  }
+
   /** The node of a key, without its members. */
   nodeAt(key: string): DocumentNode {
     const node = this.#newDocument().nodeAt(key);
@@ -86,20 +103,31 @@ export class TypedLayer {
   subtreeAt(key: string): DocumentNode {
     const known = this.#subtrees.get(key);
     if (known !== undefined) return known;
-    const [document, directory] = [this.#newDocument(), `${key}/`];
-    const isRoot = key === rootKeyOf(this.prefix);
-    const entries = [...this.#layer.entries.values()].filter(
-      entry => isRoot || entry.key === key || entry.key.startsWith(directory),
-    );
-    for (const entry of sorted(entries)) this.#add(document, entry);
+    const document = this.#newDocument();
+    for (const entry of sorted(this.#entriesAt(key))) this.#add(document, entry);
     const node = document.nodeAt(key);
     this.#subtrees.set(key, node);
     return node;
   }
 
+  /** The entries of a key and of those below it, in any order. */
+  #entriesAt(key: string): LayerEntry[] {
+    const { entries } = this.#layer;
+    const directory = `${key}/`;
+    if (key === rootKeyOf(this.prefix)) return [...entries.values()];
+    if (this.#subtrees.size < MAX_SCANS)
+      return [...entries.values()].filter(entry => entry.key === key || entry.key.startsWith(directory));
+    this.#sortedKeys ??= Array.from(entries.values(), entry => entry.key).sort();
+    const keys = this.#sortedKeys;
+    const start = partitionPoint(0, keys.length, at => (keys[at] as string) < directory);
+    const end = partitionPoint(start, keys.length, at => (keys[at] as string).startsWith(directory));
+    return [key, ...keys.slice(start, end)].flatMap(other => entries.get(other) ?? []);
+  }
+
   /** The nodes take more memory than the entries, and a result refers to its layers for as long as it is used. */
   forgetSubtrees(): void {
     this.#subtrees.clear();
+    this.#outlinedLayers.clear();
   }
 
   /** The keys of the values below a key. This scans the layer. */
@@ -114,12 +142,23 @@ export class TypedLayer {
    * its outer slashes, as in `raftline import`.
    */
   keyOf(directory: string, name: string): string {
-    for (const [path, member] of this.#outlineOf(directory) ?? [])
-      if (member.name === name) return directory + path;
+    const path = this.#listedPathOf(directory, name);
+    if (path !== undefined) return directory + path;
     const key = directory + name;
     return trimName(name) === name || this.#textOf(key) !== undefined || this.#hasKeysBelow(key)
       ? key
       : directory + trimName(name);
+  }
+
+  #listedPathOf(directory: string, name: string): string | undefined {
+    const outline = this.#outlineOf(directory);
+    // Where merged outlines list a name twice, the first counts.
+    if (outline !== undefined && !this.#listedPaths.has(directory))
+      this.#listedPaths.set(
+        directory,
+        new Map(Array.from(outline, ([path, member]) => [member.name, path] as const).reverse()),
+      );
+    return this.#listedPaths.get(directory)?.get(name);
   }
 
   /** Whether this layer has data at the path of another layer's key, or a value or null above it. */
@@ -140,9 +179,16 @@ export class TypedLayer {
 
   /** Whether this layer or a lower one has an outline for a directory. */
   isExact(directory: string): boolean {
-    return this.#stack.some(
-      layer => layer.index <= this.index && layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined,
-    );
+    return this.#layersWithOutline(directory).some(({ index }) => index <= this.index);
+  }
+
+  #layersWithOutline(directory: string): readonly TypedLayer[] {
+    const path = directory.slice(this.prefix.length);
+    const layers =
+      this.#outlinedLayers.get(path) ??
+      this.#stack.filter(layer => layer.#ownOutlines(layer.prefix + path) !== undefined);
+    this.#outlinedLayers.set(path, layers);
+    return layers;
   }
 
   /** Whether the outlines of this layer itself decide the name and the type of a value. */
@@ -158,7 +204,10 @@ export class TypedLayer {
   }
 
   #directoriesOf(key: string): string[] {
-    return [this.prefix, ...directoriesOf(key).filter(({ length }) => length > this.prefix.length)];
+    const directories = [this.prefix];
+    for (let slash = key.indexOf('/', this.prefix.length); slash !== -1; slash = key.indexOf('/', slash + 1))
+      directories.push(key.slice(0, slash + 1));
+    return directories;
   }
 
   /** The text of a key in the nearest layer, from this one down, whose own outlines list it. */
@@ -217,9 +266,9 @@ export class TypedLayer {
 
   #outlineOf(directory: string): Outline | undefined {
     if (this.#stack.length === 1) return this.#ownOutlines(directory);
-    const outline = this.#outlines.get(directory) ?? this.#mergeOutlines(directory);
-    if (outline !== undefined) this.#outlines.set(directory, outline);
-    return outline;
+    if (!this.#outlines.has(directory) && this.#layersWithOutline(directory).length > 0)
+      this.#outlines.set(directory, this.#mergeOutlines(directory));
+    return this.#outlines.get(directory);
   }
 
   /**
@@ -227,10 +276,12 @@ export class TypedLayer {
    * it gets the name of an upper layer's member with the same path, so that this member overrides it.
    */
   #mergeOutlines(directory: string): Outline | undefined {
-    if (this.#stack.every(layer => layer.#ownOutlines(this.#keyIn(layer, directory)) === undefined))
-      return undefined;
+    const layers = this.#layersWithOutline(directory);
     const outline = new Map(this.#ownOutlines(directory));
-    const others = [...this.#stack.slice(0, this.index).reverse(), ...this.#stack.slice(this.index + 1)];
+    const others = [
+      ...layers.filter(({ index }) => index < this.index).reverse(),
+      ...layers.filter(({ index }) => index > this.index),
+    ];
     for (const other of others)
       for (const [path, member] of other.#ownOutlines(this.#keyIn(other, directory)) ?? [])
         if (!outline.has(path) && this.#adopts(other, directory + path, path, member))

@@ -182,3 +182,67 @@ describe('reading layers', () => {
     expect(reader.read(reading)).to.deep.equal({ host: 'pg' });
   });
 });
+
+describe('the work of reading settings', () => {
+  const range = (length: number) => Array.from({ length }, (_, index) => index);
+  const membersOf = (indexes: readonly number[], value: unknown) =>
+    Object.fromEntries(indexes.map(index => [`k${index}`, value]));
+
+  /** How many entries are looked up or scanned. */
+  function countReads(texts: readonly Texts[], defaults: object): number {
+    let reads = 0;
+    const layers = layersOf(...texts).map(
+      ({ prefix, entries }): Layer => ({
+        prefix,
+        entries: {
+          get(key) {
+            reads += 1;
+            return entries.get(key);
+          },
+          *values() {
+            for (const entry of entries.values()) {
+              reads += 1;
+              yield entry;
+            }
+          },
+        },
+      }),
+    );
+    const reading = read(layers, READERS.settings);
+    for (const [name, value] of Object.entries(defaults))
+      new SettingReader(name, value, undefined).read(reading);
+    return reads;
+  }
+
+  for (const [kind, defaults] of Object.entries({ map: {}, object: membersOf(range(20), 0) }))
+    it(`grows linearly with the layers over which one ${kind} is spread`, () => {
+      const readsOf = (count: number) =>
+        countReads(
+          range(count).map(layer =>
+            Object.fromEntries(
+              range(20)
+                .filter(index => index % count === layer)
+                .map(index => [`m/k${index}`, '1']),
+            ),
+          ),
+          { m: defaults },
+        );
+      expect(readsOf(20)).to.be.at.most(15 * readsOf(2));
+    });
+
+  it('grows linearly with the number of settings that are maps', () => {
+    const readsOf = (count: number) =>
+      countReads([exact(membersOf(range(count), { a: 1 }))], membersOf(range(count), {}));
+    expect(readsOf(60)).to.be.at.most(15 * readsOf(6));
+  });
+
+  it('gives each of many maps its own members, although their names begin alike', () => {
+    const names = ['a', 'b', 'c', 'd', 'e', 'e-', 'e0', 'ee', 'e😀', 'e\uffff'];
+    const reading = read(
+      layersOf(Object.fromEntries(names.map(name => [`${name}/x`, name]))),
+      READERS.settings,
+    );
+    for (const name of names)
+      expect(new SettingReader(name, {}, undefined).read(reading)).to.deep.equal({ x: name });
+  });
+});
