@@ -6,10 +6,7 @@ export const SERVICES_PREFIX = '/services/';
 
 /** One instance of a service. */
 export interface Instance {
-  /**
-   * The name of the instance, unique within the service and without `/`. Registering the same id again replaces the
-   * instance.
-   */
+  /** The name of the instance, unique within the service and without `/`. */
   readonly id: string;
   /** Where clients reach it, in any form that they understand. */
   readonly address: string;

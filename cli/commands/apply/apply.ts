@@ -56,16 +56,17 @@ export const apply = clientCommand({
   about: 'makes prefixes and their policies equal to the files of raftline.yaml',
   usage:
     'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--strict] [--overwrite] [--prune] [-m TEXT] [--yes]',
-  details: `raftline.yaml names a file for each layer, as docs/reference/apply.md describes. Without a PREFIX, all layers are applied.
+  details: `raftline.yaml names a file for each layer, as docs/reference/apply.md describes. Without a PREFIX, all layers are
+applied.
 
-The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It removes
-the keys that a file lacks. Secrets are tokens from raftline secrets encrypt, so apply needs no secret key.
+The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It
+removes the keys that a file lacks. Secrets are tokens from raftline secrets encrypt, so apply needs no secret key.
 
-It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. Put that
-change into the file, or pass --overwrite. This check reads the git history, so a CI job must fetch it.
+It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. Put
+that change into the file, or pass --overwrite. This check reads the git history, so a CI job must fetch it.
 
-Applying /app/ needs write permission for /app/ and for its record under /.raftline-apply/app/. A dry run needs read permission
-for both. Only a changed policy needs all permissions.
+Applying /app/ needs write permission for /app/ and for its record under /.raftline-apply/app/. A dry run needs read
+permission for both. Only a changed policy needs all permissions.
 
   raftline apply --check
   raftline apply --dry-run

@@ -33,8 +33,8 @@ export const restore = defineCommand({
 nodes as usual. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
 it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
 
-Revisions keep increasing, and so do fencing tokens. Watches restart from the current keys. "Cluster identity" in PROTOCOL.md has
-the rules for leases and sessions.
+Revisions keep increasing, and so do fencing tokens. Watches restart from the current keys. "Cluster identity" in PROTOCOL.md
+has the rules for leases and sessions.
 
   raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
   raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,

@@ -59,7 +59,8 @@ and with --yes the node continues with what is left. The corrupt log files are k
 If a node stopped serving because it bootstrapped a second cluster after losing its disk, this command makes it continue with the
 data of that second cluster. Stop the nodes of the first cluster before you do that.
 
-The cluster gets a new id, so it rejects old members that come back. Revisions, watches, leases and sessions behave as after raftline restore.`,
+The cluster gets a new id, so it rejects old members that come back. Revisions, watches, leases and sessions behave as after
+raftline restore.`,
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
     id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or corrupt' },

@@ -62,8 +62,9 @@ export const lock = clientCommand({
   hasSession: true,
   about: 'runs a command while holding a lock',
   usage: 'lock NAME [--wait SECONDS | --once RUN] -- COMMAND…',
-  details: `Waiters are served in FIFO order. raftline forwards signals to COMMAND, and exits with its status (see docs/reference/cli-conventions.md). Processes that outlive COMMAND are terminated before the lock is released,
-unless they have their own process group (setsid).
+  details: `Waiters are served in FIFO order. raftline forwards signals to COMMAND, and exits with its status (see
+docs/reference/cli-conventions.md). Processes that outlive COMMAND are terminated before the lock is released, unless they
+have their own process group (setsid).
 
 COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAFTLINE_LOCK_KEY. A write with the condition
 "if":{"key":RAFTLINE_LOCK_KEY,"create":RAFTLINE_FENCE} is rejected once the lock is no longer held.

@@ -75,14 +75,14 @@ process is killed, the instance expires after --ttl seconds. On SIGTERM or SIGIN
 signalled, so that clients stop using it first. If no node confirms that within a second, COMMAND is signalled anyway. Other
 signals, such as a reload, leave it registered.
 
---drain gives proxies time to notice. After deregistering, raftline waits that long, and then signals COMMAND alone, so that it can
-drain its own workers. When COMMAND has exited, its descendants get the same signal, and raftline waits up to 5 s for them.
-A second SIGINT ends either wait. At a terminal, Ctrl-C reaches COMMAND at once. A wrapper script must exec its server.
+--drain gives proxies time to notice. After that time, raftline signals COMMAND alone, so that it can drain its own workers.
+When COMMAND has exited, its descendants get the same signal, and raftline waits up to 5 s for them. A second SIGINT ends
+either wait. At a terminal, Ctrl-C reaches COMMAND at once. A wrapper script must exec its server.
 
---check runs a shell command periodically as a health check. The instance is registered when it exits with 0, and deregistered when
-it has failed --failures times in a row. A failure is reported with the last line of its output. Until the first success, the
-interval starts at 1 s and doubles, up to --every. A check times out after 10 s, or after --every if that is longer.
-A check that cannot start, for lack of descriptors, processes or memory, has neither failed nor passed.
+The instance is registered when the shell command of --check exits with 0, and deregistered when it has failed --failures
+times in a row. A failure is reported with the last line of its output. Until the first success, the interval starts at 1 s
+and doubles, up to --every. A check times out after 10 s, or after --every if that is longer. A check that cannot start, for
+lack of descriptors, processes or memory, has neither failed nor passed.
 
 The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
 it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
@@ -294,11 +294,7 @@ export const services = clientCommand({
   usage: 'services [SERVICE [--watch]]',
   details: `Without a SERVICE, prints each service with its number of instances. With a SERVICE, prints one tab-separated line per
 instance: id, address, and metadata as JSON, if any. Exits with 1 if there are none. With --watch, prints a line whenever an
-instance is registered ("up" and the same fields) or removed ("down" and its id), until Ctrl-C.
-
-  raftline services
-  raftline services web
-  raftline services web --watch`,
+instance is registered ("up" and the same fields) or removed ("down" and its id), until Ctrl-C.`,
   flags: {
     watch: { type: 'boolean', about: 'keep running, and print each change' },
     json: { type: 'boolean', about: 'print JSON objects' },

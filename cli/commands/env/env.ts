@@ -72,35 +72,34 @@ export const env = clientCommand({
   about: 'runs a command with keys as its environment',
   usage:
     'env PREFIX… [--format FORMAT | --json] [--sources] | env PREFIX… [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
-  details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for everything
-but letters and digits: with the prefix /app/, /app/db/host becomes DB_HOST. COMMAND runs with these variables added to its environment. raftline forwards signals to it and exits with its status.
-A binary value is passed as its data URL. \${NAME} in a value is never expanded.
+  details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for
+everything but letters and digits: with the prefix /app/, /app/db/host becomes DB_HOST. COMMAND runs with these variables
+added to its environment. raftline forwards signals to it and exits with its status. A binary value is passed as its data
+URL. \${NAME} in a value is never expanded.
 
 Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. Write
-optional:PREFIX for a layer that may be empty. An imported null removes the variables of earlier layers at and below its path.
-Any other value leaves those below its path, with a warning. A later hosts[0] overrides the whole list, as in Spring. A later
-pool-name overrides an earlier poolName, unless one layer has both spellings or you pass --keep-case.
+optional:PREFIX for a layer that may be empty. An imported null removes the variables of earlier layers at and below its
+path. Any other value leaves those below its path, with a warning. A later hosts[0] overrides the whole list, as in Spring. A
+later pool-name overrides an earlier poolName, unless one layer has both spellings or you pass --keep-case.
 
-With --cache-file, the last usable keys are kept in FILE, which only this user can read. If the cluster is unavailable at the
-start, they are used instead, and a warning gives their revision and age. A denied login or permission is still an error.
+The --cache-file has the last usable keys, and only this user can read it. When they are used, a warning gives their revision
+and age. A denied login or permission is still an error.
 
-Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning names
-the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if they share no
-spelling of a value. Node.js (--env-file), dotenv, python-dotenv, Docker Compose and
-raftline import read the same values from it, but python-dotenv needs interpolate=False to leave \${NAME} alone. Never pass it to a
-shell, nor to docker run --env-file, which keeps the quotes around a value with a space, & or ;.
+Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning
+names the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if
+they share no spelling of a value. Node.js (--env-file), dotenv, python-dotenv, Docker Compose and raftline import read the
+same values from it, but python-dotenv needs interpolate=False to leave \${NAME} alone. Never pass it to a shell, nor to
+docker run --env-file, which keeps the quotes around a value with a space, & or ;.
 
 If no key matches or a layer is missing, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
-With --watch, COMMAND is restarted when its variables have changed: it gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds.
-It keeps running with its current variables while the cluster is unreachable, the keys are invalid or a layer is gone, or the system
-could not start it again, as with a value that is too large for a variable. If the restarted COMMAND exits, so does env: to validate
-values first, use render --check. Without --settle, a restart waits only after a removal (250 ms) or a bulk write
-(5 s), for the rest of a move or import.
-docs/reference/cli-conventions.md has more on signals and on acting on changes.
+For a restart with --watch, COMMAND gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds. COMMAND keeps running
+with its current variables while the cluster is unreachable, the keys are invalid or a layer is gone, or the system could not
+start it again, as with a value that is too large for a variable. If the restarted COMMAND exits, so does env: to validate
+values first, use render --check. Without --settle, a restart waits only after a removal (250 ms) or a bulk write (5 s), for
+the rest of a move or import. docs/reference/cli-conventions.md has more on signals and on acting on changes.
 
-  raftline env /app/ -- ./server
   raftline env /app/ --watch -- ./server
   raftline env /common/ /production/ optional:/canary/ --cache-file env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell

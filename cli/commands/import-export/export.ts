@@ -85,20 +85,20 @@ const exportFromCluster = clientCommand({
 consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
 is printed on standard error.
 
-A binary value is printed as its data URL, which import understands but other stores do not. With --base64, each line has the field "base64", with the exact bytes of the value, instead of "value". A key that is not
-UTF-8 also has its exact bytes in "keyBase64".
+A binary value is printed as its data URL, which import understands but other stores do not. With --base64, each line has the
+field "base64", with the exact bytes of the value, instead of "value". A key that is not UTF-8 also has its exact bytes in
+"keyBase64".
 
-With --format yaml or json, the keys are read at one revision and printed as one nested document. docs/reference/documents.md has the rules for
-its types and secrets. Importing the document into PREFIX changes no value.
+With --format yaml or json, the keys are read at one revision and printed as one nested document. docs/reference/documents.md
+has the rules for its types and secrets. Importing the document into PREFIX changes no value.
 
-With --to and the PREFIX /app/, the key /app/db becomes the file db, which contains exactly
-its value. Files that already have that content, in any encoding, are left alone. If a key cannot become a file, for example because
-a directory has the same name, nothing is written, and the error names the key. A binary value is written as its data URL, with
-a warning. A new file with a
-decrypted or sensitive value has mode 600.
+With --to and the PREFIX /app/, the key /app/db becomes the file db, which contains exactly its value. Files that already
+have that content, in any encoding, are left alone. If a key cannot become a file, for example because a directory has the
+same name, nothing is written, and the error names the key. A binary value is written as its data URL, with a warning. A new
+file with a decrypted or sensitive value has mode 600.
 
-With --rev or --at, all keys under PREFIX must fit in memory. If the history does not reach back to that point (see raftline serve
---help), nothing is exported and the exit status is 1.
+With --rev or --at, all keys under PREFIX must fit in memory. If the history does not reach back to that point (see raftline
+serve --help), nothing is exported and the exit status is 1.
 
 With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document. If only
 RAFTLINE_IDENTITY is set, an encrypted value is an error: give --identity, or make the variable empty.

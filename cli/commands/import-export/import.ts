@@ -92,34 +92,36 @@ export const importKeys = clientCommand({
   about: 'writes keys from a file, a directory or another store',
   usage:
     'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
-  details: `The input may be gzip-compressed. For configuration files that you keep in git, use raftline apply. To copy between
-environments, use raftline promote, because an import overwrites pinned keys and secrets.
+  details: `The default is standard input. The input may be gzip-compressed. For configuration files that you keep in git,
+use raftline apply. To copy between environments, use raftline promote, because an import overwrites pinned keys and secrets.
 
 The output of raftline export, consul kv export and etcdctl get -w json is recognised, and may have any size. A list without
-Consul's "flags" is base64-decoded if every value decodes to text; --format raftline prevents that. A note counts the keys whose
-Consul flags are lost. An etcd listing without any value is refused if it would empty a stored key.
+Consul's "flags" is base64-decoded if every value decodes to text; --format raftline prevents that. A note counts the keys
+whose Consul flags are lost. An etcd listing without any value is refused if it would empty a stored key.
 
-In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host: x}" is
-the key db/host. The file is merged into the stored document. docs/reference/documents.md has the rules for types, lists and
-secrets, and docs/reference/cli-conventions.md the accepted syntax. The import refuses an encrypted token that does not fit its
-key, and a new key that an encrypted pattern misses only by case or by a dot.
+In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host:
+x}" is the key db/host. The file is merged into the stored document. docs/reference/documents.md has the rules for types,
+lists and secrets, and docs/reference/cli-conventions.md the accepted syntax.
 
-In a DIRECTORY, each file becomes a key with the file's exact content, including a final newline. .git, names that start with "..", and files such
-as .DS_Store are ignored. Binary files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
+In a DIRECTORY, each file becomes a key with the file's exact content, including a final newline. The import ignores .git,
+names that start with "..", and files such as .DS_Store. Binary files need --bytes, which reads what raftline export --to
+DIRECTORY --bytes wrote.
 
-The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written and the
-error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or in batches
-of ${LIMITS.operations} if they exceed about 1 MB or 16,384 keys. Keys that had a lease or a Consul session are skipped, because they would never expire. Empty input is an error,
-because the command feeding it may have failed; --allow-empty accepts it.
+The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written
+and the error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or
+in batches of ${LIMITS.operations} if they exceed about 1 MB or 16,384 keys. Keys that had a lease or a Consul session are
+skipped, because they would never expire. Empty input is an error, because the command feeding it may have failed;
+--allow-empty accepts it.
 
-PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. --prune applies to the keys under PREFIX, except those with a lease.
+PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. --prune applies to the keys
+under PREFIX, except those with a lease.
 
---compare and --dry-run print a line for each key that would change. It has the state
-("missing", "different", "leased" if the value matches but the key has a lease, or "extra" with --prune), the key, its value in the
-cluster, and its value in the source.
+--compare and --dry-run print a line for each key that would change. It has the state ("missing", "different", "leased" if
+the value matches but the key has a lease, or "extra" with --prune), the key, its value in the cluster, and its value in the
+source.
 
---dry-run exits with 0, and prints the id of the diff on standard error. With
---diff-id, nothing is written and the exit status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
+--dry-run exits with 0, and prints the id of the diff on standard error. With --diff-id, nothing is written and the exit
+status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/

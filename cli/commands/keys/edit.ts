@@ -58,9 +58,10 @@ new value of a missing or an encrypted key is a single line. With --bytes, the f
 Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
 your own unless you have all permissions.
 
-With --format yaml or json, the editor gets the document that export prints for PREFIX. Your changes, including removed settings, are
-validated and committed in one revision. Invalid text, or a concurrent change of any of its keys, writes nothing, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that
-text to keep the value, or replace it. Keys with a lease are left alone. Comments are not stored.
+With --format yaml or json, the editor gets the document that export prints for PREFIX. Your changes, including removed
+settings, are validated and committed in one revision. Invalid text, or a concurrent change of any of its keys, writes
+nothing, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that text to keep
+the value, or replace it. Keys with a lease are left alone. Comments are not stored.
 
 With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.
 As a precaution, edit looks for secrets that would become plain text, as in a renamed member, and stops or warns. It cannot find

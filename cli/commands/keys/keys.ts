@@ -157,7 +157,8 @@ nothing is written and the exit status is 1. An empty pipe never overwrites a va
 failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
 loses its line end, if a policy masks or encrypts the key.
 
-A write that readers of a document would misread, such as off for an imported boolean, is refused (see docs/reference/documents.md).
+A write that readers of a document would misread, such as off for an imported boolean, is refused (see
+docs/reference/documents.md).
 
 --if-changed suits scripts that run repeatedly: an unchanged value causes no new revision and no watch event.
 
@@ -286,7 +287,8 @@ export const add = clientCommand({
   usage: 'add KEY [BY] [--ttl SECONDS | --window SECONDS]',
   details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0.
 
-The count restarts when the key expires. --ttl leaves an existing key as it is, so a rate limiter needs --window.
+The count restarts when the key expires. With --ttl, an existing key keeps its expiry or stays without one, so a rate limiter
+needs --window.
 
   raftline add /visits
   raftline add /stock -3
@@ -325,9 +327,10 @@ export const remove = clientCommand({
   usage: 'remove KEY [--prefix [--yes]]',
   details: `Exits with 1 when there was nothing to remove.
 
-With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not asked, but a prefix
-such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a letter or digit must not match a
-longer name, as /tenants/1 matches /tenants/10/. Write /tenants/1/, or remove the plain prefix in a txn.
+With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not
+asked, but a prefix such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a
+letter or digit must not match a longer name, as /tenants/1 matches /tenants/10/. Write /tenants/1/, or remove the plain
+prefix in a txn.
 
   raftline remove /app/ --prefix     everything that begins with /app/`,
   flags: {
@@ -479,7 +482,8 @@ export const txn = clientCommand({
   name: 'txn',
   about: 'runs several operations atomically',
   usage: 'txn [JSON]',
-  details: `Takes a transaction as an argument, or reads it from standard input. PROTOCOL.md has its format. Prints each result as a line of JSON. Exits with 1 if a condition failed.
+  details: `Takes a transaction as an argument, or reads it from standard input. PROTOCOL.md has its format. Prints each
+result as a line of JSON. Exits with 1 if a condition failed.
 
   raftline txn <<'END'
   { "if": {"key":"/stock","value":"1"},

@@ -93,20 +93,22 @@ export const policy = commandGroup(
     about: 'sets, removes or lists the policies of prefixes',
     usage:
       'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] [--yes] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
-    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is given. A list
-replaces the stored one, and the word none removes a setting. With access control, all but "policy list" require all
-permissions. docs/reference/schemas.md and PROTOCOL.md have the rules for schemas, kept versions and nested policies.
+    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is
+given. A list replaces the stored one, and the word none removes a setting. With access control, all but "policy list"
+require all permissions. docs/reference/schemas.md and PROTOCOL.md have the rules for schemas, kept versions and nested
+policies.
 
 Kept versions count toward memory and quotas even after their key is removed. "policy purge" discards them for a key and all
-keys under it. That does not erase a value from the recent history, or from backups.
+keys under it. Lowering or removing --keep-versions discards the excess at once. None of this erases a value from the recent
+history, or from backups.
 
-Stored keys that violate a new schema, or are still plain text under --encrypt, are reported and left unchanged. The exit status
-is still 0.
+Stored keys that violate a new schema, or are still plain text under --encrypt, are reported and left unchanged. The exit
+status is still 0.
 
---sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and then
-mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and needs a
---recipient. Clients then encrypt these keys and members before they send them. A new list needs --yes if a stored secret would
-lose its mask or its encryption.
+--sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and
+then mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and
+needs a --recipient. Clients then encrypt these keys and members before they send them. A new list needs --yes if a stored
+secret would lose its mask or its encryption.
 
   raftline policy set /production/ --keep-versions 50 --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial

@@ -45,27 +45,30 @@ export const render = clientCommand({
   about: 'writes a file from layers of keys, or from a template',
   usage:
     'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
-  details: `Prints a rendered template, or the merged document of some prefixes. With --out, replaces FILE if the content differs. The replacement is atomic unless FILE can only
-be overwritten in place, such as a single file mounted into a container. FILE keeps its mode, and a new one with a decrypted or
-sensitive value has mode 600. --check first runs a shell command with the path of the
-new file in RAFTLINE_FILE; if it fails, FILE is left unchanged. That file is hidden, and has the directory and extension of FILE.
-Go's globs match hidden files, so Prometheus may load it before the check rejects it: give such a program the name of FILE, or [^.]*.yml.
---then runs a shell command after FILE has changed. Either command gets a warning after 30 s, but is never killed. With --watch,
-raftline runs until Ctrl-C and renders again whenever keys that it reads have changed. With --settle, a move or import
-that takes several revisions counts as one change. All keys of one rendering are from the same revision.
+  details: `Prints the result, or with --out replaces FILE if the content differs. The replacement is atomic unless FILE can
+only be overwritten in place, such as a single file mounted into a container.
 
-With --watch, whatever has failed is tried again after a pause that doubles from 1 s: up to a minute for --then, and up to 8 s for
---check, the template and FILE. A --then that is still failing when raftline stops is noted in the --cache-file, and runs at the next
-start. At the start, a broken template, a FILE that cannot be written or a secret that cannot be decrypted ends raftline with status 2.
+FILE keeps its mode, owner and group. Only root can keep another user as the owner, and only a member can keep the group; a
+warning says if that may lock out a reader. An ACL is not kept, so set a default ACL on the directory. A new FILE with a
+decrypted or sensitive value has mode 600, so create it first if another user must read it.
 
-With --format yaml, json or properties, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides that of
-an earlier one, and a list or a JSON object is replaced as a whole. Values get their types from an import or a schema.
-Members are sorted within each layer, unless an import has recorded their order. Properties are named and overridden
-as in Spring, such as db.hosts[0]. Sensitive values are not masked. If every PREFIX ends with /, the
-extension of FILE can stand in for --format.
+--check and --then are shell commands. --check gets the path of the new file in RAFTLINE_FILE. That file is hidden, and has
+the directory and extension of FILE. Go's globs match hidden files, so Prometheus may load it before the check rejects it:
+give such a program the name of FILE, or [^.]*.yml.
+
+With --watch, whatever has failed is tried again after a pause that doubles from 1 s: up to a minute for --then, and up to 8
+s for --check, the template and FILE. A --then that is still failing when raftline stops is noted in the --cache-file, and
+runs at the next start. If raftline was stopped within 5 s of that run, the hook may have restarted it, so it only warns that
+the hook is due. At the start, a broken template, a FILE that cannot be written or a secret that cannot be decrypted ends
+raftline with status 2.
+
+With --format, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides
+that of an earlier one, and a list or a JSON object is replaced as a whole. Sensitive values are not masked. If every PREFIX
+ends with /, the extension of FILE can stand in for --format. docs/reference/documents.md has the rules for types and order,
+and docs/reference/spring-boot.md those for properties.
 
 Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
-Values are texts, but a condition takes the text false for false, and orders numeric texts as numbers.
+docs/reference/cli-conventions.md has the rules for conditions, and for acting on changes.
 
   {{ "/app/port" | key }}            a value; an error if the key does not exist
   {{ "/app/port" | key: "80" }}      a value, or 80
@@ -85,13 +88,10 @@ template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
 
 If a key or a layer is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
 
-With --cache-file, the keys of the last rendering that passed --check are kept in a file that only this user can read. If the
-cluster is unavailable at the start, they are used instead, and a warning gives their revision and age. A denied login or
-permission is still an error.
+--cache-file works as for raftline env. It keeps the keys of the last rendering that passed --check.
 
   raftline render /common/ /production/ --format json
   raftline render /common/ /prod/ --out shop.properties --watch --then 'systemctl restart shop'
-  raftline render site.liquid
   raftline render site.liquid --out /etc/nginx/site.conf --watch --then 'nginx -s reload'
   raftline render ha.liquid --out ha.cfg --check 'haproxy -c -f "$RAFTLINE_FILE"'`,
   flags: RENDER_FLAGS,

@@ -22,13 +22,14 @@ export const secrets = commandGroup(
     about: 'creates a key, and encrypts, decrypts or rotates secrets',
     usage:
       'secrets keygen FILE | secrets encrypt KEY [--write] [--file FILE] | secrets decrypt KEY --identity FILE [--file FILE] | secrets rotate PREFIX [--identity FILE] [-m TEXT] | secrets rotate --file FILE --identity FILE',
-    details: `"secrets keygen" writes a new age identity to FILE, which only you can read, and prints its public key for raftline.yaml or
-policy set --recipient. It never replaces a file.
+    details: `"secrets keygen" writes a new age identity to FILE, which only you can read, and prints its public key for
+raftline.yaml or policy set --recipient. It never replaces a file.
 
-"secrets encrypt" prints the token that stands for a secret in the files of raftline apply. It reads the secret from a hidden prompt or
-from standard input, and drops the final newline of a single line. It checks the secret against the schema of KEY's layer in
-raftline.yaml, and encrypts it for that layer's recipients. A token for them stands for its secret, and is kept as it is. In KEY, an
-item of a list is named by its index. docs/reference/apply.md has the rules for a secret that is an age file.
+"secrets encrypt" prints the token that stands for a secret in the files of raftline apply. It reads the secret from a hidden
+prompt or from standard input, and drops the final newline of a single line. It checks the secret against the schema of KEY's
+layer in raftline.yaml, and encrypts it for that layer's recipients. A token for them stands for its secret, and is kept as
+it is. In KEY, an item of a list is named by its index. docs/reference/apply.md has the rules for a secret that is an age
+file.
 
 With --write, the token replaces the value of KEY in the layer's file, and no other byte changes. The file must have that member, with
 a blank or a value of one line. Otherwise the token is printed, an error says why, and the exit status is 2.
@@ -39,9 +40,10 @@ file has no such token.
 "secrets rotate --file" replaces each token in the layers' files that is not for the layer's current recipients, and changes no other
 byte. If the identity cannot decrypt one of them, no file is changed.
 
-"secrets rotate PREFIX" encrypts the values under PREFIX for the current recipients of their policies, in one revision. That includes values
-that are still plain text; all others need --identity. If one cannot be decrypted, violates its schema or changes meanwhile,
-nothing is written. Keys keep their leases. A warning says if the identity is no longer a recipient. Old versions and backups stay readable with the old key.
+"secrets rotate PREFIX" encrypts the values under PREFIX for the current recipients of their policies, in one revision. That
+includes values that are still plain text; all others need --identity. If one cannot be decrypted, violates its schema or
+changes meanwhile, nothing is written. Keys keep their leases. A warning says if the identity is no longer a recipient. Old
+versions and backups stay readable with the old key.
 
 Only "secrets rotate PREFIX", and "secrets encrypt" for an age file, contact a node.
 

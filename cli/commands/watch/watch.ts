@@ -46,9 +46,9 @@ quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If ev
 the revision and "reset", followed by all current keys as "set" events.
 
 With a COMMAND, runs it at the start and again after each change. COMMAND gets the current keys on standard input, one JSON
-object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run trigger
-one more run. A failure is reported, and COMMAND runs again after the next change. docs/reference/cli-conventions.md has more
-on acting on changes.
+object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run
+trigger one more run. A failure is reported, and COMMAND runs again after the next change. docs/reference/cli-conventions.md
+has more on acting on changes.
 
   raftline watch /app/
   raftline watch /app/ --from 42     replays changes from revision 42
