@@ -22,6 +22,8 @@ const KEY_COMMANDS: readonly KeyCommandName[] = ['get', 'set', 'add', 'remove', 
 /** Loads the smallest bundle that can run a command line with this first argument. */
 function loadBundle(first: string | undefined): Promise<{ run(args: readonly string[]): Promise<number> }> {
   if (first === 'serve') return import('./serve.ts');
+  // The bundle of the client commands would only load this one, and these two precede each start of an application.
+  if (first === 'env' || first === 'render') return import('./commands.ts');
   return KEY_COMMANDS.some(name => name === first) ? import('./keys.ts') : import('./client.ts');
 }
 

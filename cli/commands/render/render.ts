@@ -17,7 +17,6 @@ import { RenderLoop } from './render-loop.ts';
 import { RenderPolicies } from './render-policies.ts';
 import { FORMATS, type Format, type Renderer, type Rendering, type WriteOutcome } from './renderer.ts';
 import { ServiceLists } from './service-lists.ts';
-import { TemplateRenderer } from './template-renderer.ts';
 
 const RENDER_FLAGS = {
   format: {
@@ -111,7 +110,7 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
     const subject = args.map(arg => quoteIfNeeded(arg)).join(' ');
     const layers = format && parseLayers(args, keyPrefix);
     const prefixes = layers?.prefixes ?? [];
-    // This loads the YAML library, which a template does not need.
+    // Each renderer loads libraries that the other does not need.
     const documents = format && (await import('./document-renderer.ts'));
     const findSecrets = format && documents?.secretFinderOf(prefixes, format);
     const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, {
@@ -133,7 +132,7 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
     });
     const renderer =
       format === undefined || documents === undefined
-        ? new TemplateRenderer(args[0] ?? '', view, {
+        ? new (await import('./template-renderer.ts')).TemplateRenderer(args[0] ?? '', view, {
             ...options,
             services,
             needsPolicies: () => cacheFile !== undefined || (out !== undefined && !existsSync(out)),

@@ -26,4 +26,9 @@ slow.describe('the start of the program', () => {
       lock: { bundles: ['raftline.cjs', 'client.cjs'], hasChildProcess: true },
     });
   });
+
+  it('env and render load only the bundle that has them', () => {
+    for (const command of ['env', 'render'])
+      expect(loadedBy(command).bundles, command).to.deep.equal(['raftline.cjs', 'program.cjs']);
+  });
 });
