@@ -6,6 +6,7 @@ import {
   checkDepth,
   DocumentError,
   Literal,
+  unquotedValue,
 } from '../../src/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../src/text/json-fault.ts';
 import { type ConfigDocument, type ParseOptions, rejectDuplicate, SettingsError, type Span } from './tree.ts';
@@ -75,6 +76,9 @@ export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
 
 /** Parses a stored JSON text. Unlike `JSON.parse`, this keeps number spelling and key order, and rejects duplicates. */
 export function parseStoredJson(json: string): ConfigNode {
+  // Most stored texts are numbers and booleans, which need no parser.
+  const scalar = unquotedValue(json);
+  if (scalar instanceof Literal) return withFloatTag(scalar);
   try {
     return parse(json)[0]?.root ?? null;
   } catch (error) {

@@ -78,22 +78,25 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
   if (!isObject(entries)) return undefined;
   const outline = new Map<string, Member>();
   const names = new Set<string>();
-  for (const [path, entry] of Object.entries(entries)) {
-    const fields = isObject(entry) ? entry : { name: path, type: entry };
-    const { name, type, position, strict, blank } = fields as Record<string, unknown>;
-    const knownType = MEMBER_TYPES.find(known => known === type);
-    if (path === '' || typeof name !== 'string' || names.has(name) || knownType === undefined)
-      return undefined;
-    names.add(name);
-    outline.set(path, {
-      name,
-      type: knownType,
-      ...(typeof position === 'number' && { position }),
-      ...(strict === true && { strict }),
-      ...(blank === true && { blank }),
-    });
+  for (const path of Object.keys(entries)) {
+    const member = memberOf(path, (entries as Record<string, unknown>)[path]);
+    if (member === undefined || names.has(member.name)) return undefined;
+    names.add(member.name);
+    outline.set(path, member);
   }
   return outline;
+}
+
+function memberOf(path: string, entry: unknown): Member | undefined {
+  const fields = isObject(entry) ? entry : { name: path, type: entry };
+  const { name, type, position, strict, blank } = fields as Record<string, unknown>;
+  const knownType = MEMBER_TYPES[MEMBER_TYPES.indexOf(type as MemberType)];
+  if (path === '' || typeof name !== 'string' || knownType === undefined) return undefined;
+  const member =
+    typeof position === 'number' ? { name, type: knownType, position } : { name, type: knownType };
+  // Spreading is slow, and few members have these marks.
+  if (strict !== true && blank !== true) return member;
+  return { ...member, ...(strict === true && { strict }), ...(blank === true && { blank }) };
 }
 
 /** Equal outlines have the same text, so that importing a file again writes nothing. */
@@ -112,7 +115,7 @@ export function formatOutline(outline: Outline): string {
 /** The names that have a position, in that order. */
 export function recordedOrderOf(members: Iterable<Member>): string[] {
   return [...members]
-    .flatMap(({ name, position }) => (position === undefined ? [] : { name, position }))
+    .filter((member): member is Member & { position: number } => member.position !== undefined)
     .sort((a, b) => a.position - b.position || byCodePoint(a.name, b.name))
     .map(({ name }) => name);
 }
@@ -139,7 +142,8 @@ export function mergeOrders(lower: readonly string[], upper: readonly string[]):
 export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
   const parsed = new Map<string, Outline | undefined>();
   return directory => {
-    if (parsed.has(directory)) return parsed.get(directory);
+    const known = parsed.get(directory);
+    if (known !== undefined || parsed.has(directory)) return known;
     const text = textOf(outlineKeyOf(directory));
     // A directory without an outline gets no entry, since a large prefix has very many of those.
     if (typeof text === 'string') parsed.set(directory, parseOutline(text));

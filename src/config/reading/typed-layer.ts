@@ -172,9 +172,7 @@ export class TypedLayer {
 
   /** Whether some key of this layer lies below another. */
   get hasKeyBelowValue(): boolean {
-    for (const { key } of this.#layer.entries.values())
-      if (parentsOf(key).some(parent => this.#textOf(parent) !== undefined)) return true;
-    return false;
+    return [...this.#allDirectories].some(directory => this.#textOf(rootKeyOf(directory)) !== undefined);
   }
 
   /** Whether this layer or a lower one has an outline for a directory. */
@@ -236,9 +234,8 @@ export class TypedLayer {
   get isPlainTree(): boolean {
     const isValue = (key: string) =>
       this.#stack.some(layer => layer.#textOf(this.#keyIn(layer, key)) !== undefined);
-    for (const { key } of this.#layer.entries.values())
-      if (this.#isOutline(key) || parentsOf(key).some(isValue)) return false;
-    return this.prefix.endsWith('/');
+    for (const { key } of this.#layer.entries.values()) if (this.#isOutline(key)) return false;
+    return this.prefix.endsWith('/') && ![...this.#allDirectories].map(rootKeyOf).some(isValue);
   }
 
   #newDocument(): Document {
@@ -331,10 +328,18 @@ export class TypedLayer {
   }
 
   #hasKeysBelow(key: string): boolean {
-    this.#directories ??= new Set(
-      [...this.#layer.entries.values()].flatMap(entry => directoriesOf(entry.key)),
-    );
-    return this.#directories.has(`${key}/`);
+    return this.#allDirectories.has(`${key}/`);
+  }
+
+  /** The directories that contain a key, at any depth. */
+  get #allDirectories(): ReadonlySet<string> {
+    if (this.#directories !== undefined) return this.#directories;
+    const directories = new Set<string>();
+    for (const { key } of this.#layer.entries.values())
+      if (!directories.has(key.slice(0, key.lastIndexOf('/') + 1)))
+        for (const directory of directoriesOf(key)) directories.add(directory);
+    this.#directories = directories;
+    return directories;
   }
 }
 
