@@ -518,7 +518,7 @@ class _Connection:
 
     def __init__(self, stream):
         self._stream = stream
-        self._bytes = b""
+        self._bytes = bytearray()
         self._ids = itertools.count(1)
         self._is_logged_in = False
         self.is_promising = False  # whether the node knew a leader, and was not behind
@@ -560,12 +560,14 @@ class _Connection:
 
     def read(self, limit):
         self._stream.settimeout(limit)
-        while b"\n" not in self._bytes:
+        received = self._bytes
+        while b"\n" not in received:
             received = self._stream.recv(65536)
             if not received:
                 raise ConnectionError("the node has closed the connection")
             self._bytes += received
-        line, self._bytes = self._bytes.split(b"\n", 1)
+        line = self._bytes[: self._bytes.index(b"\n") + 1]
+        del self._bytes[: len(line)]
         return json.loads(line)
 
     def close(self):

@@ -94,13 +94,19 @@ function splitRecords(
   lengthOf: (header: Buffer) => number,
   onRecord: (header: Buffer, body: Buffer) => void,
 ): (bytes: Buffer) => void {
-  let pending = Buffer.alloc(0);
+  let pieces: Buffer[] = [];
+  let missingBytes = headerBytes;
   return bytes => {
-    pending = Buffer.concat([pending, bytes]);
+    pieces.push(bytes);
+    missingBytes -= bytes.length;
+    if (missingBytes > 0) return;
+    let pending = Buffer.concat(pieces);
     while (pending.length >= headerBytes && pending.length >= headerBytes + lengthOf(pending)) {
       const end = headerBytes + lengthOf(pending);
       onRecord(pending.subarray(0, headerBytes), pending.subarray(headerBytes, end));
       pending = pending.subarray(end);
     }
+    pieces = [pending];
+    missingBytes = headerBytes + (pending.length < headerBytes ? 0 : lengthOf(pending)) - pending.length;
   };
 }

@@ -65,19 +65,22 @@ export async function readBackupLineage(
 }
 
 async function readFirstLines(path: string, count: number): Promise<string[]> {
-  let start = Buffer.alloc(0);
+  const chunks: Buffer[] = [];
+  let [bytes, lines] = [0, 0];
   const file = createReadStream(path);
   try {
     for await (const chunk of transcodeToUtf8(gunzipIfNeeded(file), path)) {
-      start = Buffer.concat([start, chunk]);
-      if (start.length >= MAX_HEADER_BYTES || start.toString().split('\n', count + 1).length > count) break;
+      chunks.push(chunk);
+      bytes += chunk.length;
+      lines += chunk.toString('latin1').split('\n', count + 1).length - 1;
+      if (bytes >= MAX_HEADER_BYTES || lines >= count) break;
     }
   } catch {
     // The file is missing, truncated or corrupt. What was read until then decides.
   } finally {
     file.destroy();
   }
-  return start.toString().split('\n', count);
+  return Buffer.concat(chunks).toString().split('\n', count);
 }
 
 /** Yields the input, decompressed if it is gzipped. */

@@ -286,7 +286,8 @@ export function* loadInSteps(
  */
 export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string): Promise<SnapshotLoadResult> {
   const reader = new SnapshotReader(new ImageReader());
-  let rest: Buffer = Buffer.alloc(0);
+  /** The bytes after the last newline. They are joined only once, since a line may span many chunks. */
+  let partialLine: Buffer[] = [];
   let offset = 0;
   const addTrimmedLine = (bytes: Buffer) => {
     // A record ends with a bracket. Spaces and carriage returns after it come from programs that copy text.
@@ -294,14 +295,13 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
     return line === '' ? undefined : addLines(name, { lines: Buffer.from(`${line}\n`), offset }, reader);
   };
   for await (const chunk of chunks) {
-    // Keep the bytes after the last newline for the next chunk.
     const newline = chunk.lastIndexOf('\n');
     if (newline === -1) {
-      rest = Buffer.concat([rest, chunk]);
+      partialLine.push(chunk);
       continue;
     }
-    const lines = Buffer.concat([rest, chunk.subarray(0, newline + 1)]);
-    rest = chunk.subarray(newline + 1);
+    const lines = Buffer.concat([...partialLine, chunk.subarray(0, newline + 1)]);
+    partialLine = [chunk.subarray(newline + 1)];
     if (hasCleanLineEnds(lines)) {
       const fault = addLines(name, { lines, offset }, reader);
       if (fault !== undefined) return { fault };
@@ -316,6 +316,7 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
       start = end;
     }
   }
+  const rest = Buffer.concat(partialLine);
   // Ignore a fault in an unterminated last line, so that `finishLoad` reports truncation rather than a bad checksum.
   return finishLoad(name, reader, offset, addTrimmedLine(rest) === undefined ? 0 : rest.length);
 }

@@ -21,7 +21,8 @@ const server = createServer({ noDelay: true }, socket => {
   socket.setEncoding('utf8');
   socket.on('error', () => {});
   socket.on('data', (chunk: string) => {
-    const lines = (partialLine + chunk).split('\n');
+    const lines = chunk.split('\n');
+    lines[0] = partialLine + lines[0];
     partialLine = lines.pop() ?? '';
     if (replies.length === 0 && lines.length > 0) setImmediate(flush);
     for (const line of lines) {

@@ -107,8 +107,8 @@ async function* etcdKeyList(text: AsyncIterable<string>): AsyncGenerator<string>
       continue;
     }
     head += chunk;
+    if (!chunk.includes('[')) continue;
     const start = head.indexOf('[');
-    if (start === -1) continue;
     // Keep the preceding newlines, so that line numbers stay correct.
     yield head.slice(0, start).replace(/[^\n]+/g, '') + head.slice(start);
     head = undefined;

@@ -26,7 +26,9 @@ export async function* jsonObjects(
   chunks: AsyncIterable<string>,
   listEnd = END_OF_LIST,
 ): AsyncGenerator<JsonObject> {
-  /** The unconsumed input, its first line number, and how far it has been scanned. */
+  /** The unconsumed input of earlier chunks. It is kept out of `text`, since a search would copy it for each chunk. */
+  let scanned = '';
+  /** The rest of the unconsumed input. `offset` is how far it has been scanned, and `line` is where `scanned` starts. */
   let text = '';
   let line = 1;
   let offset = 0;
@@ -58,7 +60,7 @@ export async function* jsonObjects(
       } else if (match[0] === '"') isInString = !isInString;
       else if (match[0] === '{') {
         if (depth === 0) {
-          const separator = text.slice(0, match.index);
+          const separator = scanned + text.slice(0, match.index);
           // An object after the list belongs to the enclosing text, which `listEnd` checks.
           if (isList && listEnd !== END_OF_LIST && /^\s*\]/.test(separator)) continue;
           isList ||= separator.includes('[');
@@ -67,6 +69,7 @@ export async function* jsonObjects(
           syntheticPrefix = isList ? '[0' : '0';
           expectedSeparator = isList ? /^\s*,\s*$/ : /^\s*$/;
           line += lineAt(separator, separator.length) - 1;
+          scanned = '';
           text = text.slice(match.index);
           offset = 1;
         }
@@ -74,18 +77,23 @@ export async function* jsonObjects(
       } else {
         depth -= 1;
         if (depth > 0) continue;
-        const object = text.slice(0, offset);
+        const object = scanned + text.slice(0, offset);
         yield { text: object, line };
-        line += lineAt(object, offset) - 1;
+        line += lineAt(object, object.length) - 1;
+        scanned = '';
         text = text.slice(offset);
         offset = 0;
       }
     }
-    if (text.length > MAX_OBJECT_CHARS)
+    scanned += text.slice(0, offset);
+    text = text.slice(offset);
+    offset = 0;
+    if (scanned.length + text.length > MAX_OBJECT_CHARS)
       throw new UsageError(
         `import: line ${line} starts an object that exceeds the limit of ${MAX_OBJECT_CHARS} characters`,
       );
   }
+  text = scanned + text;
   if (depth > 0) throwSyntaxError('', text, '', line);
   const isEmptyList = !isList && /^\s*\[\s*\]\s*$/.test(text);
   if (!isEmptyList && !(isList ? listEnd : /^\s*$/).test(text))

@@ -36,7 +36,8 @@ export async function* readKeyFeed(signal: AbortSignal): AsyncGenerator<KeyFeedE
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let partialLine = '';
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const lines = (partialLine + chunk.value).split('\n');
+    const lines = chunk.value.split('\n');
+    lines[0] = partialLine + lines[0];
     partialLine = lines.pop() ?? '';
     for (const line of lines) yield JSON.parse(line);
   }

@@ -46,7 +46,8 @@ function parseRequest(line: string): Message | undefined {
 async function serve(socket: Socket): Promise<void> {
   let partialLine = '';
   for await (const text of socket.setEncoding('utf8')) {
-    const lines = (partialLine + text).split('\n');
+    const lines = text.split('\n');
+    lines[0] = partialLine + lines[0];
     partialLine = lines.pop() ?? '';
     for (const line of lines) {
       const request = parseRequest(line);
