@@ -145,7 +145,7 @@ function isLong(store: Store, command: LongCommand): boolean {
   const { leases, sessions } = store;
   switch (command.op) {
     case 'remove':
-      return store.countUpTo(rangeOf(command), longCommandItems) === longCommandItems;
+      return store.count(rangeOf(command)) >= longCommandItems;
     case 'txn':
       return processesValues(command) || touchesManyKeys(store, command);
     case 'revoke':
@@ -168,8 +168,8 @@ function touchesManyKeys(store: Store, txn: TxnBranches): boolean {
   if (operationsOf(txn).length > 2 * LIMITS.operations) return true;
   let keysLeft = THRESHOLDS.longCommandItems;
   for (const range of [...rangesIn(txn), ...removalsIn(txn)]) {
-    keysLeft -= store.countUpTo(range, keysLeft);
-    if (keysLeft === 0) return true;
+    keysLeft -= store.count(range);
+    if (keysLeft <= 0) return true;
   }
   return false;
 }

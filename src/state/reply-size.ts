@@ -120,11 +120,8 @@ function rangeBytes(store: Store, range: KeyRange, selection: Selection): number
   let count = 0;
   for (const [key, { value }] of store.entriesInRange(range, desc)) {
     if (count === samples) {
-      // Extrapolate from the sample. Counting the range takes linear time, so `store.size` stands in for the count
-      // while the estimate is capped at one page. A request with several ranges stops after the first large one.
-      const shouldCount = maxBytes > MAX_PAGE_BYTES && limit >= store.size;
-      const total = shouldCount ? store.count(range) : Math.min(limit, store.size);
-      return Math.ceil((bytes / count) * total);
+      // Extrapolate from the sample.
+      return Math.ceil((bytes / count) * Math.min(limit, store.count(range)));
     }
     bytes += ENTRY_OVERHEAD_BYTES + key.length + (values ? value.length : 0);
     count += 1;

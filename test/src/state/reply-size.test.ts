@@ -70,9 +70,9 @@ describe('the cost of estimating the size of a reply', () => {
     expect(estimate(20, request, MAX_PAGE_BYTES)).to.deep.equal({ bytes: 200_000, visits: 100 * 12 });
   });
 
-  it('a range is counted exactly if its limit admits every key of the store', () => {
+  it('a range is estimated from its own keys, up to its limit', () => {
     const bytesFor = (limit: number) =>
       estimate(30, txn(...Array(128).fill({ ...RANGE, to: '/00020', limit })), 2 * MAX_PAGE_BYTES).bytes;
-    expect([29, 30].map(bytesFor)).to.deep.equal([128 * 2_900, 128 * 2_000]);
+    expect([19, 29].map(bytesFor)).to.deep.equal([128 * 1_900, 128 * 2_000]);
   });
 });

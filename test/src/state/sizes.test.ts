@@ -4,7 +4,6 @@ import { readLocally } from '../../../src/state/queries.ts';
 import { estimateReplyBytes } from '../../../src/state/reply-size.ts';
 import { Store } from '../../../src/state/store.ts';
 import type { Request } from '../../../src/wire/ops.ts';
-import { slow } from '../../shared/long.ts';
 import { reload } from './reload.ts';
 import { fill, read, set, storeAfter, txn, write } from './stores.ts';
 
@@ -63,25 +62,10 @@ describe('the estimated size of a reply', () => {
     ]);
   });
 
-  slow.it(
-    'the estimate counts the keys of a range only if the range has no limit and its reply may exceed a page',
-    () => {
-      const store = fill(storeAfter(), 3_000, 'x'.repeat(30));
-      const count = store.count.bind(store);
-      let counts = 0;
-      store.count = keys => {
-        counts += 1;
-        return count(keys);
-      };
-      const range = { op: 'range', key: '/', to: '/02000' };
-      expect(estimate(store, txn(...Array<typeof range>(128).fill(range)))).to.equal(MAX_PAGE_BYTES);
-      expect(estimate(store, { op: 'remove', prefix: '/', prev: true })).to.equal(300_000);
-      expect(estimate(store, range)).to.equal(300_000);
-      expect(estimate(store, { ...range, limit: 2_500 }, 64 * MAX_PAGE_BYTES)).to.equal(250_000);
-      expect(counts).to.equal(0);
-      expect(estimate(store, range, 64 * MAX_PAGE_BYTES)).to.equal(200_000);
-    },
-  );
+  it('the keys outside a range do not add to its estimate', () => {
+    const store = fill(storeAfter(), 1_500, 'x'.repeat(30));
+    expect(estimate(store, { op: 'range', key: '/', to: '/01200' })).to.equal(120_000);
+  });
 });
 
 describe('the size of a page', () => {

@@ -83,14 +83,13 @@ describe('the state of a store as a whole', () => {
 describe('the keys of a store', () => {
   withThresholds({ visitsPerStep: 1_024 });
 
-  it('a range is counted exactly, or up to a limit', () => {
+  it('a range is counted exactly', () => {
     const store = fill(storeAfter(), 5);
     const ranges = [['/00001', '/00003'], ['/00004'], ['/00005'], ['/00003', '/00001']] as [
       string,
       string?,
     ][];
     expect(ranges.map(([from, to]) => store.count({ from, to }))).to.deep.equal([2, 1, 0, 0]);
-    expect([3, 9].map(limit => store.countUpTo({ from: '', to: undefined }, limit))).to.deep.equal([3, 5]);
     expect(new Store().count({ from: '', to: undefined })).to.equal(0);
   });
 
