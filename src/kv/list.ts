@@ -55,14 +55,15 @@ function listByAge(store: KeyReader, query: ListQuery): Outcome<Page> {
   }
   const direction = query.before === undefined ? 1 : -1;
   matches.sort(([, a], [, b]) => direction * (a.create - b.create));
-  return pageOf(store, query, matches, MAX_PAGE_BYTES);
+  return pageOf(store, query, matches);
 }
 
-function pageOf(
+/** The first page of these candidates. A candidate without an entry is a directory. */
+export function pageOf(
   store: KeyReader,
   { limit = LIMITS.listDefault, values = false }: ListQuery,
   candidates: Iterable<[string, Entry | undefined]>,
-  maxBytes: number,
+  maxBytes = MAX_PAGE_BYTES,
 ): Page {
   const items: unknown[] = [];
   let next: string | null = null;

@@ -62,6 +62,8 @@ export const OBJECT_BYTES = {
   openLease: 200,
   /** The link between a key and its lease. */
   attachment: 88,
+  /** A key in the index of wait queues, with the name of its directory, which is a slice of the key. */
+  queuedKey: 96,
   revision: 40,
   event: 56,
   /** A key that has kept versions, and each of its kept changes. */

@@ -1,4 +1,5 @@
-import { list, MAX_PAGE_BYTES } from '../kv/list.ts';
+import { rangeOf } from '../kv/key-range.ts';
+import { list, MAX_PAGE_BYTES, pageOf } from '../kv/list.ts';
 import { get } from '../kv/replies.ts';
 import { unlessNoRoom } from '../memory/load-guard.ts';
 import { prefixesOverlap } from '../wire/binary-key.ts';
@@ -6,7 +7,7 @@ import { failure } from '../wire/errors.ts';
 import type { LeaseId } from '../wire/fields.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
-import { LIMITS } from '../wire/limits.ts';
+import { LIMITS, MAX_KEYS_LISTED_BY_AGE } from '../wire/limits.ts';
 import { isOfKind, type ReadRequest, type Request, type RequestOf } from '../wire/ops.ts';
 import type { ListedPolicy } from '../wire/policy-ops.ts';
 import type { LeaseStatus, ReplyOf } from '../wire/replies.ts';
@@ -46,7 +47,7 @@ export function readStore(store: Store, query: Query, login?: number, maxReplyBy
     case 'get':
       return get(store, query.key);
     case 'list':
-      return list(store, query, maxBytes);
+      return listWaitQueue(store, query) ?? list(store, query, maxBytes);
     case 'leases':
       return query.lease === undefined
         ? listLeases(store, query)
@@ -93,6 +94,18 @@ export function readLocally(store: Store, query: Query, maxReplyBytes?: number):
   }
   const outcome = readStore(store, query, undefined, maxReplyBytes);
   return outcome.ok ? { ...outcome, local: true } : outcome;
+}
+
+/** What `list` by age would return, without its scan; undefined unless the prefix is a wait queue within the limit. */
+function listWaitQueue(store: Store, query: RequestOf<'list'>): Outcome | undefined {
+  const { since, before } = query;
+  if (since === undefined && before === undefined) return undefined;
+  const range = rangeOf(query);
+  if (store.count(range) > MAX_KEYS_LISTED_BY_AGE) return undefined;
+  const selection =
+    before === undefined ? { minCreate: since } : { minCreate: since, maxCreate: before - 1, desc: true };
+  const entries = store.entriesByAge(range, selection);
+  return entries && pageOf(store, query, entries);
 }
 
 function listLeases(

@@ -15,6 +15,7 @@ import { firstUnreadableRange, leasedOmission } from './kept-history.ts';
 import { charactersOfEntry, type PageLimit } from './result-budget.ts';
 import { firstSorted, type KeyEntryPair, type SortField } from './sorted-keys.ts';
 import type { Store } from './store.ts';
+import type { AgeSelection } from './wait-queues.ts';
 import { DECODE_TO_COMPARE_COST_RATIO, type Work, type WorkMeter } from './work.ts';
 
 type RangeQuery = Extract<SingleOp, { op: 'range' }>;
@@ -51,6 +52,8 @@ interface Page {
 interface KeySource {
   readonly count: number;
   entries(isReversed: boolean): Iterable<KeyEntryPair>;
+  /** Undefined if the keys must be sorted to get this order. */
+  entriesByAge?(selection: AgeSelection): Iterable<KeyEntryPair> | undefined;
 }
 
 interface StoredKeys extends KeySource {
@@ -133,6 +136,7 @@ function currentKeys(store: Store, keyRange: KeyRange): StoredKeys {
       return store.outlineKeys.count(keyRange);
     },
     entries: isReversed => store.entriesInRange(keyRange, isReversed),
+    entriesByAge: selection => store.entriesByAge(keyRange, selection),
   };
 }
 
@@ -168,6 +172,8 @@ function* pageOfRange(
     return yield* pageOf(firstMatches(keys.entries(desc), query, neededCount, meter), options);
   const tooLarge = isSortBounded ? yield* chargeSort(keys, query, by, meter) : undefined;
   if (tooLarge !== undefined) return tooLarge;
+  const byAge = by === 'create' ? keys.entriesByAge?.(query) : undefined;
+  if (byAge !== undefined) return yield* pageOf(firstMatches(byAge, query, neededCount, meter), options);
   const order = { by, desc, bytes: query.bytes === true };
   const isMatch = (entry: Entry) => passesFilters(query, entry);
   return yield* pageOf(yield* firstSorted(keys.entries(false), isMatch, order, neededCount, meter), options);
@@ -180,6 +186,7 @@ function* chargeSort(
   by: SortField,
   meter: WorkMeter,
 ): Work<Rejection | undefined> {
+  if (by !== 'value' && keys.count <= MAX_SORTED_KEYS) return undefined;
   let matchCount = 0;
   let characters = 0;
   for (const pair of firstMatches(keys.entries(false), query, MAX_SORTED_KEYS + 1, meter)) {

@@ -27,6 +27,7 @@ import { Policies } from './policies.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import { Sessions } from './sessions.ts';
 import { TreeBuilder } from './tree-builder.ts';
+import { type AgeSelection, WaitQueues } from './wait-queues.ts';
 import { runToCompletion, type Work } from './work.ts';
 
 /** The hash is cached, because it must be XORed out of the digest when the entry is replaced or deleted. */
@@ -69,6 +70,7 @@ export class Store {
   readonly versions: KeptVersions;
   readonly history: History;
   readonly outlineKeys: OutlineKeys;
+  readonly waitQueues: WaitQueues;
   /** Like the history, it is not replicated state, and is not hashed. */
   readonly deletions: DeletionSummary;
   /** The cluster time in milliseconds, from the last log entry that had a time. Set it with `advanceTime`. */
@@ -145,6 +147,7 @@ export class Store {
     this.versions = new KeptVersions(this.quotaUsage, source?.versions);
     this.history = new History(history, source?.history);
     this.outlineKeys = new OutlineKeys(this.#keys.order, source?.outlineKeys);
+    this.waitQueues = new WaitQueues(this.#keys.order, source?.waitQueues);
     this.deletions = new DeletionSummary(source?.deletions);
   }
 
@@ -191,7 +194,7 @@ export class Store {
       keys: this.#parts.keyBytes + this.outlineKeys.size * OBJECT_BYTES.outlineKey + this.policies.bytes,
       versions: this.versions.bytes,
       history: this.history.bytes,
-      leases: this.leases.size * OBJECT_BYTES.lease,
+      leases: this.leases.size * OBJECT_BYTES.lease + this.waitQueues.size * OBJECT_BYTES.queuedKey,
       sessions: this.sessions.bytes,
     };
   }
@@ -277,7 +280,18 @@ export class Store {
     return this.#keys.entriesInRange(range, isReversed);
   }
 
-  /** Counts the keys of a range, much faster than iterating over them. */
+  /** Iterates by create revision, without a scan. Undefined unless all keys of the range are in one wait queue. */
+  entriesByAge(range: KeyRange, selection: AgeSelection): Iterable<[string, Entry]> | undefined {
+    const queuedCount = this.waitQueues.count(range);
+    if (queuedCount === 0 || queuedCount !== this.count(range)) return undefined;
+    return this.#withEntries(this.waitQueues.keysByAge(range.from, selection));
+  }
+
+  *#withEntries(keys: Iterable<string>): Generator<[string, Entry]> {
+    for (const key of keys) yield [key, this.get(key) as Entry];
+  }
+
+  /** Counts the keys of a range in O(log n). */
   count(range: KeyRange): number {
     return countKeys(this.#keys.tree, this.#keys.order, range);
   }
@@ -340,6 +354,7 @@ export class Store {
       keyIndex += 1;
       this.#parts.digest.toggle(before);
       this.#adjustUsage(key, before, -1);
+      this.waitQueues.delete(key, before.entry.create);
       this.#recordEvent({ key, entry: undefined, prev: before.entry }, before);
       return DELETE;
     };
@@ -352,17 +367,7 @@ export class Store {
   }
 
   isEmpty(range: KeyRange): boolean {
-    return this.countUpTo(range, 1) === 0;
-  }
-
-  /** Counts the keys of a range, stopping at `limit`. */
-  countUpTo(range: KeyRange, limit: number): number {
-    let count = 0;
-    for (const _ of this.entriesInRange(range)) {
-      count += 1;
-      if (count === limit) break;
-    }
-    return count;
+    return this.count(range) === 0;
   }
 
   /** Past values count too, since a read at a past revision returns them. */
@@ -418,7 +423,7 @@ export class Store {
     this.#updateIndexes(key, before, after);
   }
 
-  /** Updates the digest, the usage counters and the lease attachments for one key. */
+  /** Updates the digest, the usage counters, the lease attachments and the wait queues for one key. */
   #updateIndexes(key: string, before: HashedEntry | undefined, after: HashedEntry | undefined): void {
     // Fast path: most writes overwrite a key without changing its owner.
     if (before !== undefined && after !== undefined && before.owner === after.owner) {
@@ -440,6 +445,14 @@ export class Store {
       this.#parts.digest.toggle(after);
       if (after.entry.lease !== undefined) this.leases.attach(after.entry.lease, key);
     }
+    if (before?.entry.lease !== after?.entry.lease) this.#updateWaitQueues(key, before?.entry, after?.entry);
+  }
+
+  /** Keys with a TTL of their own are not indexed, since they can be very many, and no lock uses them. */
+  #updateWaitQueues(key: string, before: Entry | undefined, after: Entry | undefined): void {
+    if (before?.lease !== undefined) this.waitQueues.delete(key, before.create);
+    if (after?.lease !== undefined && !this.leases.get(after.lease)?.isImplicit)
+      this.waitQueues.add(key, after.create);
   }
 
   #adjustUsage(key: string, { entry, owner }: HashedEntry, sign: 1 | -1): void {
