@@ -32,6 +32,8 @@ interface Succession {
  * A suspicion may be wrong. That is safe, because it only changes when a node campaigns and which pre-votes it grants,
  * and the safety of Raft depends on neither. Nor does it depose a leader unless a majority shares it, since the nodes
  * that still follow the leader ignore the requests (thesis §4.2.3).
+ *
+ * A new cluster has no leader to wait for either. All its logs are equal, so the lowest id is the best contender.
  */
 export class Failover {
   readonly #state: State;
@@ -75,9 +77,18 @@ export class Failover {
 
   /** The best contender may fail too, or not reach a majority. Then the randomised timeouts decide. */
   tick(): void {
+    // It asks on every tick, since the other founders may not be connected yet.
+    if (this.#isFirstFounder) this.#election.requestPreVotes();
     if (this.#succession === undefined) return;
     this.#succession.ticks += 1;
     if (this.#succession.ticks >= this.#timing.electionTicks) this.#succession = undefined;
+  }
+
+  /** Founders start in term 1, with their configuration as the only entry. The first election ends that term. */
+  get #isFirstFounder(): boolean {
+    const { id, term, log, configurationIndex, quorum } = this.#state;
+    const isNewCluster = term === 1 && log.last.index === 1 && configurationIndex === 1;
+    return isNewCluster && this.#membership.mayCampaign && [...quorum.voters].every(voter => id <= voter);
   }
 }
 
