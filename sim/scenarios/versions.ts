@@ -36,6 +36,8 @@ scenario('a new operation is rejected until every member supports it', driver =>
     driver.establishLeader(node);
     driver.expectRejected(put(driver, node, `${node.id} leads`), 'CHANGE_IN_PROGRESS', 'the new operation');
     driver.expectOk(driver.set(node, '/old', node.id), 'an old operation');
+    // The next node can be elected only if it has this write.
+    driver.waitForConvergence();
   }
   restartWith(driver, third, nextBuild());
   driver.waitForLevel(third, MAX_FEATURE_LEVEL + 1);
