@@ -1,8 +1,8 @@
-import { textPrefix } from '../../src/wire/fields.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoreUnsupported } from '../errors.ts';
+import { commonPrefixOf, shortenToValid } from '../keys/prefixes.ts';
 import type { CallOptions } from '../options.ts';
 import type { EncryptedPrefixes } from './encrypted-prefixes.ts';
 
@@ -62,21 +62,4 @@ export class PolicyLoader {
 /** Keeps the last policy of each prefix. */
 export function distinctPolicies(policies: readonly ListedPolicy[]): ListedPolicy[] {
   return [...new Map(policies.map(policy => [policy.prefix, policy])).values()];
-}
-
-function commonPrefixOf(a: string, b: string): string {
-  let length = 0;
-  while (length < a.length && a[length] === b[length]) length += 1;
-  return a.slice(0, length);
-}
-
-/** A common prefix may end inside a character, and a key may be invalid, which the write itself should report. */
-function shortenToValid(prefix: string): string {
-  for (let text = prefix; ; text = text.slice(0, text.length >> 1)) {
-    try {
-      return textPrefix.check(text, 'prefix', Number.POSITIVE_INFINITY);
-    } catch {
-      if (text === '') return text;
-    }
-  }
 }

@@ -31,11 +31,13 @@ import { readSurroundings } from '../keys/surroundings.ts';
 import type { Entry } from '../results.ts';
 import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
 import { type ImportCounts, ImportWriter } from './import-writer.ts';
+import type { SourceSummary } from './source-summary.ts';
 import {
   comparedCharsOf,
   firstSegmentAfter,
   MAX_COMPARED_CHARS,
   rangesOfMembers,
+  readBatch,
   readEntries,
   readMembers,
   type StoredMembers,
@@ -58,6 +60,8 @@ export interface ImportRequest extends Pick<ImportGoal, 'isExport' | 'parseJson'
   readonly prefix: string | undefined;
   /** Can be called repeatedly. */
   keys(): AsyncIterable<ImportedKey>;
+  /** Of `keys`. Without it, the planner reads them again. */
+  readonly summary?: SourceSummary | undefined;
   /** Undefined for an export or a directory, whose outlines are keys like any other. */
   readonly file?: ConfigurationFile | undefined;
   /** The keys whose values are masked in the source. */
@@ -135,7 +139,7 @@ export class ImportPlanner {
 
   async plan(): Promise<ImportPlan> {
     const request = this.#request;
-    const values = await readIfSmall(request.keys());
+    const values = request.summary?.isBulk ? undefined : await readIfSmall(request.keys());
     const keys = [...(values?.keys() ?? [])];
     const base = request.prefix ?? commonDirectoryOf(keys);
     const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
@@ -208,8 +212,11 @@ export class ImportPlanner {
   /** Only the removals are planned at once. */
   async #planBulkData(base: string): Promise<ImportPlan> {
     // A refusal must come before the first batch is written.
-    const mayRefuse = !this.#request.isExport || this.#basis.policies.some(({ forbidden }) => forbidden);
-    if (mayRefuse) for await (const _ of this.#planBatches(this.#suspects()));
+    const { isExport, summary } = this.#request;
+    const { policies } = this.#basis;
+    const hasRules = !isExport || policies.some(({ forbidden }) => forbidden);
+    if (hasRules && (summary?.mayBeRefused(policies) ?? true))
+      for await (const _ of this.#planBatches(this.#suspects()));
     const pruned = await this.#findPruned(base, []);
     const goal = { values: new Map(), ...this.#pruningGoal(base, pruned), isVerbatim: true };
     const planned = await this.#planGoal({ base, entries: new Map(pruned?.planned) }, goal);
@@ -224,7 +231,7 @@ export class ImportPlanner {
   async *#planBatches(keys = this.#request.keys()): AsyncGenerator<Plan> {
     for await (const batch of batchesOf(keys, ({ key, value }) => [{ op: 'set', key, value }])) {
       const values = new Map(batch.map(({ key, value }) => [key, { value }]));
-      const entries = byKey(await readEntries(this.#context, [...values.keys()]));
+      const entries = byKey(await readBatch(this.#context, [...values.keys()]));
       yield this.#planGoal({ base: '', entries }, { values, isVerbatim: true });
     }
   }

@@ -1,5 +1,6 @@
 /* Reads only the keys that an import can affect. The other keys of its prefix may be millions, busy or unreadable. */
 
+import { partitionPoint } from '../../src/collections/partition-point.ts';
 import { OUTLINE_NAME } from '../../src/document/outline.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { type KeyRange, rangeOfKey, rangesOverlap, successorOf } from '../../src/wire/key-ranges.ts';
@@ -126,20 +127,40 @@ export function firstSegmentAfter(prefix: string, key: string): string {
 
 /** Reads keys that lie close together page by page, which takes few requests and little memory at a time. */
 export async function* streamEntries(context: ClientContext, keys: readonly string[]): AsyncGenerator<Entry> {
-  const wanted = new Set(keys);
   let unread = keys.toSorted(byCodePoint);
-  const to = successorOf(unread.at(-1) ?? '');
   while (unread.length > 1) {
-    // The range may include unreadable keys, end in a key that is too long, or be unknown to an early stage.
-    const page = await context
-      .request('range', { key: unread[0] as string, to }, {})
-      .catch(ignoring('DENIED', 'BAD_REQUEST', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE'));
+    const page = await readPage(context, unread);
     if (page === undefined) break;
-    yield* page.entries.filter(({ key }) => wanted.has(key));
-    const last = page.entries.at(-1)?.key ?? '';
-    unread = page.more ? unread.filter(key => byCodePoint(key, last) > 0) : [];
+    yield* page.entries;
+    unread = page.unread;
   }
   for (const key of unread) yield* await readEntries(context, [key]);
+}
+
+/** The keys of an export are sorted, so one page usually has a whole batch. Keys in another order may lie far apart. */
+export async function readBatch(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
+  const isSorted = keys.every((key, index) => index === 0 || byCodePoint(keys[index - 1] as string, key) < 0);
+  const page = isSorted && keys.length > 1 ? await readPage(context, keys, keys.length) : undefined;
+  return [...(page?.entries ?? []), ...(await readEntries(context, page?.unread ?? keys))];
+}
+
+/** Reads the first page of the range that sorted keys span. Undefined if the node refuses that range. */
+async function readPage(
+  context: ClientContext,
+  keys: readonly string[],
+  limit?: number,
+): Promise<{ readonly entries: Entry[]; readonly unread: string[] } | undefined> {
+  // The range may include unreadable keys, end in a key that is too long, or be unknown to an early stage.
+  const page = await context
+    .request('range', { key: keys[0] as string, to: successorOf(keys.at(-1) as string), limit }, {})
+    .catch(ignoring('DENIED', 'BAD_REQUEST', 'UNKNOWN_OP', 'WRONG_STAGE', 'TOO_LARGE', 'LIMIT_REACHED'));
+  if (page === undefined) return undefined;
+  const last = page.entries.at(-1)?.key ?? '';
+  const end = page.more
+    ? partitionPoint(0, keys.length, at => byCodePoint(keys[at] as string, last) <= 0)
+    : keys.length;
+  const wanted = new Set(keys.slice(0, end));
+  return { entries: page.entries.filter(({ key }) => wanted.has(key)), unread: keys.slice(end) };
 }
 
 /** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */

@@ -269,6 +269,7 @@ async function planImport({
   const plan = await importer.plan({
     prefix: source.prefix === undefined ? undefined : keyPrefix(source.prefix),
     keys: () => keysToWrite(source, scan),
+    summary: scan.summary,
     file: source.file,
     maskedKeys: scan.keptKeys,
     prune: prefix === undefined ? undefined : { sourceKeys: scan.keys, showsValues },

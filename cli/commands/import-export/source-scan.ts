@@ -1,4 +1,5 @@
 import type { ImportedKey } from '../../../client/tooling/import-planner.ts';
+import { SourceSummary } from '../../../client/tooling/source-summary.ts';
 import { isEmptyDocument } from '../../../src/document/flatten.ts';
 import { hashOfText } from '../../../src/state/digest.ts';
 import { isBinaryKey } from '../../../src/wire/binary-key.ts';
@@ -25,6 +26,8 @@ export interface SourceScan {
   readonly repeated: ReadonlyMap<string, number>;
   /** The first key that is binary or has a large value, which the stages before 4 reject. */
   readonly extendedKey: string | undefined;
+  /** Of the keys to write. Undefined if some are duplicates. */
+  readonly summary: SourceSummary | undefined;
 }
 
 /** Validates the whole source before any write. Throws if an item cannot be written. */
@@ -37,6 +40,7 @@ export async function scanSource(
   const keptKeys: string[] = [];
   const problems: string[] = [];
   const duplicates = new DuplicateDetector();
+  const summary = new SourceSummary();
   let keyCount = 0;
   let leased = 0;
   let isEmpty = true;
@@ -53,6 +57,7 @@ export async function scanSource(
       if (isLargeValue(value) || isBinaryKey(key)) extendedKey ??= key;
       if (needsKeys) keys.add(key);
       if (isKept) keptKeys.push(key);
+      else summary.add(key, value);
     }
     progress.update(() => `${formatCount(keyCount, 'key')} read`);
   }
@@ -68,7 +73,17 @@ export async function scanSource(
       if (!isLeased && duplicateHashes.has(hashKey(key))) repeated.set(key, index);
       index += 1;
     }
-  return { count: keyCount, isEmpty, hasValues, leased, keys, keptKeys, repeated, extendedKey };
+  return {
+    count: keyCount,
+    isEmpty,
+    hasValues,
+    leased,
+    keys,
+    keptKeys,
+    repeated,
+    extendedKey,
+    summary: repeated.size === 0 ? summary : undefined,
+  };
 }
 
 /** Finds duplicate keys with only 8 bytes per key, because a source can have many millions. */

@@ -1,0 +1,29 @@
+import type { PlanPolicy } from '../../src/config/plan.ts';
+import { policiesNear } from '../../src/document/policy-index.ts';
+import { mayHoldToken } from '../../src/document/token.ts';
+import { commonPrefixOf } from '../keys/prefixes.ts';
+import { comparedCharsOf, MAX_COMPARED_CHARS } from './stored-members.ts';
+
+/** What the pass that validates the source of an import has seen. It spares the planner its own passes over bulk data. */
+export class SourceSummary {
+  #comparedChars = 0;
+  #hasTokens = false;
+  #commonPrefix: string | undefined;
+
+  add(key: string, value: string): void {
+    this.#comparedChars += comparedCharsOf(key, value);
+    this.#hasTokens ||= mayHoldToken(value);
+    this.#commonPrefix = commonPrefixOf(this.#commonPrefix ?? key, key);
+  }
+
+  /** Whether the keys are too many to be compared in memory. Each must have been added only once. */
+  get isBulk(): boolean {
+    return this.#comparedChars > MAX_COMPARED_CHARS;
+  }
+
+  /** False if `mayBeRefused` is false for every key. */
+  mayBeRefused(policies: readonly PlanPolicy[]): boolean {
+    const near = policiesNear(policies, this.#commonPrefix ?? '');
+    return this.#hasTokens || near.some(({ encrypt, forbidden }) => (encrypt ?? forbidden) !== undefined);
+  }
+}
