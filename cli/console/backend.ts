@@ -16,7 +16,7 @@ import { reportHealth } from '../health/health-report.ts';
 import { keyPrefix } from '../options/prefix.ts';
 import { sendRequest } from '../program/command-context.ts';
 import { describeOutlines } from '../review/outline-diff.ts';
-import { policiesOf } from '../review/policies.ts';
+import { policiesOf, readingPoliciesOf } from '../review/policies.ts';
 import type { Masking } from '../review/sensitive.ts';
 import { findViolations } from '../review/violations.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
@@ -43,9 +43,9 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
   const plans = new PendingPlans(currentClient);
   const planDiff: ConsoleApi['planDiff'] = ({ plan, key, reveal }) => plans.diff(plan, key, reveal);
   const applyPlan: ConsoleApi['applyPlan'] = ({ plan, message }) => plans.apply(plan, message);
-  const sensitivity = () => readMasking(currentClient());
+  const sensitivity = (prefix: string) => readMasking(currentClient(), [prefix]);
   const maskedDiff = async (key: string, change: ValueChange, reveal: boolean) =>
-    diffOf(change, !reveal && (await sensitivity())(key, change.before, change.after));
+    diffOf(change, !reveal && (await sensitivity(key))(key, change.before, change.after));
   // Mask the errors of writes: a schema rule that spans keys can report on another key's sensitive value.
   const revisionOf = (write: Promise<{ readonly rev: number }>) =>
     write.then(
@@ -76,7 +76,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     async entry({ key, reveal }) {
       const { rev, value, create, mod, version, lease } = await currentClient().get(key);
-      const isSensitive = (await sensitivity())(key, value);
+      const isSensitive = (await sensitivity(key))(key, value);
       const shown = isSensitive && !reveal ? null : value;
       const type = (await describeKey(currentClient(), key)).isString && { isString: true };
       const encryption = mayHoldCiphertext(value) && { isEncrypted: true };
@@ -96,12 +96,16 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     },
 
     rules: async ({ key }) =>
-      rulesOf(await policiesOf(currentClient()), key, (await describeKey(currentClient(), key)).shapeIn),
+      rulesOf(
+        await readingPoliciesOf(currentClient(), [key]),
+        key,
+        (await describeKey(currentClient(), key)).shapeIn,
+      ),
 
     async children({ prefix }) {
       const fields = { prefix, depth: 1, values: true, limit: MAX_CHILDREN };
       const { entries = [], next } = await sendRequest({ client: currentClient() }, 'list', fields);
-      const isMasked = await sensitivity();
+      const isMasked = await sensitivity(prefix);
       const children = entries
         .filter(({ key, value }) => !isOutline(key, value))
         .map(({ key, value, lease }) => ({
@@ -119,7 +123,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     async history({ limit, ...target }) {
       const events = await latestEvents(currentClient(), target, limit + 1);
-      const isMasked = await sensitivity();
+      const isMasked = await sensitivity(target.path);
       const listedDiff = listedDiffs();
       const outlines = target.isPrefix
         ? await outlinesByRevision(currentClient(), events, isMasked)

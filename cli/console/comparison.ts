@@ -55,7 +55,7 @@ export async function compareValues(
 
 /** Masks both values if a policy marks the key as sensitive on either side. */
 async function maskingOf(client: Client, { from, to }: Sides) {
-  const isMasked = await readMasking(client);
+  const isMasked = await readMasking(client, [from, to]);
   return (path: string, { before, after }: ValueChange) =>
     [from, to].some(prefix => isMasked(prefix + path, before, after));
 }

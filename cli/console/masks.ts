@@ -3,15 +3,19 @@ import { type Client, ClientError, type Violation } from '../../client/client.ts
 import { ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { policiesOf } from '../review/policies.ts';
+import { readingPoliciesOf } from '../review/policies.ts';
 import { type Masking, maskingOf } from '../review/sensitive.ts';
 
 const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';
 
-/** Call this after reading the values, so that it includes every policy that was set before they were read. */
-export async function readMasking(client: Client): Promise<Masking> {
-  return maskingOf(await policiesOf(client));
+/**
+ * The masking of the keys with these prefixes, which masks any other key. Call this after reading the values, so that it
+ * includes every policy that was set before they were read.
+ */
+export async function readMasking(client: Client, prefixes: readonly string[] = ['']): Promise<Masking> {
+  const isMasked = maskingOf(await readingPoliciesOf(client, prefixes));
+  return (key, ...values) => !prefixes.some(prefix => key.startsWith(prefix)) || isMasked(key, ...values);
 }
 
 /** Whether a value is sensitive JSON. The reason for a violation can name its members, so it must be hidden too. */

@@ -26,7 +26,7 @@ export async function searchValues(client: Client, prefix: string, text: string)
   const skipped = { maskedValues: 0, binaryValues: 0 };
   const fields = { prefix, values: true, limit: KEYS_PER_PAGE };
   for await (const { entries = [] } of pagesOf({ client }, 'list', 'after', fields)) {
-    const isMasked = await readMasking(client);
+    const isMasked = await readMasking(client, [prefix]);
     for (const entry of entries) {
       const { key } = entry;
       if (isOutline(key, entry.value)) continue;

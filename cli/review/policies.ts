@@ -1,6 +1,8 @@
 import type { Client } from '../../client/client.ts';
 import type { Policy } from '../../client/config/policies.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
+import { readPolicies } from '../../client/tooling/reader.ts';
+import { rootKeyOf } from '../../src/document/paths.ts';
 import { type SchemaPolicy, withEncryption } from '../../src/schema/policy-schemas.ts';
 
 /** A policy as the validator takes it. The validator caches schemas by object identity, so reuse these objects. */
@@ -8,6 +10,20 @@ export type ClusterPolicy = Policy & SchemaPolicy;
 
 export async function policiesOf(client: Client): Promise<ClusterPolicy[]> {
   return toClusterPolicies((await client.policies().catch(ignoreUnsupported)) ?? []);
+}
+
+/**
+ * The policies that mask the keys with these prefixes, and give them their types. They do not suffice to validate a write,
+ * since the document of a schema has other keys too.
+ */
+export async function readingPoliciesOf(
+  client: Client,
+  prefixes: readonly string[],
+): Promise<ClusterPolicy[]> {
+  const lists = await Promise.all(
+    [...new Set(prefixes)].map(prefix => readPolicies(client, rootKeyOf(prefix)).catch(ignoreUnsupported)),
+  );
+  return toClusterPolicies(lists.flatMap(list => list ?? []));
 }
 
 export function toClusterPolicies(listed: readonly Policy[]): ClusterPolicy[] {

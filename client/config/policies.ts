@@ -4,6 +4,7 @@ import { recipientProblem } from '../../src/wire/recipients.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Success } from '../../src/wire/reply.ts';
 import type { ClientContext } from '../context/context.ts';
+import { shortenToValid } from '../keys/prefixes.ts';
 import type { CallOptions } from '../options.ts';
 
 /** The settings to change in a policy. An omitted setting stays unchanged, and null or an empty list removes it. */
@@ -127,12 +128,18 @@ async function collectViolations(
   }));
 }
 
-export async function listPolicies(context: ClientContext, options?: CallOptions): Promise<Policy[]> {
+/** With a `scope`, it may leave out the policies whose prefix neither begins it nor begins with it. */
+export async function listPolicies(
+  context: ClientContext,
+  options?: CallOptions,
+  scope = '',
+): Promise<Policy[]> {
   const namespace = context.absoluteKey('');
+  const prefix = namespace || shortenToValid(scope);
   const policies: Policy[] = [];
   let after: string | undefined;
   do {
-    const page = await context.request('policies', { prefix: namespace, after }, options);
+    const page = await context.request('policies', { prefix, after }, options);
     policies.push(...page.policies);
     after = page.next ?? undefined;
   } while (after !== undefined);

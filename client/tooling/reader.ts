@@ -1,4 +1,5 @@
 /* Loads and decrypts what `read` needs, for the CLI and the console. An identity is the text of an age identity file. */
+
 import type { EncryptionPolicy } from '../../src/document/encrypted.ts';
 import { outlinesIn } from '../../src/document/outline.ts';
 import { OutlineIndex } from '../../src/document/outline-index.ts';
@@ -6,6 +7,7 @@ import { splitKey } from '../../src/document/paths.ts';
 import type { Shape } from '../../src/document/shape.ts';
 import { Identity, missingIdentityError } from '../age/identity.ts';
 import type { Client } from '../client.ts';
+import { listPolicies, type Policy } from '../config/policies.ts';
 import { contextOfClient } from '../config/target.ts';
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { Entry } from '../results.ts';
@@ -39,6 +41,11 @@ export function rejectUndecrypted(key: string): never {
 /** The notes that an earlier process has left in a cache file. The view that uses the file reports its problems. */
 export function readCacheNotes(client: Client, path: string): ReaderNotes | undefined {
   return new CacheFile(contextOfClient(client), path, () => {}).load()?.notes;
+}
+
+/** The policies of the keys with a prefix, and of the members of their values. */
+export function readPolicies(client: Client, prefix: string): Promise<Policy[]> {
+  return listPolicies(contextOfClient(client), {}, prefix);
 }
 
 export async function describeKey(client: Client, key: string): Promise<KeyDescription> {

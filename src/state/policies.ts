@@ -32,6 +32,7 @@ export class Policies {
   #validating: ReadonlyMap<string, Policy> | undefined;
   /** Those of them whose prefix ends in a slash, keyed by the prefix without it. */
   #byRootKey: ReadonlyMap<string, Policy> | undefined;
+  #sorted: readonly Policy[] | undefined;
   #encrypting: readonly Policy[] | undefined;
   /** The prefixes of the policies with `sensitive` or `encrypt`. */
   #secretPrefixes: readonly string[] | undefined;
@@ -54,8 +55,9 @@ export class Policies {
   }
 
   /** All policies, in prefix order. */
-  all(): Policy[] {
-    return [...this.#byPrefix.values()].sort((a, b) => byCodePoint(a.prefix, b.prefix));
+  all(): readonly Policy[] {
+    this.#sorted ??= [...this.#byPrefix.values()].sort((a, b) => byCodePoint(a.prefix, b.prefix));
+    return this.#sorted;
   }
 
   /** The policies that apply to a key, longest prefix first. Every write calls this, so it allocates nothing. */

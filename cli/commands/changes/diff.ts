@@ -1,10 +1,11 @@
+import { baseOf } from '../../../client/keys/key-selection.ts';
 import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { type CommandContext, clientCommand } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../../program/error-report.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { printDiff } from '../../review/diff-output.ts';
-import { policiesOf } from '../../review/policies.ts';
+import { readingPoliciesOf } from '../../review/policies.ts';
 import { REVEAL_FLAG } from '../../review/sensitive.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 
@@ -57,6 +58,7 @@ async function compare(
     return EXIT_TROUBLE;
   }
   const before = when === undefined ? { keys } : { keys, note: describePast(when) };
-  await printDiff('diff', invocation, client, await policiesOf(client), result, [before, { keys: other }]);
+  const policies = await readingPoliciesOf(client, [keys, other].map(baseOf));
+  await printDiff('diff', invocation, client, policies, result, [before, { keys: other }]);
   return result.differences.length === 0 ? 0 : 1;
 }

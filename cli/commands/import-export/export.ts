@@ -34,7 +34,7 @@ import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { formatLocalTime } from '../../program/times.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { escapeNonAscii } from '../../program/windows.ts';
-import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
+import { type ClusterPolicy, readingPoliciesOf } from '../../review/policies.ts';
 import { shapeOfPrefix } from '../../review/schemas.ts';
 import { documentMaskingOf, maskingOf, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { isDetectedAsSettings } from './input-layout.ts';
@@ -115,7 +115,7 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   async perform(invocation, { client, signal }) {
     const options = { signal, ...WITH_OUTLINES };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
-    const readPolicies = () => policiesOf(client);
+    const readPolicies = () => readingPoliciesOf(client, [keyPrefix(invocation.args[0] ?? '')]);
     async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
       if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
       else yield* (await readPrefix(client, prefix)).entries;

@@ -23,7 +23,7 @@ import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { formatMembers } from '../../review/diff-output.ts';
 import { describeOutlines, unchanged } from '../../review/outline-diff.ts';
-import { policiesOf } from '../../review/policies.ts';
+import { policiesOf, readingPoliciesOf } from '../../review/policies.ts';
 import { writingRulesOf } from '../../review/schemas.ts';
 import { loadMasking, MASK, type Masking, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { findViolations, rejectViolations } from '../../review/violations.ts';
@@ -145,7 +145,7 @@ status is 1 unless the diff still has that id. Only an import that fits in one r
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
-        rulesOf: async prefix => writingRulesOf(await policiesOf(client), prefix),
+        rulesOf: async prefix => writingRulesOf(await readingPoliciesOf(client, [prefix]), prefix),
         prunes: flags.prune === true,
         hasEmptyStrings: flags['empty-strings'] === true,
         readStored: (prefix, segments) => importer.readStored(prefix, segments),
