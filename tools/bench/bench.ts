@@ -67,7 +67,7 @@ const USAGE = `usage: npm run bench -- [--quick] [--table NAME,…] [--only WORD
                             [--rounds N] [--applications N] [--json FILE] [--markdown FILE]
        npm run bench -- --beside PROGRAM [--quick] [--only WORD,…]
        npm run bench -- --beside PROGRAM --table fleet,grpc
-       npm run bench -- --table features [--only WORD,…] [--seed N] [--json FILE] [--markdown FILE]
+       npm run bench -- --table features [--quick] [--only WORD,…] [--seed N] [--json FILE] [--markdown FILE]
        npm run bench -- --scale [--keys N] [--directory DIR]
 
 Benchmarks raftline against a plain echo server, and against etcd if Go or etcd is installed. Every node is a separate
@@ -232,7 +232,8 @@ async function main(): Promise<void> {
     if (flags.tables.length > 1)
       throw new Error(`the table ${FEATURES_TABLE} runs on its own: name no other table`);
     const seed = parseCount('--seed', values.seed, randomInt(1, 2 ** 32));
-    return features({ only: flags.only, seed, directory, json: values.json, markdown: values.markdown });
+    const { json, markdown, quick = false } = values;
+    return features({ only: flags.only, seed, isQuick: quick, directory, json, markdown });
   }
   const isDefaultSuite = values.beside === undefined && !values.transports;
   const hasFleet = flags.tables?.includes(FLEET_TABLE) ?? isDefaultSuite;

@@ -47,7 +47,8 @@ export class Fixture {
   /** Starts a cluster, by default of one node. */
   async start(options: ClusterOptions = {}): Promise<Store> {
     const data = mkdtempSync(join(this.directory, 'data-'));
-    return new Store(await startNodes({ nodes: 1, data, nodeFlags: () => this.nodeFlags, ...options }), this);
+    const nodes = await startNodes({ nodes: 1, data, nodeFlags: () => this.nodeFlags, ...options });
+    return new Store(nodes, this.spawn.bind(this));
   }
 
   /** Runs a command that needs no cluster to its end. */

@@ -6,7 +6,6 @@ import type { Cluster } from '../../../lab/cluster/cluster.ts';
 import { LineClient, type Reply } from '../../shared/line-client.ts';
 import type { RunningNodes } from '../subjects.ts';
 import type { Command, CommandOptions, Output } from './command.ts';
-import type { Fixture } from './fixture.ts';
 
 export type Entries = readonly (readonly [key: string, value: string])[];
 
@@ -15,6 +14,8 @@ export type ConsoleCall = <Name extends keyof ConsoleApi>(
   name: Name,
   request: Parameters<ConsoleApi[Name]>[0],
 ) => ReturnType<ConsoleApi[Name]>;
+
+type Spawn = (args: readonly string[], options: CommandOptions) => Command;
 
 /** The time limit of the whole trial ends a slow request first. */
 const REQUEST_TIMEOUT_MS = 600_000;
@@ -29,16 +30,16 @@ export class Store {
   /** The environment of the commands. Add a login here. */
   readonly env: NodeJS.ProcessEnv;
   readonly #etcdAddress: string | undefined;
-  readonly #fixture: Fixture;
+  readonly #spawn: Spawn;
   #connection: LineClient | undefined;
 
-  constructor({ address, cluster, etcdAddresses }: RunningNodes, fixture: Fixture) {
+  constructor({ address, cluster, etcdAddresses }: RunningNodes, spawn: Spawn) {
     this.address = address;
     this.cluster = cluster;
     this.client = this.connect();
     this.env = { RAFTLINE_ADDRESS: address };
     this.#etcdAddress = etcdAddresses[0];
-    this.#fixture = fixture;
+    this.#spawn = spawn;
   }
 
   /** Another client of the library. */
@@ -54,13 +55,13 @@ export class Store {
     const batches = Array.from({ length: Math.ceil(sets.length / count) }, (_, index) =>
       sets.slice(index * count, (index + 1) * count),
     );
-    await this.lines(batches.map(then => ({ op: 'txn', then, timeout: REQUEST_TIMEOUT_MS })));
+    await this.lines(batches.map(then => ({ op: 'txn', then })));
   }
 
   /** Pipelines requests of the line protocol over one lasting connection, and throws if one fails. */
   async lines(requests: readonly object[]): Promise<Reply[]> {
     this.#connection ??= await LineClient.connect(this.address);
-    for (const request of requests) this.#connection.send(request);
+    for (const request of requests) this.#connection.send({ timeout: REQUEST_TIMEOUT_MS, ...request });
     const replies = await this.#connection.readReplies(requests.length, REQUEST_TIMEOUT_MS);
     for (const { ok, error } of replies) assert(ok, error?.message);
     return replies;
@@ -73,7 +74,7 @@ export class Store {
 
   /** Starts a command that keeps running. */
   spawn(args: readonly string[], options: CommandOptions = {}): Command {
-    return this.#fixture.spawn(args, { ...options, env: { ...this.env, ...options.env } });
+    return this.#spawn(args, { ...options, env: { ...this.env, ...options.env } });
   }
 
   /** A client of the etcd API, for a store that was started with `hasEtcd`. */

@@ -11,15 +11,16 @@ import type { Trial, TrialResult } from './trial.ts';
 
 export interface FeaturesPlan extends Pick<Trial, 'seed' | 'directory' | 'budgetMs'> {
   readonly timeLimitMs: number;
+  /** Whether a row that is just above its bound gets the median of three measurements. */
+  readonly repeatsDoubtful: boolean;
 }
 
 /** Noise can lift a row up to this far above its bound. */
 const MAX_DOUBTFUL_EXCESS = 2;
 
-/** Measures a row at both sizes. A row that is just above its bound gets the median of three measurements. */
 export async function measureRow(row: Row, plan: FeaturesPlan): Promise<MeasuredRow> {
   const first = await measureOnce(row, plan);
-  if (excessOf(first) <= 1 || excessOf(first) > MAX_DOUBTFUL_EXCESS) return first;
+  if (!plan.repeatsDoubtful || excessOf(first) <= 1 || excessOf(first) > MAX_DOUBTFUL_EXCESS) return first;
   const [, median = first] = worstFirst([first, await measureOnce(row, plan), await measureOnce(row, plan)]);
   return median;
 }

@@ -18,10 +18,12 @@ export interface Trial {
 
 export type TrialResult = Cost | { readonly error: string };
 
-const MIN_RUNS = 8;
 const MAX_RUNS = 100;
-/** Work that has used this many budgets is not repeated, even if it has had fewer runs. */
-const MAX_BUDGETS = 3;
+
+/** The first runs are the coldest, so slow work gets more time to get past them. */
+function budgetsAfter(runs: number): number {
+  return runs < 3 ? 6 : runs < 8 ? 2 : 1;
+}
 
 /** The clients of the line protocol and of etcd are not ours, and their cost would dilute that of the nodes. */
 function clientUsage(via: Interface, { self, commands }: RunUsage): Usage {
@@ -42,10 +44,7 @@ async function runTrial({ name, size, seed, directory, budgetMs }: Trial): Promi
     await prepare?.(runs.length);
     const usage = await meter.measure(() => work(runs.length));
     runs.push({ nodes: usage.nodes, client: clientUsage(row.via, usage) });
-  } while (
-    runs.length < MAX_RUNS &&
-    meter.totalCpuMs() - setUpMs < budgetMs * (runs.length < MIN_RUNS ? MAX_BUDGETS : 1)
-  );
+  } while (runs.length < MAX_RUNS && meter.totalCpuMs() - setUpMs < budgetMs * budgetsAfter(runs.length));
 
   return costOf(runs);
 }
