@@ -30,6 +30,7 @@ import {
 import type { Attribution } from './history.ts';
 import { type Gap, withGap } from './kept-gaps.ts';
 import type { QuotaUsage } from './quota-usage.ts';
+import { TreeBuilder } from './tree-builder.ts';
 
 /** A revision, and its time in Unix milliseconds. Times derive from `Store.epoch`, and neither is in the state hash. */
 export interface Moment {
@@ -75,8 +76,8 @@ const VISITS_PER_STEP = 512;
 export class KeptVersions {
   readonly #byKey: Tree<string, KeyVersions>;
   /** All changes, oldest first. */
-  readonly #byPosition: Tree<Position, KeptChange>;
-  readonly #backdatedRevs: Set<number>;
+  #byPosition: Tree<Position, KeptChange>;
+  #backdatedRevs: Set<number>;
   readonly #digest: Digest;
   readonly #quotaUsage: QuotaUsage;
   #starts: ReadonlyMap<string, Moment>;
@@ -259,17 +260,32 @@ export class KeptVersions {
     isDeleted: boolean,
     trimmed: Moment | undefined,
   ): void {
-    this.#replace(key, this.#byKey.get(key), { changes: changes.map(withHash), isDeleted, trimmed });
+    this.#replace(key, this.#byKey.get(key), {
+      changes: changes.map(change => withHash(change)),
+      isDeleted,
+      trimmed,
+    });
   }
 
-  /** See `rebaseForNewCluster`. */
+  /** See `rebaseForNewCluster`. The memory and the quotas stay as they are. This blocks a restored node's first start. */
   rebase(offset: number): void {
     const shift = <T extends Moment>(item: T): T => ({ ...item, rev: item.rev + offset });
-    const all = this.#byKey.toArray();
-    // After several restores, a shifted position could otherwise collide with one that is yet to be shifted.
-    for (const [key, versions] of all) this.#replace(key, versions, undefined);
-    for (const [key, { changes, isDeleted, trimmed }] of all)
-      this.restore(key, changes.map(shift), isDeleted, trimmed && shift(trimmed));
+    const allChanges: HashedChange[] = [];
+    for (const [key, versions] of this.#byKey.toArray()) {
+      const { isDeleted, trimmed } = versions;
+      const changes = versions.changes.map(change => withHash(change, offset));
+      const shifted = { changes, isDeleted, trimmed: trimmed && shift(trimmed) };
+      this.#byKey.set(key, shifted);
+      for (const toggled of [versions, shifted]) {
+        this.#toggleKeyHash(key, toggled);
+        for (const change of toggled.changes) this.#digest.toggle(change);
+      }
+      allChanges.push(...changes);
+    }
+    const index = new TreeBuilder<Position, KeptChange>(byPosition);
+    for (const change of allChanges.sort(byPosition)) index.add(change, change);
+    this.#byPosition = index.finish();
+    this.#backdatedRevs = new Set([...this.#backdatedRevs].map(rev => rev + offset));
     this.#starts = new Map([...this.#starts].map(([prefix, start]) => [prefix, shift(start)]));
     this.#purges = this.#purges.map(shift);
     this.#gaps = this.#gaps.map(shift);
@@ -296,7 +312,7 @@ export class KeptVersions {
 
   /** Adds or subtracts a key's versions, except for the changes that `other` has too. */
   #account(key: string, versions: KeyVersions, other: KeyVersions | undefined, sign: 1 | -1): void {
-    const { changes, isDeleted, trimmed } = versions;
+    const { changes, isDeleted } = versions;
     const firstShared = other?.changes[0]?.rev ?? Number.POSITIVE_INFINITY;
     const lastShared = other?.changes.at(-1)?.rev ?? 0;
     // A write adds changes at the end and trims them at the start. The rest are shared, so visit only the two ends.
@@ -306,13 +322,15 @@ export class KeptVersions {
     for (; start < end && (changes[end - 1] as HashedChange).rev > lastShared; end -= 1)
       this.#accountChange(changes[end - 1] as HashedChange, sign);
     this.#bytes += sign * OBJECT_BYTES.keptKey;
-    if (isDeleted || trimmed !== undefined)
-      this.#digest.toggle(
-        combineHashes(hashOfText(key), hashOfNumbers(Number(isDeleted), trimmed?.rev ?? 0)),
-      );
+    this.#toggleKeyHash(key, versions);
     // A deleted key with kept versions still counts toward the key quota, or a user could fill the memory with them.
     const owner = isDeleted ? (changes.at(-1)?.owner ?? 0) : 0;
     if (owner > 0) this.#quotaUsage.addKeys(owner, sign, 0);
+  }
+
+  #toggleKeyHash(key: string, { isDeleted, trimmed }: KeyVersions): void {
+    if (!isDeleted && trimmed === undefined) return;
+    this.#digest.toggle(combineHashes(hashOfText(key), hashOfNumbers(Number(isDeleted), trimmed?.rev ?? 0)));
   }
 
   #checkDatesAround(rev: number): void {
@@ -362,7 +380,9 @@ function momentOf({ rev, attribution }: KeptChange): Moment {
   return { rev, date: attribution.date };
 }
 
-function withHash({ key, rev, item, prev, owner, attribution }: KeptChange): HashedChange {
+function withHash(change: KeptChange, revOffset = 0): HashedChange {
+  const { key, item, prev, owner, attribution } = change;
+  const rev = change.rev + revOffset;
   const { user = '', message = '' } = attribution;
   const entryHash = prev === undefined ? hashOfText(key) : hashOf(key, prev, owner, true);
   const authorHash = combineHashes(hashOfText(user), hashOfText(message));

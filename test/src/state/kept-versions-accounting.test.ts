@@ -162,6 +162,27 @@ describe('the accounting of kept versions', () => {
     rebased.rebase(10);
     expect(stateOf(rebased)).to.deep.equal(stateOf(tableFrom(11)));
   });
+
+  it('a rebase shifts the backdated revisions, without searching the neighbours of any change', () => {
+    const attribution = { date: 0, user: undefined };
+    const versions = tableOf([changeOf('/b', 1), changeOf('/a', 2, 'x', { attribution }), changeOf('/b', 3)]);
+    const { momentFrom } = versions;
+    let searches = 0;
+    versions.momentFrom = rev => {
+      searches += 1;
+      return momentFrom.call(versions, rev);
+    };
+    versions.rebase(10);
+    expect({
+      searches,
+      backdated: [...versions.backdatedRevs],
+      positions: positionsOf(versions),
+    }).to.deep.equal({
+      searches: 0,
+      backdated: [12],
+      positions: '/b11 /a12 /b13',
+    });
+  });
 });
 
 describe('the record of purges', () => {
