@@ -130,9 +130,18 @@ export class Access {
   /** The memory of the new lists that the users of a role get when it is removed, while their old ones still exist. */
   bytesToRemoveRole(role: string): number {
     let bytes = 0;
-    for (const [, { roles }] of this.#users.entries())
-      if (roles.includes(role)) bytes += OBJECT_BYTES.account + WORD_BYTES * roles.length;
+    for (const [, { roles }] of this.#usersWith(role))
+      bytes += OBJECT_BYTES.account + WORD_BYTES * roles.length;
     return bytes;
+  }
+
+  /** Visits all users. An index would need memory for each role of each user, and only a removal would use it. */
+  #usersWith(role: string): (readonly [name: string, User])[] {
+    const users: [string, User][] = [];
+    this.#users.forEachPair((name, user) => {
+      if (user.roles.includes(role)) users.push([name, user]);
+    });
+    return users;
   }
 
   get isOn(): boolean {
@@ -297,8 +306,7 @@ export class Access {
         if (!this.#roles.has(role)) return unknownAccount('role', role);
         this.restoreRole(role, undefined);
         // If a role with this name is created later, the users of the removed role must not get it.
-        for (const [name, user] of [...this.#users.entries()]) {
-          if (!user.roles.includes(role)) continue;
+        for (const [name, user] of this.#usersWith(role)) {
           // `slice` drops the spare capacity, since the old and new lists of all users exist at once.
           this.restoreUser(name, {
             ...user,
