@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { NodeProcess } from '../../../../lab/cluster/node-process.ts';
 import { freeAddresses } from '../../../shared/free-ports.ts';
 import { LineClient } from '../../../shared/line-client.ts';
+import type { Command } from '../command.ts';
 import { type Fixture, times } from '../fixture.ts';
 import type { Row, Work } from '../row.ts';
 import type { Store } from '../store.ts';
@@ -35,9 +36,10 @@ function restore(fixture: Fixture, run: number, address = '127.0.0.1:1'): Promis
 }
 
 /** Starts a mirror of `/app/`, and waits until it has copied all keys. */
-async function startMirror(source: Store, target: Store, keys: number) {
+async function startMirror(source: Store, target: Store, keys: number): Promise<Command> {
   const mirror = source.spawn(['mirror', '/app/', '--to', target.address, '--json']);
-  await mirror.waitFor(`"written":${keys},`);
+  const { stdout } = await mirror.waitFor('"compared"');
+  assert(stdout.includes(`"keys":${keys},`), stdout);
   return mirror;
 }
 
