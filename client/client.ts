@@ -292,8 +292,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Removes one key, all keys with a `prefix`, or the range from `key` to `to` (exclusive). `removed` is the number of
-   * keys removed; 0 is not an error. If a condition (`if`) fails, it rejects with CONFLICT.
+   * Removes one key, all keys with a `prefix`, or the range from `key` to `to` (exclusive). Finding no key is not
+   * an error.
    */
   remove(
     keyOrPrefix: string | { readonly prefix: string } | { readonly key: string; readonly to: string },
@@ -453,8 +453,8 @@ export class Client implements StoreMethods {
    * Compares the keys under a prefix with those under another prefix. If `other` is a revision or a time, compares them
    * as they were then with how they are now. Keys with a lease are left out. Both states must fit in memory.
    *
-   * Here and in plans, `/a` means that key and the keys below it, but not `/ab`. Paired with `/b/`, it stands for `/a/`,
-   * and is rejected if `/a` is itself a key. With `plainPrefix`, it means every key that starts with `/a`.
+   * Here and in plans, the `KeySelection` `/a` stands for `/a/` if it is paired with `/b/`. It is then rejected if `/a` is
+   * itself a key.
    */
   diff(
     keys: KeySelection,
@@ -565,8 +565,8 @@ export class Client implements StoreMethods {
 
   /**
    * Returns an in-memory cache of all keys with a prefix, kept current by a watch. Reads are synchronous and send no
-   * request, which suits frequently read configuration. Await `ready` before the first read. With a `cacheFile`, the
-   * cache can start while the cluster is down. Outlines are left out, as in `list`.
+   * request, which suits frequently read configuration. Await `ready` before the first read. Outlines are left out, as
+   * in `list`.
    */
   cached(prefix: string, options?: CacheOptions): Cached {
     warnOfUnknownOptions('cached', options);

@@ -22,9 +22,7 @@ interface ErrorContext {
  * Why a request failed.
  *
  * - `code`: the kind of error, from the list in PROTOCOL.md.
- * - `definite`: true if the request had no effect and never will. False if a write may have been applied: read before you
- *   retry it.
- * - `retry`: true if the same request may succeed later.
+ * - `definite`: if false, a write may have been applied, so read before you retry it.
  * - `address`: the node that replied, or the one that was tried last.
  * - `line`: the reply of the node. Undefined if the client itself found the error: NODE_UNREACHABLE (nothing was sent),
  *   TIMEOUT, LEADER_LOST (the connection was lost after a write was sent) or SHUTTING_DOWN (the client was closed).

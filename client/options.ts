@@ -108,7 +108,6 @@ export interface ChangeOptions extends WriteOptions {
   readonly if?: Condition | readonly Condition[] | undefined;
 }
 
-/** `Id` is the type of `lease`: a number, or a decimal string beyond 2^53. */
 export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOptions {
   /** Include the previous entry in the reply, as `prev`. */
   readonly prev?: boolean | undefined;
@@ -146,7 +145,6 @@ export interface ListOptions extends ReadOptions {
   readonly limit?: number | undefined;
 }
 
-/** The parameters of `range`. */
 export interface RangeFields {
   /** The exclusive end of the range. The empty string means no upper bound. Default: only `key` itself. */
   readonly to?: string | undefined;
@@ -202,7 +200,6 @@ type BasicField =
  */
 type WithBasicFields<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
 
-/** One operation of a `txn`. */
 export type TxnOp =
   | { readonly op: 'get'; readonly key: string }
   | WithBasicFields<{ readonly op: 'range'; readonly key: string } & RangeFields>
@@ -247,7 +244,6 @@ export type TxnOp =
       readonly after?: string | undefined;
     };
 
-/** The conditions and operations of `client.txn`. All writes are applied atomically, in one revision. */
 export interface Txn {
   /** One condition or several, each with its `key`. Without any, `then` runs. */
   readonly if?: Condition | readonly Condition[] | undefined;

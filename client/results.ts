@@ -93,7 +93,6 @@ export interface ResetUpdate {
 
 export type WatchUpdate = EventsUpdate | ResetUpdate;
 
-/** The retained history of a key. */
 export interface KeyHistory {
   /** The first revision covered: the requested one, or a later one if that was compacted. */
   readonly from: number;

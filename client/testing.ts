@@ -8,7 +8,6 @@ import { connect } from './client.ts';
 /** This timeout is long because the machine may be busy with other tests. */
 const START_TIMEOUT_MS = 30_000;
 
-/** A disposable store for an application's tests. */
 export interface TestStore {
   /** For `connect`, and for programs that read `RAFTLINE_ADDRESS`. */
   readonly address: string;

@@ -40,7 +40,6 @@ export interface PromotePlan extends ChangePlan {
   readonly unmatchedPatterns: readonly string[];
 }
 
-/** A plan that can be reviewed before it is applied. */
 export interface ReviewablePlan extends PromotePlan {
   /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
   readonly withheld: readonly string[];

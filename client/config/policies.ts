@@ -41,7 +41,6 @@ export interface SetPolicyReply extends Success {
   readonly violations?: readonly Violation[];
 }
 
-/** The policy of a prefix, as `client.policies` lists it. */
 export interface Policy extends ListedPolicy {
   /**
    * Set only in a namespace, for a policy whose prefix encloses the namespace. `prefix` is then `/`, and `base` is the

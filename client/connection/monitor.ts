@@ -5,7 +5,6 @@ import { captureScope } from './background.ts';
 import { readOptionalVariable } from './environment.ts';
 import { notifyListeners } from './notifications.ts';
 
-/** The events of `client.on`. */
 export interface ClientEvents {
   /** A node has responded, and receives the requests from now on. */
   readonly connected: { readonly address: string };

@@ -4,7 +4,6 @@ import type { Entry } from '../results.ts';
 
 export const SERVICES_PREFIX = '/services/';
 
-/** One instance of a service. */
 export interface Instance {
   /** The name of the instance, unique within the service and without `/`. */
   readonly id: string;

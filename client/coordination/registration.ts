@@ -120,7 +120,6 @@ export class Registration {
     return registration;
   }
 
-  /** The key of the instance. */
   get key(): string {
     return instanceKey(this.service, this.instance.id);
   }

@@ -10,7 +10,6 @@ import type { CacheChange } from '../views/view-feed.ts';
 import { type Instance, instanceOf, SERVICES_PREFIX, servicePrefix } from './instance.ts';
 import { keptListMessage, LastInstances } from './last-instances.ts';
 
-/** The registered instances of a service, kept up to date by a watch. */
 export class Services {
   readonly service: string;
   readonly #cache: Cached;

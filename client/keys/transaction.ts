@@ -28,7 +28,6 @@ const SHARED_OPTIONS = ['message', 'signal', 'timeout'];
 const SET_OPTIONS = ['lease', ...SHARED_OPTIONS];
 const ADD_OPTIONS = ['ttl', 'window', ...SHARED_OPTIONS];
 
-/** The operations available to the `work` function of a transaction. */
 export interface Transaction {
   /** Reads a key; null if it does not exist. Sees this transaction's own writes. */
   get(key: string): Promise<string | null>;

@@ -23,7 +23,6 @@ import type { SettingProblem, Validator } from './setting-values.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
-/** A setting whose value has changed. */
 export type SettingChange<Values> = {
   readonly [Name in keyof Values]: {
     readonly name: Name;

@@ -14,7 +14,6 @@ const PROGRESS_RETRY_DELAY_MS = 50;
 /** The revision of a feed that has not been read yet. An empty store is at revision 0. */
 const UNREAD_REV = -1;
 
-/** A change of one key in a cache. */
 export interface CacheChange {
   readonly key: string;
   /** The new entry; undefined if the key was removed. */

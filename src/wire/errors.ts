@@ -56,7 +56,7 @@ export const CONCLUSIVE_CODES: ReadonlySet<string> = new Set([
   'TOO_LARGE',
 ]);
 
-/** The `error` field of a reply: the code, `definite`, `retry`, a human-readable message, and details. */
+/** The `error` field of a reply. */
 export interface Failure {
   readonly code: ErrorCode;
   readonly message: string;

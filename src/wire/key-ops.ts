@@ -34,7 +34,6 @@ import { LIMITS } from './limits.ts';
 import type { KeyOpRow, LoggedOp, OwnFieldNames } from './op-traits.ts';
 import { excerpt, truncateText } from './text.ts';
 
-/** The operator with which a condition compares the key's state to its operand. */
 export type Comparison = '=' | '!=' | '<' | '>';
 
 /**

@@ -5,7 +5,6 @@
 import type { LeaseId } from './fields.ts';
 import type { Success } from './reply.ts';
 
-/** A key with its value and revisions. */
 export interface Entry<Id extends LeaseId = number> {
   readonly key: string;
   /** null if only keys were requested, and for a directory (which `list` returns with `depth`). */

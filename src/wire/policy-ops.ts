@@ -20,7 +20,6 @@ import { isObject, jsonBytesOf } from './json.ts';
 import { MAX_GLOB_LIST_BYTES, MAX_KEPT_VERSIONS, MAX_SCHEMA_TEXT_BYTES } from './limits.ts';
 import { recipients } from './recipients.ts';
 
-/** What a policy can set for the keys with its prefix. */
 export interface PolicySettings {
   /** How many versions and deletions of each key are kept, regardless of the limits of the history. */
   readonly keepVersions?: number;

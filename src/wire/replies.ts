@@ -90,7 +90,6 @@ export interface HelpReply extends Success {
   readonly ops: Readonly<Record<string, string>>;
 }
 
-/** The connected node, and what it supports. */
 export interface HelloReply extends Success {
   /** As in `status`. */
   readonly behind?: boolean;
@@ -137,7 +136,6 @@ export interface TxnReply extends Success {
   readonly results: readonly Readonly<Record<string, unknown>>[];
 }
 
-/** The result of `grant` and `renew`. */
 export interface LeaseReply<Id extends LeaseId = number> extends Success {
   readonly lease: Id;
   /** The TTL in seconds. */
@@ -149,7 +147,6 @@ interface RenewReply<Id extends LeaseId> extends Success, Partial<Pick<LeaseRepl
   readonly ttls?: readonly number[];
 }
 
-/** One lease, as `leases` lists it. */
 export interface LeaseStatus<Id extends LeaseId = number> {
   readonly lease: Id;
   /** The TTL in seconds, counted from the last renewal. */
@@ -167,7 +164,6 @@ export interface LeasesReply<Id extends LeaseId = number> extends Success {
   readonly next: Id | null;
 }
 
-/** A key was written. */
 export interface SetEvent<Id extends LeaseId = number> {
   readonly type: 'set';
   readonly key: string;
@@ -228,7 +224,6 @@ export interface AccessEvent extends Attribution {
   readonly address?: string;
 }
 
-/** An audit log entry, as `changes` returns it. */
 export type Change<Id extends LeaseId = number> = HistoryEvent<Id> | AccessEvent;
 
 /** A revision, and when it was made, if that is known. */

@@ -5,9 +5,6 @@ import { EXIT_STATUS_HELP } from '../../cli/program/exit-status.ts';
 import { groupCommands } from '../../cli/program/help.ts';
 import { code, codeBlock, escapeText, helpBlocks, table } from './markdown.ts';
 
-/** An option of fewer commands stays in their sections, where it is easier to find. */
-const MIN_COMMANDS_OF_SHARED_OPTION = 3;
-
 interface Option {
   readonly name: string;
   readonly syntax: string;
@@ -43,8 +40,7 @@ function findSharedOptions(commands: readonly Command[]): Option[] {
   const shared: Option[] = [];
   for (const option of optionLists.flat()) {
     const uses = optionLists.filter(options => hasOption(options, option)).length;
-    if (uses >= MIN_COMMANDS_OF_SHARED_OPTION && !hasName([...COMMON_OPTIONS, ...shared], option))
-      shared.push(option);
+    if (uses > 1 && !hasName([...COMMON_OPTIONS, ...shared], option)) shared.push(option);
   }
   return shared.toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }

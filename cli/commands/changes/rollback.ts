@@ -19,7 +19,8 @@ export const rollback = clientCommand({
     'rollback PREFIX (--rev REV | --at TIME) [--exclude PATTERN] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
   details: `Restores the values, and removes the keys that were created since. The rollback is a new revision, so it can be undone in the
 same way. If the history no longer has a key at that point, nothing is written and the exit status is 1. A policy with
---keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a terminal or with --json.
+--keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a
+terminal or with --json.
 
 ${PLAN_HELP}
 
