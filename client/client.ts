@@ -280,9 +280,6 @@ export class Client implements StoreMethods {
   /**
    * Atomically increments the number in a key, and resolves with the new number as `value`. A missing key counts as 0.
    * Unlike transactions, concurrent calls never conflict.
-   *
-   *     const { value } = await client.add('/limits/ann', 1, { window: 60 });
-   *     if (value > 100) throw new Error('ann has made 100 requests in this minute');
    */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
     const { if: conditions, prev, ttl, window, message, ...rest } = options;
@@ -583,8 +580,6 @@ export class Client implements StoreMethods {
    *
    * Several prefixes are layers, in which later ones override earlier ones. They are always read at one revision.
    * Each must have a key, unless it is written `optional:PREFIX`.
-   *
-   *     client.settings(['/common/', '/production/'], { pageSize: 20 }, { cacheFile: '/var/cache/shop/settings.json' });
    */
   settings<Values extends object>(
     prefix: string | readonly string[],
@@ -599,10 +594,6 @@ export class Client implements StoreMethods {
    * Resolves once every open view (`settings`, `cached` and `services`) of this client and its namespaces has all that
    * was committed before the call, by any client. It costs one read for each view. Rejects with TIMEOUT if a view has
    * not caught up in time, and with the `failure` of a view that fails meanwhile.
-   *
-   *     await client.set('/app/pageSize', '50');
-   *     await client.sync();
-   *     settings.pageSize; // 50
    */
   async sync(options: CallOptions = {}): Promise<void> {
     checkOptions('sync', options);
@@ -649,8 +640,7 @@ export class Client implements StoreMethods {
 
   /**
    * Acquires a lock. Waiters are served in FIFO order. The lock is held until `release` or until the client is closed;
-   * if this process is silent for `ttl` seconds, it passes to the next waiter. For fencing, add `lock.guard` as a
-   * condition to each protected write, which then fails if the lock has been lost.
+   * if this process is silent for `ttl` seconds, it passes to the next waiter. For fencing, use its `guard`.
    *
    * Prefer `withLock`, which always releases the lock.
    */
@@ -689,10 +679,6 @@ export class Client implements StoreMethods {
    * to `work` is aborted; the client waits for `work` to finish, campaigns again, and reruns `work` once re-elected. If
    * `work` throws while leading, the client resigns and the promise rejects. Resolves with undefined when the client is
    * closed.
-   *
-   *     await client.lead('scheduler', 'web-1', async ({ signal, guard }) => {
-   *       while (!signal.aborted) await schedule(signal, guard);
-   *     });
    */
   async lead<T>(
     name: string,
@@ -710,8 +696,6 @@ export class Client implements StoreMethods {
    * one takes over. After `attempts` failures, all of them reject. If `work` has read its `signal`, and the caller's
    * `signal` or `close` stops it, the run is not done, and the promise rejects. The first ten such stops do not count as
    * attempts.
-   *
-   *     cron.schedule('0 2 * * *', ({ date }) => client.once('report', date.toISOString(), makeReport));
    */
   async once(
     name: string,

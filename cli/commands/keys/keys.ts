@@ -72,7 +72,7 @@ export const get = clientCommand({
   details: `Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default prints that
 VALUE and exits with 0. An unreachable cluster is an error even with --default.
 
-A binary value is printed as a data URL. --bytes writes the original bytes that were stored with set --bytes.
+A binary value is printed as a data URL, unless you pass --bytes.
 
   raftline get /app/db --json        with its revisions
   port=$(raftline get /app/port --default 80) || exit
