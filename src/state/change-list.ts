@@ -7,6 +7,7 @@ import { LIMITS } from '../wire/limits.ts';
 import type { RequestOf } from '../wire/ops.ts';
 import type { ReplyOf, RevisionTime, WatchEvent } from '../wire/replies.ts';
 import type { AuditRecord } from './access-log.ts';
+import { revisionsChanging } from './changed-revisions.ts';
 import type { Attribution, KeyEvent } from './history.ts';
 import { entryAfter, keptChangesFrom, leasedOmission, oldestReadableRevision } from './kept-history.ts';
 import type { Moment } from './kept-versions.ts';
@@ -172,8 +173,7 @@ function* changesFrom(
     else if (!isSkipped(key))
       yield [[rev, item], fieldsOfChange(rev, attribution, { key, entry: entryAfter(store, change), prev })];
   }
-  const firstRev = Math.max(startRev, history.compacted + 1);
-  for (let rev = firstRev; rev <= history.lastRev; rev = history.skipped.next(rev)) {
+  for (const rev of revisionsChanging(store, rangeOf(query), Math.max(startRev - 1, history.compacted))) {
     const events = history.at(rev) ?? [];
     for (let item = rev === startRev ? startItem : 0; item < events.length; item += 1) {
       const event = events[item] as KeyEvent;

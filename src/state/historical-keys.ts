@@ -5,6 +5,7 @@ import type { Entry } from '../kv/keyspace.ts';
 import { type Failure, failure } from '../wire/errors.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import { explainRenumbering, wasWrittenBy } from '../wire/renumbered-revision.ts';
+import { revisionsChanging } from './changed-revisions.ts';
 import { oldestReadableRevision } from './kept-history.ts';
 import type { Store } from './store.ts';
 import type { Work, WorkMeter } from './work.ts';
@@ -27,8 +28,7 @@ export class HistoricalKeys {
 
   *#readHistoryAfter(rev: number, meter: WorkMeter): Work<void> {
     const { from, to } = this.#range;
-    const { skipped } = this.#store.history;
-    for (let revision = skipped.next(rev); revision <= this.#store.rev; revision = skipped.next(revision)) {
+    for (const revision of revisionsChanging(this.#store, this.#range, rev)) {
       for (const { key, entry, prev } of this.#store.history.at(revision) ?? []) {
         if (meter.endsStep(1, key.length)) yield;
         if (byCodePoint(key, from) < 0 || (to !== undefined && byCodePoint(key, to) >= 0)) continue;
