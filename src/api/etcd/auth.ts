@@ -1,5 +1,5 @@
 import { SerialQueue } from '../../net/serial-queue.ts';
-import type { AccessRequest, AccessRole } from '../../state/access.ts';
+import type { Access, AccessRequest, AccessRole } from '../../state/access.ts';
 import { byCodePoint, prefixEnd } from '../../wire/key-order.ts';
 import { LIMITS } from '../../wire/limits.ts';
 import type { RequestOf } from '../../wire/ops.ts';
@@ -9,6 +9,8 @@ import { decodeKey } from './entries.ts';
 import { EtcdError, errorFromFailure, failureCodeOf, unimplemented } from './errors.ts';
 import { Listings } from './listings.ts';
 import type { Bytes, Empty, WithHeader } from './schema.ts';
+
+type Grants = Pick<User, 'roles' | 'all'>;
 
 /** etcd's superuser role. Here it is an ordinary role with all permissions. */
 const ROOT_NAME = 'root';
@@ -125,12 +127,23 @@ export function createAuthService(node: EtcdNode): AuthService {
     return { header: node.header(rev), items };
   }
 
-  const findUser = async (name: string, call: Call) =>
-    (await listAll('users', call, (user: User) => (user.user === name ? user : undefined))).items[0];
-  const findRole = async (name: string, call: Call) =>
-    (await listAll('roles', call, (role: Role) => (role.role === name ? role : undefined))).items[0];
+  /** No request reads one account by name. A page of one checks the permission, and brings this node's store up to date. */
+  async function readAccess(op: 'users' | 'roles', call: Call): Promise<Access> {
+    await node.send({ op, limit: 1 }, call);
+    return service.store.access;
+  }
 
-  async function requireUser(name: string, call: Call): Promise<User> {
+  async function findUser(name: string, call: Call): Promise<Grants | undefined> {
+    const [first] = (await readAccess('users', call)).users(name);
+    return first?.[0] === name ? first[1] : undefined;
+  }
+
+  async function findRole(name: string, call: Call): Promise<Role | undefined> {
+    const [first] = (await readAccess('roles', call)).roles(name);
+    return first?.[0] === name ? { role: name, ...first[1] } : undefined;
+  }
+
+  async function requireUser(name: string, call: Call): Promise<Grants> {
     const user = await findUser(name, call);
     if (user === undefined) throw authError('noUser');
     return user;
@@ -276,7 +289,7 @@ export function createAuthService(node: EtcdNode): AuthService {
 }
 
 /** A user with `all` permissions is reported as having etcd's `root` role. */
-function rolesOf({ roles, all }: User): readonly string[] {
+function rolesOf({ roles, all }: Grants): readonly string[] {
   return all && !roles.includes(ROOT_NAME) ? [...roles, ROOT_NAME].sort() : roles;
 }
 

@@ -30,8 +30,18 @@ describe(
   simulated(() => {
     let node: ScriptedNode;
     let auth: ReturnType<typeof callerOf>;
-    const setUsers = (...users: object[]) => node.on('users', { users, next: null });
-    const setRoles = (...roles: object[]) => node.on('roles', { roles, next: null });
+    const setUsers = (...users: object[]) => setAccounts('users', 'user', users);
+    const setRoles = (...roles: object[]) => setAccounts('roles', 'role', roles);
+    /** Puts the accounts into the node's store, and into its reply to `op`. */
+    function setAccounts(op: 'users' | 'roles', field: string, accounts: readonly Any[]): void {
+      node.on(op, { [op]: accounts, next: null });
+      const entries = accounts.map(({ [field]: name, ...account }) => [name, account]);
+      const access = {
+        ...node.service.store.access,
+        [op]: (from: string) => entries.filter(([name]) => name >= from).sort(),
+      };
+      node.service.store = { ...node.service.store, access };
+    }
     /** Resolves with the writes that a successful call makes, or with its error. */
     async function writesOf(method: string, fields: object = {}): Promise<unknown> {
       node.requests.length = 0;
@@ -78,6 +88,16 @@ describe(
       expect(await auth('UserList')).to.deep.equal({ header: { revision: 9 }, users: ['a', 'b'] });
       expect(node.requests).to.deep.equal([{ op: 'users' }, { op: 'users', after: 'a' }]);
       expect(await auth('RoleList')).to.deep.equal({ header: HEADER, roles: ['db', 'web'] });
+    });
+
+    it('one user or role is found without listing the others', async () => {
+      node.on('whoami', { user: 'root', all: true, roles: [] });
+      expect((await auth('UserGet', { name: 'ann' })).roles).to.deep.equal(['web', 'db']);
+      expect((await auth('RoleGet', { role: 'web' })).perm).to.have.length(3);
+      expect(node.requests.filter(({ op }) => op !== 'whoami')).to.deep.equal([
+        { op: 'users', limit: 1 },
+        { op: 'roles', limit: 1 },
+      ]);
     });
 
     it('AuthEnable needs a user with a password and all permissions, directly or through a role', async () => {
