@@ -1,6 +1,8 @@
+import { partitionPoint } from '../collections/partition-point.ts';
 import { rootKeyOf } from '../document/paths.ts';
 import { OBJECT_BYTES } from '../memory/sizes.ts';
 import { withEncryption } from '../schema/policy-schemas.ts';
+import { hasPrefix } from '../wire/binary-key.ts';
 import { jsonBytesOf } from '../wire/json.ts';
 import { byCodePoint } from '../wire/key-order.ts';
 import type { RequestOf } from '../wire/ops.ts';
@@ -58,6 +60,23 @@ export class Policies {
   all(): readonly Policy[] {
     this.#sorted ??= [...this.#byPrefix.values()].sort((a, b) => byCodePoint(a.prefix, b.prefix));
     return this.#sorted;
+  }
+
+  /** The policies that apply to some key with this prefix, in prefix order. */
+  overlapping(prefix: string): Policy[] {
+    const all = this.all();
+    const start = this.#indexOf(prefix);
+    const end = partitionPoint(start, all.length, index => hasPrefix((all[index] as Policy).prefix, prefix));
+    const enclosing: Policy[] = [];
+    for (let chain = this.matching(prefix); chain !== undefined; chain = chain.outer)
+      if (chain.policy.prefix !== prefix) enclosing.unshift(chain.policy);
+    return [...enclosing, ...all.slice(start, end)];
+  }
+
+  /** Where the policy of a prefix is in `all`, or would be. */
+  #indexOf(prefix: string): number {
+    const all = this.all();
+    return partitionPoint(0, all.length, index => byCodePoint((all[index] as Policy).prefix, prefix) < 0);
   }
 
   /** The policies that apply to a key, longest prefix first. Every write calls this, so it allocates nothing. */

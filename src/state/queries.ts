@@ -203,10 +203,9 @@ function listPolicies(
   const visible = grantedPrefixes(store, login).filter(granted => prefixesOverlap(granted, prefix));
   const isListed = (name: string) =>
     (after === undefined || byCodePoint(name, after) > 0) &&
-    prefixesOverlap(name, prefix) &&
     visible.some(granted => prefixesOverlap(granted, name));
   const listed = store.policies
-    .all()
+    .overlapping(prefix)
     .flatMap(policy => (isListed(policy.prefix) ? [[policy.prefix, policy] as const] : []));
   const [policies, next] = pageByName(listed, query, (_, policy) => {
     const described = describePolicy(policy);

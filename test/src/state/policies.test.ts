@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { apply } from '../../../src/state/commands.ts';
 import type { Store } from '../../../src/state/store.ts';
+import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { MAX_WRITE_MESSAGE_BYTES } from '../../../src/wire/limits.ts';
 import { checkRequest } from '../../../src/wire/request.ts';
 import { reload } from './reload.ts';
@@ -39,6 +40,15 @@ describe('policies', () => {
       ['/a', ''],
       [''],
     ]);
+  });
+
+  it('the policies that overlap a prefix are those around it and those inside it, in order', () => {
+    const prefixes = ['', '/a', '/a/', '/a/b/', '/a/c/', '/ab', '/п/', '/р/', '/\uffff', '/😀'];
+    const { policies } = storeAfter(...prefixes.map(prefix => setPolicy(prefix, { keepVersions: 1 })));
+    for (const prefix of [...prefixes, '/', '/a/b/c', '/a/bb', '/z', '/\udcd0', '/п/\udcff']) {
+      const expected = policies.all().filter(policy => prefixesOverlap(policy.prefix, prefix));
+      expect(policies.overlapping(prefix), prefix).to.deep.equal(expected);
+    }
   });
 
   it('only administrators change policies, and a user lists those that overlap the readable keys', () => {
