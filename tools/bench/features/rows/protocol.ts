@@ -29,8 +29,12 @@ function pagesOf(store: Store, request: object, field: string, count: number, cu
   };
 }
 
-function setPolicies(store: Store, count: number): Promise<unknown> {
-  return store.lines(times(count, index => ({ op: 'set-policy', prefix: `/team${index}/`, schema: SCHEMA })));
+/** Every tenth policy has a schema, starting with that of `/team0/`. */
+async function setPolicies(store: Store, count: number): Promise<void> {
+  for (let index = 0; index < count; index += 1) {
+    const settings = index % 10 === 0 ? { schema: SCHEMA } : { keepVersions: 5, sensitive: ['password'] };
+    await store.lines([{ op: 'set-policy', prefix: `/team${index}/`, ...settings }]);
+  }
 }
 
 /** Opens a connection with one watch for each prefix. */
@@ -44,15 +48,14 @@ async function watchAll(store: Store, prefixes: readonly string[]): Promise<Line
 const KEY_ROWS = [
   unrelated('get, set, add and remove', 'keys', 5_000, async (store, size, fixture) => {
     await store.fill(fixture.entries('/app/', size));
-    return batchOf(store, BATCH, () => {
-      const key = `/app/${fixture.text(6)}`;
-      return [
-        { op: 'set', key, value: '1', if: { absent: true } },
-        { op: 'add', key, by: 1 },
-        { op: 'get', key },
-        { op: 'remove', key },
-      ];
-    });
+    const keys = times(BATCH, () => `/app/${fixture.text(6)}`);
+    const ops = [
+      { op: 'set', value: '1', if: { absent: true } },
+      { op: 'add', by: 1 },
+      { op: 'get' },
+      { op: 'remove' },
+    ];
+    return batchOf(store, ops.length, index => keys.map(key => ({ ...ops[index], key })));
   }),
   input('set and get', 'value size', 50_000, async (store, size, fixture) => {
     const value = fixture.text(size);
@@ -180,7 +183,9 @@ const LEASE_ROWS = [
     const sessions = (await store.lines(times(size, () => ({ op: 'session' })))).slice(0, BATCH);
     const set = { op: 'set', key: '/app/db', value: 'pg' };
     return run =>
-      store.lines(sessions.map(({ session }) => ({ ...set, session, seq: run + 1, answered: run })));
+      store.lines(
+        sessions.map(({ session }) => ({ ...set, session, seq: run + 1, ...(run > 0 && { answered: run }) })),
+      );
   }),
 ];
 
@@ -202,7 +207,7 @@ const POLICY_ROWS = [
   unrelated('set-policy and remove-policy', 'policies', 90, async (store, size) => {
     await setPolicies(store, size);
     return batchOf(store, 20, () => [
-      { op: 'set-policy', prefix: '/app/', keepVersions: 5, schema: SCHEMA },
+      { op: 'set-policy', prefix: '/app/', keepVersions: 5 },
       { op: 'remove-policy', prefix: '/app/' },
     ]);
   }),
