@@ -19,8 +19,10 @@ export function withOrder<Listed extends Member>(
     agreeing?.map(({ name, position }) => [name, position]) ?? names.map((name, index) => [name, index]),
   );
   return new Map(
-    [...members].map(([key, { position: _, ...member }]) => {
-      const position = positions.get(member.name);
+    [...members].map(([key, listed]) => {
+      const position = positions.get(listed.name);
+      if (position === listed.position) return [key, listed];
+      const { position: _, ...member } = listed;
       return [key, { ...member, ...(position !== undefined && { position }) } as Listed];
     }),
   );

@@ -186,15 +186,13 @@ class Resolver {
   /** Whether a name is escaped depends on its siblings, so the two sides may store one member at different paths. */
   #removeRenamedMembers(): void {
     const { members } = this.#result;
+    const stored = [...members].filter(([key, member]) => member !== this.#goal.members.get(key));
+    if (stored.length === 0) return;
     const idOf = ({ directory, name }: ListedMember) => JSON.stringify([directory, name]);
     const wanted = new Set(
       [...members].flatMap(([key, member]) => (member === this.#goal.members.get(key) ? idOf(member) : [])),
     );
-    const renamed = new Set(
-      [...members].flatMap(([key, member]) =>
-        member !== this.#goal.members.get(key) && wanted.has(idOf(member)) ? key : [],
-      ),
-    );
+    const renamed = new Set(stored.flatMap(([key, member]) => (wanted.has(idOf(member)) ? key : [])));
     if (renamed.size === 0) return;
     const doomed = keysOf(this.#result).filter(key =>
       [key, ...this.#result.parentsOf(key)].some(name => renamed.has(name)),
@@ -207,10 +205,11 @@ class Resolver {
   /** The same value from JSON, TOML or YAML is no difference, so an unchanged one stays `strict`, or stays without. */
   #keepStrictMarks(): void {
     const { members, values } = this.#result;
-    for (const [key, { strict, ...member }] of members) {
+    for (const [key, listed] of members) {
       const [current, text] = [this.#current.members.get(key), values.get(key)];
-      if (current === undefined || current.strict === strict || this.#current.values.get(key) !== text)
+      if (current === undefined || current.strict === listed.strict || this.#current.values.get(key) !== text)
         continue;
+      const { strict: _, ...member } = listed;
       // A TOML time comes back from its YAML export as a string.
       const isQuotedTime = current.strict && member.type === 'string' && isTimeOfDay(plainScalar(text ?? ''));
       if (current.type === member.type || isQuotedTime)

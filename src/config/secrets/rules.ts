@@ -5,11 +5,11 @@
 
 import { isPlaceholder } from '../../document/document.ts';
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
-import { isOutline } from '../../document/outline.ts';
+import { directoryOutlinedBy, isOutline } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { policiesNear } from '../../document/policy-index.ts';
-import { isSensitive } from '../../document/sensitive.ts';
+import { isSensitive, sensitivePoliciesOf } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
 import type { Change, Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
@@ -136,6 +136,7 @@ function* emptySecrets({ goal, policies, writes }: Change): Iterable<SecretFindi
     ...nullsOf(new OutlineIndex([[key, version?.value ?? '']])),
   ];
   for (const { key, before, after } of writes) {
+    if (sensitivePoliciesOf(policies, directoryOutlinedBy(key) ?? key).length === 0) continue;
     const known = new Set(blanksOf(key, before));
     const keys = blanksOf(key, after).filter(name => !known.has(name) && isSensitive(policies, name));
     yield { code: 'secret-empty', keys, jsonKey: jsonKeyOf(key, after) };

@@ -501,3 +501,29 @@ describe('the plan of an edit', () => {
     ).to.deep.equal([]);
   });
 });
+
+describe('the work of planning an import', () => {
+  it('does not include a search for empty secrets where no policy marks any', () => {
+    const outline = '{"password":"null"}';
+    function countParses(prefix: string): { parses: number; findings: string[] } {
+      const { parse } = JSON;
+      let parses = 0;
+      JSON.parse = text => {
+        if (text === outline) parses += 1;
+        return parse(text);
+      };
+      try {
+        const values = versionsOf({ '.raftline-outline': outline });
+        const planned = planOf({}, { kind: 'import', values, parseJson: parsePlainJson }, [
+          { prefix, sensitive: ['password'] },
+        ]);
+        return { parses, findings: findingsOf(planned) };
+      } finally {
+        JSON.parse = parse;
+      }
+    }
+    const [marked, unmarked] = [countParses('/p/'), countParses('/other/')];
+    expect(marked.findings).to.deep.equal(['secret-empty /p/password']);
+    expect(unmarked.parses).to.be.at.most(3);
+  });
+});
