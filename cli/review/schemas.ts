@@ -1,5 +1,7 @@
 /* Loads the schemas of a cluster, for the commands that validate or convert values locally. */
+
 import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
+import { policiesNear } from '../../src/document/policy-index.ts';
 import { isSensitive } from '../../src/document/sensitive.ts';
 import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
 import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
@@ -52,9 +54,10 @@ function combine(shapes: readonly Shape[], inner: readonly SchemaPolicy[], key: 
       shapes.map(shape => shape.declaredName(name)).findLast(found => found !== undefined),
     member(name) {
       const child = `${key}/${name}`;
-      const own = inner.filter(({ prefix }) => rootKeyOf(prefix) === child);
+      const near = policiesNear(inner, child);
+      const own = near.filter(({ prefix }) => rootKeyOf(prefix) === child);
       const members = [...shapes.map(shape => shape.member(name)), shapeOfPrefix(own, `${child}/`)];
-      const below = inner.filter(policy => policy.prefix.startsWith(`${child}/`) && !own.includes(policy));
+      const below = near.filter(policy => policy.prefix.startsWith(`${child}/`) && !own.includes(policy));
       return combine(
         members.filter(shape => shape !== ANY_SHAPE),
         below,

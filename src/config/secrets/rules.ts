@@ -249,10 +249,13 @@ function* plainSecrets({ goal, policies, stored, writes }: Change): Iterable<Sec
 
 /** Tests whether any policy would encrypt a text at a path below its own prefix. Many policies have the same patterns. */
 function encryptionTestOf(policies: readonly PlanPolicy[]): (path: string, text: string) => boolean {
-  const distinct = [
-    ...new Map(policies.map(policy => [JSON.stringify([policy.base, policy.encrypt]), policy])).values(),
-  ];
-  return (path, text) => distinct.some(policy => hasEncryptedPart([policy], policy.prefix + path, text));
+  let distinct: readonly PlanPolicy[] | undefined;
+  return (path, text) => {
+    distinct ??= [
+      ...new Map(policies.map(policy => [JSON.stringify([policy.base, policy.encrypt]), policy])).values(),
+    ];
+    return distinct.some(policy => hasEncryptedPart([policy], policy.prefix + path, text));
+  };
 }
 
 /**

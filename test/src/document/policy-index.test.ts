@@ -1,9 +1,11 @@
 import { expect } from 'chai';
 import { describeUnprotected } from '../../../cli/review/lost-protection.ts';
+import { shapeOfPrefix } from '../../../cli/review/schemas.ts';
 import { EncryptedPrefixes } from '../../../client/encryption/encrypted-prefixes.ts';
 import { type Goal, plan } from '../../../src/config/plan.ts';
 import { mayBeRefused } from '../../../src/config/secrets.ts';
 import { PathPatterns } from '../../../src/document/path-patterns.ts';
+import { shapeAt } from '../../../src/document/paths.ts';
 import { policiesNear } from '../../../src/document/policy-index.ts';
 import { isSensitive } from '../../../src/document/sensitive.ts';
 import { parsePlainJson } from '../../../src/document/tree.ts';
@@ -66,6 +68,11 @@ describe('the policies of other prefixes', () => {
       selects: () => true,
       exclusion: new PathPatterns(),
     })),
+    'the types of a document': (policies, keys) => {
+      const schemas = policies.map(policy => Object.assign(policy, { schema: '{}', isStandard: true }));
+      const shape = shapeOfPrefix(schemas, '/');
+      return keys.map(key => shapeAt(key.slice(1), shape));
+    },
     'the warning about lost protection': (policies, keys) =>
       describeUnprotected(
         { prefix: '/p/', policies },
