@@ -60,19 +60,23 @@ async function encryptAll({ fixture, store }: Scene): Promise<string> {
   return 'app.key';
 }
 
-async function loadSettings(scene: Scene, defaults: object): Promise<() => Promise<void>> {
+async function settingsOf(scene: Scene, defaults: object): Promise<() => Promise<void>> {
   for (const { prefix, leaves } of scene.layers)
     await scene.put(
       prefix,
       leaves.map(([path, value]) => [`app/${path}`, value]),
     );
-  const prefixes = scene.layers.map(({ prefix }) => prefix);
-  return async () => {
-    const settings = scene.store.client.settings(prefixes, { app: defaults });
-    await settings.$ready;
-    settings.$close();
-    assert.equal(Object.keys(settings.$sources ?? {}).length, scene.leaves.length);
-  };
+  return () => loadSettings(scene, defaults);
+}
+
+async function loadSettings({ store, layers, leaves }: Scene, defaults: object): Promise<void> {
+  const settings = store.client.settings(
+    layers.map(({ prefix }) => prefix),
+    { app: defaults },
+  );
+  await settings.$ready;
+  settings.$close();
+  assert.equal(Object.keys(settings.$sources ?? {}).length, leaves.length);
 }
 
 export const DOCUMENT_ROWS: readonly Row[] = [
@@ -163,11 +167,18 @@ export const DOCUMENT_ROWS: readonly Row[] = [
     };
   }),
   rowsOf('library', 'settings of a map', ['keys', 'depth', 'layers', 'otherKeys'], scene =>
-    loadSettings(scene, {}),
+    settingsOf(scene, {}),
   ),
   rowsOf('library', 'settings of an object', ['keys', 'layers'], scene =>
-    loadSettings(scene, documentOf(scene.changedLeaves)),
+    settingsOf(scene, documentOf(scene.changedLeaves)),
   ),
+  rowsOf('library', 'settings of a map without outlines', ['layers'], async scene => {
+    for (const { prefix, leaves } of scene.layers)
+      await scene.store.fill(
+        leaves.map(([path, value]) => [`${prefix}app/${path.replaceAll('/', '-')}`, value]),
+      );
+    return () => loadSettings(scene, {});
+  }),
   rowsOf('library', 'settings with a missing layer', ['layers'], async scene => {
     for (const { prefix, leaves } of scene.layers.slice(1)) await scene.put(prefix, leaves);
     const prefixes = scene.layers.map(({ prefix }) => prefix);
