@@ -23,6 +23,8 @@ const MAX_EVICTED_RATIO = 64;
 /** Even a packed outline takes at least 1 kB of the heap, so only a few are kept below this multiple. */
 const MEDIUM_RATIO = 1 / 8;
 const MAX_MEDIUM_OUTLINES = 256;
+/** A shorter outline is cheap to parse again. */
+const MIN_REUSED_CHARACTERS = 1_024;
 
 interface CacheEntry {
   readonly outline: Outline | undefined;
@@ -57,7 +59,7 @@ export function outlinesOf(view: Pick<KeyView, 'get'>, meter?: Meter): OutlineLo
       cachedCharacters = [...cache.values()].reduce((sum, kept) => sum + heapCharactersOf(kept), characters);
     }
     meter?.spend(text?.length ?? 0);
-    cache.set(directory, { outline: parseOutline(text), characters });
+    cache.set(directory, { outline: parseOrReuse(text), characters });
     if (isFull()) {
       // This leaves the cache to the small outlines below a large one.
       for (const [other, kept] of cache) cache.set(other, pack(kept));
@@ -65,6 +67,30 @@ export function outlinesOf(view: Pick<KeyView, 'get'>, meter?: Meter): OutlineLo
     }
     return cache.get(directory)?.outline;
   };
+}
+
+/** The long outlines of the last requests, by their text. Any full garbage collection between two requests frees them. */
+let recent: WeakRef<{ readonly outlines: Map<string, Outline | undefined>; characters: number }> | undefined;
+
+/** A client validates or writes the members of a wide object one by one, and each request needs the whole outline. */
+function parseOrReuse(text: string | undefined): Outline | undefined {
+  if (text === undefined || text.length < MIN_REUSED_CHARACTERS) return parseOutline(text);
+  const kept = recent?.deref() ?? { outlines: new Map(), characters: 0 };
+  if (kept.outlines.has(text)) return kept.outlines.get(text);
+  const outline = parseOutline(text);
+  const maxCharacters = Math.max(
+    THRESHOLDS.validationCacheCharacters,
+    freeHeapBytes() / FREE_BYTES_PER_CHARACTER,
+  );
+  if (text.length > maxCharacters) return outline;
+  if (kept.characters + text.length > maxCharacters) {
+    kept.outlines.clear();
+    kept.characters = 0;
+  }
+  kept.outlines.set(text, outline);
+  kept.characters += text.length;
+  recent = new WeakRef(kept);
+  return outline;
 }
 
 function heapCharactersOf({ outline, characters }: CacheEntry): number {

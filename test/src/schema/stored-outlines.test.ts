@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { outlinesOf } from '../../../src/schema/stored-outlines.ts';
 import { Meter } from '../../../src/schema/work.ts';
+import { Store } from '../../../src/state/store.ts';
 import { setThresholds } from '../../../src/tuning/thresholds.ts';
 import { slow } from '../../shared/long.ts';
 import { fakeRoom, resetRoom } from '../../shared/room.ts';
@@ -84,5 +85,28 @@ describe('the outlines of a store', () => {
     const meter = new Meter();
     outlinesOf(storeWith(200), meter)('/a/');
     expect({ isDue: meter.isDue, charged: meter.take() }).to.eql({ isDue: true, charged: 0 });
+  });
+});
+
+describe('the outline of a wide object', () => {
+  function lookUp(type: string, memberCount = 200): object | undefined {
+    const members = Array.from({ length: memberCount }, (_, index) => [`member${index}`, type]);
+    const store = new Store();
+    store.put('/wide/.raftline-outline', JSON.stringify(Object.fromEntries(members)));
+    return outlinesOf(store)('/wide/')?.get('member0');
+  }
+
+  it('is parsed once for successive requests, until its text changes', () => {
+    const first = lookUp('string');
+    expect(lookUp('string')).to.equal(first);
+    expect(lookUp('number')).to.deep.equal({ name: 'member0', type: 'number' });
+  });
+
+  it('is forgotten once other outlines exceed the cache', () => {
+    const first = lookUp('string');
+    for (let count = 201; count < 221; count += 1) lookUp('string', count);
+    const again = lookUp('string');
+    expect(again).to.deep.equal(first);
+    expect(again).not.to.equal(first);
   });
 });
