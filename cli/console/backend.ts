@@ -16,7 +16,7 @@ import { reportHealth } from '../health/health-report.ts';
 import { keyPrefix } from '../options/prefix.ts';
 import { sendRequest } from '../program/command-context.ts';
 import { describeOutlines } from '../review/outline-diff.ts';
-import { policiesOf, readingPoliciesOf } from '../review/policies.ts';
+import { policiesOf, readingPoliciesOf, validatingPoliciesOf } from '../review/policies.ts';
 import type { Masking } from '../review/sensitive.ts';
 import { findViolations } from '../review/violations.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
@@ -153,9 +153,8 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       if (current.mod !== mod)
         rejectRequest('CONFLICT', `the key has mod revision ${current.mod}, expected ${mod}`);
       const diff = await maskedDiff(key, { before: current.value, after: value }, reveal);
-      const violations = await findViolations(currentClient(), await policiesOf(currentClient()), [
-        { key, value },
-      ]);
+      const policies = await validatingPoliciesOf(currentClient(), key);
+      const violations = await findViolations(currentClient(), policies, [{ key, value }]);
       const rejections = await describeViolations(currentClient(), violations);
       const { isString } = await describeKey(currentClient(), key);
       const findings = await reviewRequest(currentClient(), 'set', { key, value });

@@ -3,6 +3,7 @@ import type { Policy } from '../../client/config/policies.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
 import { readPolicies } from '../../client/tooling/reader.ts';
 import { rootKeyOf } from '../../src/document/paths.ts';
+import { isInDocument } from '../../src/schema/document-validation.ts';
 import { type SchemaPolicy, withEncryption } from '../../src/schema/policy-schemas.ts';
 
 /** A policy as the validator takes it. The validator caches schemas by object identity, so reuse these objects. */
@@ -24,6 +25,13 @@ export async function readingPoliciesOf(
     [...new Set(prefixes)].map(prefix => readPolicies(client, rootKeyOf(prefix)).catch(ignoreUnsupported)),
   );
   return toClusterPolicies(lists.flatMap(list => list ?? []));
+}
+
+/** The policies that validate a write of one key: those of the outermost document with a schema that has the key. */
+export async function validatingPoliciesOf(client: Client, key: string): Promise<ClusterPolicy[]> {
+  const near = await readingPoliciesOf(client, [key]);
+  const outermost = near.find(policy => policy.schema !== undefined && isInDocument(policy, key));
+  return outermost === undefined ? near : readingPoliciesOf(client, [outermost.prefix]);
 }
 
 export function toClusterPolicies(listed: readonly Policy[]): ClusterPolicy[] {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { readMasking } from '../../../cli/console/masks.ts';
-import { readingPoliciesOf } from '../../../cli/review/policies.ts';
+import { readingPoliciesOf, validatingPoliciesOf } from '../../../cli/review/policies.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
@@ -17,6 +17,14 @@ describe(
     it('are those above and below its prefix, and no others', async () => {
       const policies = await readingPoliciesOf(cluster.client(), ['/app/']);
       expect(policies.map(({ prefix }) => prefix)).to.deep.equal(['/', '/app/', '/app/db/']);
+    });
+
+    it('include, for a review, all those in the document of a schema', async () => {
+      const prefixesOf = async () =>
+        (await validatingPoliciesOf(cluster.client(), '/app/host')).map(({ prefix }) => prefix);
+      expect(await prefixesOf()).to.deep.equal(['/', '/app/']);
+      await cluster.client().setPolicy('/app/', { schema: {} });
+      expect(await prefixesOf()).to.deep.equal(['/', '/app/', '/app/db/']);
     });
 
     it('mask the members of a JSON value, and every key outside the prefix', async () => {
