@@ -115,9 +115,9 @@ export class History {
     this.#bounds = bounds;
     if (source === undefined) return;
     // Only the last chunk can still change.
-    this.#chunks = source.#chunks.map((chunk, index) =>
-      index === source.#chunks.length - 1 ? copyChunk(chunk) : chunk,
-    );
+    const last = source.#chunks.at(-1);
+    this.#chunks = source.#chunks.slice();
+    if (last !== undefined) this.#chunks[this.#chunks.length - 1] = copyChunk(last);
     this.#skipped = source.#skipped;
     this.#firstPosition = source.#firstPosition;
     this.#lastRev = source.#lastRev;
