@@ -136,7 +136,7 @@ describe('the amount of work per incremental step', () => {
     expect(yields({ minMod: 9 })).to.equal(2);
     expect(yields({ minMod: 1, limit: 1 }), 'a full page ends the scan').to.equal(0);
     expect(yields({ limit: 1, rev: 1 })).to.equal(2);
-    expect(yields({ limit: 1, by: 'mod' })).to.equal(10);
+    expect(yields({ limit: 1, by: 'mod' })).to.equal(8);
   });
 
   it('a step of a transaction checks 1,024 keys, or runs 128 operations', () => {
