@@ -95,7 +95,7 @@ Each of these flags measures something else instead:
                    and "grpc"
   --table features each feature through each interface, at a usual size and at ten times that: CPU time and peak memory,
                    worst first. Exits with 1 if a row fails, or if its CPU time grows more than 15 times with its input,
-                   or 1.5 times with unrelated data. This runs for about ten minutes, and needs Linux
+                   or 1.5 times with unrelated data. A row takes a few seconds. This needs Linux
   --seed N         with --table features: generates the inputs of an earlier run again (default: a random seed)
   --transports     JSON lines against gRPC, for clients and between nodes: bytes and requests per second
   --scale          a large store: how long a restart, a snapshot and its transfer take. This runs for a few minutes
