@@ -1,6 +1,5 @@
 /* Prints a tree as block-style YAML, which parsers of YAML 1.1 and 1.2 read alike. */
 import { type ConfigMap, type ConfigNode, Literal } from '../../src/document/tree.ts';
-import type { Escaper } from './printer.ts';
 
 const INDENT = '  ';
 /** A longer name needs the indicator `?` (§7.4.2). */
@@ -25,7 +24,7 @@ const OTHER_TYPE = wholeTextOf([
   /<<|=/,
 ]);
 
-export function printYaml(tree: ConfigMap, escapeLine: Escaper): string {
+export function printYaml(tree: ConfigMap, escapeLine: (line: string) => string): string {
   /** `indent` is that of the lines after the first, which the caller has begun. */
   function printNode(node: ConfigNode, indent: string): string {
     if (node === null) return 'null';
