@@ -3,7 +3,6 @@ import { inBackground } from '../connection/background.ts';
 import type { ClientContext } from '../context/context.ts';
 import { type ClientError, isQuotaExceeded } from '../errors.ts';
 import type { Entry, EventsUpdate, WatchEvent, WatchUpdate } from '../results.ts';
-import type { SavedSection } from './cache-file.ts';
 import { EntrySnapshots } from './entry-snapshots.ts';
 import type { StoredEntries, ViewSecrets } from './view-secrets.ts';
 import { type WatchHooks, type WatchTarget, watch } from './watch.ts';
@@ -86,7 +85,8 @@ export class Feed {
   #staged: StagedChanges | undefined;
   /** Becomes part of `ignoredKeys` when the staged changes are published. */
   readonly #discarded = new Map<string, Error>();
-  #resume = (): void => {};
+  /** Defined while the feed waits for `resume`. Resolving a promise again is slow in Node.js. */
+  #resume: (() => void) | undefined;
   /** Defined while the watch has caught up, and has no request for progress pending. */
   #requestProgress: (() => void) | undefined;
   #requestedRev = UNREAD_REV;
@@ -113,7 +113,7 @@ export class Feed {
   }
 
   /** The present `storedEntries`, for the cache file. They are copied only if they are read. */
-  snapshot(): SavedSection {
+  snapshot(): { readonly target: WatchTarget; readonly entries: readonly Entry[] } {
     const entriesOf = this.#snapshots.take();
     return {
       target: this.target,
@@ -144,7 +144,7 @@ export class Feed {
     this.#staged = undefined;
     this.#discarded.clear();
     this.#requestProgress = undefined;
-    this.#resume();
+    this.resume();
   }
 
   async #follow(delayMs: number, signal: AbortSignal): Promise<void> {
@@ -202,7 +202,9 @@ export class Feed {
 
   /** Takes the next update of the watch, unless a revision is still held. */
   resume(): void {
-    if (this.#held === undefined) this.#resume();
+    if (this.#held !== undefined) return;
+    this.#resume?.();
+    this.#resume = undefined;
   }
 
   /** Whether the feed would stay behind this revision unless `requestProgress` is called. */

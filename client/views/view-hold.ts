@@ -62,6 +62,7 @@ export class ViewHold {
   }
 
   #describeMissingLayers(feeds: readonly Feed[]): string | undefined {
+    if (this.#requiredLayers.length === 0) return undefined;
     const missing = feeds.flatMap(({ target, nextUnleasedCount }) =>
       nextUnleasedCount === 0 && 'prefix' in target && this.#requiredLayers.includes(target.prefix)
         ? target.prefix

@@ -408,7 +408,8 @@ export class View implements SyncableView {
   }
 
   #publish(rev: number): void {
-    const changes = [...this.#feeds.values()].flatMap(feed => feed.publish(rev));
+    const changedFeeds = [...this.#feeds.values()].filter(feed => feed.hasStagedChanges);
+    const changes = changedFeeds.flatMap(feed => feed.publish(rev));
     this.rev = rev;
     this.#content = {};
     this.#wakeLoad();

@@ -4,6 +4,7 @@ import { instanceOf } from '../../../client/coordination/instance.ts';
 import type { Entry } from '../../../client/results.ts';
 import { EntrySnapshots } from '../../../client/views/entry-snapshots.ts';
 import { SettingReader } from '../../../client/views/setting-reader.ts';
+import { Feed } from '../../../client/views/view-feed.ts';
 import { Random } from '../../../tools/shared/random.ts';
 import { slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -57,6 +58,17 @@ describe(
         const expected = cache.entries().flatMap(each => instanceOf(prefix, each));
         expect(services.list(), `step ${step}`).to.deep.equal(expected);
       }
+    });
+
+    slow.it('a view publishes only the feed that has changed', async () => {
+      const client = cluster.client();
+      const layers = names.map(name => `optional:/${name}/`);
+      const settings = client.settings(layers, { size: 0 });
+      await settings.$ready;
+      const publish = mock.method(Feed.prototype, 'publish').mock;
+      await client.set('/n1/size', '1');
+      await advance(100);
+      expect({ size: settings.size, calls: publish.callCount() }).to.deep.equal({ size: 1, calls: 1 });
     });
 
     slow.it('settings visit only the setting that has changed', async () => {
