@@ -214,7 +214,8 @@ async function runWithRestarts(
     let next = variables;
     while (changedNames(variables, next).length === 0) {
       const splayMs = currentPlatform().random() * (invocation.flags.splay ?? 0);
-      await changeTracker.waitForChange(signal, splayMs);
+      // Any pause lets the changes that have already arrived share one reading of all keys.
+      await changeTracker.waitForChange(signal, Math.max(splayMs, 1));
       if (signal.aborted) return child.waitForExit();
       const hasWaited =
         (await waitOutShortage(keys.name, signal)) ||
