@@ -72,11 +72,6 @@ describe(
         await advance(PAUSE_MS);
         await cluster.node(follower).restart();
       },
-      'was replaced as the leader during a pause': async () => {
-        await grant();
-        await pause(leader);
-        follower = leader;
-      },
     };
 
     for (const [what, delay] of Object.entries(DELAYS))
@@ -86,6 +81,20 @@ describe(
         await transferTo(follower);
         expect(await lifetimeMs()).to.be.within(TTL_MS, TTL_MS + MAX_LATENESS_MS);
       });
+
+    long.it('expires on time under a leader that was replaced as the leader during a pause', async () => {
+      await grant();
+      // Cluster time stands still until the others have a leader, which takes a random time.
+      let outageMs = 0;
+      await pause(leader, async () => {
+        const pausedAt = now();
+        await cluster.leader(...cluster.ids.filter(id => id !== leader));
+        outageMs = now() - pausedAt;
+      });
+      await advance(400);
+      await transferTo(leader);
+      expect(await lifetimeMs()).to.be.within(TTL_MS, TTL_MS + outageMs + MAX_LATENESS_MS);
+    });
 
     long.it('expires on time under a leader that was cut off until its predecessor failed', async () => {
       // Either follower may win the election, so repeat until the absent one does.
