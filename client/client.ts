@@ -106,7 +106,7 @@ import { sync } from './views/sync.ts';
 import type { CacheOptions } from './views/view.ts';
 import { type WatchTarget, watch, watchCluster } from './views/watch.ts';
 
-export type { HiddenKey } from '../src/config/plan.ts';
+export type { HiddenKey } from '../config/engine/plan.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
 export type { ApplyOptions } from './config/commit.ts';

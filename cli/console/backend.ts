@@ -3,10 +3,10 @@ import { planPromote, planRollback } from '../../client/config/promote-and-rollb
 import { rejectRefusals } from '../../client/config/refusals.ts';
 import { describeKey } from '../../client/tooling/reader.ts';
 import { reviewRequest } from '../../client/tooling/secret-keys.ts';
-import { describeFindings, isRefusal } from '../../src/config/findings.ts';
-import { isOutline } from '../../src/config/read.ts';
-import { mayHoldCiphertext } from '../../src/config/secrets.ts';
-import { hasOutlineName } from '../../src/document/listing.ts';
+import { hasOutlineName } from '../../config/document/listing.ts';
+import { describeFindings, isRefusal } from '../../config/engine/findings.ts';
+import { isOutline } from '../../config/engine/read.ts';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';

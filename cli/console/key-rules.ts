@@ -1,10 +1,10 @@
 /* What the schemas say about one key, in words for its editor. */
 import type { Policy } from '../../client/client.ts';
 import type { KeyDescription } from '../../client/tooling/reader.ts';
-import { constantsOf } from '../../src/schema/assertions.ts';
-import type { SchemaObject } from '../../src/schema/keywords.ts';
-import type { SchemaShape } from '../../src/schema/schema-shape.ts';
-import { closureOf, intersectionOf, type Subschema, type Types } from '../../src/schema/subschema.ts';
+import { constantsOf } from '../../config/schema/assertions.ts';
+import type { SchemaObject } from '../../config/schema/keywords.ts';
+import type { SchemaShape } from '../../config/schema/schema-shape.ts';
+import { closureOf, intersectionOf, type Subschema, type Types } from '../../config/schema/subschema.ts';
 import { schemaOf } from '../review/schemas.ts';
 import type { KeyRules } from './api.ts';
 

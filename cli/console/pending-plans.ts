@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import type { Client, Difference, Violation } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { hasCode } from '../../client/errors.ts';
-import { describeFindings } from '../../src/config/findings.ts';
+import { describeFindings } from '../../config/engine/findings.ts';
 import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { describeLeftAlone } from '../review/apply-plan.ts';

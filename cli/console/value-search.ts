@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import { isOutline } from '../../src/config/read.ts';
+import { isOutline } from '../../config/engine/read.ts';
 import { isDataUrl } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { pagesOf } from '../program/command-context.ts';

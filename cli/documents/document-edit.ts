@@ -2,8 +2,8 @@
 import type { Client, Violation } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { loadDocument } from '../../client/tooling/edit.ts';
-import { isSecretText } from '../../src/config/secrets.ts';
-import { isEmptyDocument } from '../../src/document/flatten.ts';
+import { isEmptyDocument } from '../../config/document/flatten.ts';
+import { isSecretText } from '../../config/engine/secrets.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { KEPT_VALUE, parseSettings, rejectKeptValue } from '../formats/settings.ts';

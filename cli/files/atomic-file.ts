@@ -18,14 +18,14 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import { DataDirectoryError, errorCodeOf } from '../../src/disk/disk-errors.ts';
+import { DataDirectoryError, errorCodeOf } from '../../server/disk/disk-errors.ts';
 import {
   FILE_IN_USE_CODES,
   FILE_MODE,
   REAL_FILE_SYSTEM,
   retryBlocking,
   syncDirectory,
-} from '../../src/disk/file-system.ts';
+} from '../../server/disk/file-system.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { UsageError } from '../program/command-spec.ts';
 import { printError, quoteIfNeeded } from '../program/output.ts';

@@ -1,6 +1,6 @@
 /* Finds out whether other users can read the decrypted values in the file that a shell has created with `>`. */
 import { constants, fstatSync, type Stats } from 'node:fs';
-import type { Finding } from '../../src/config/findings.ts';
+import type { Finding } from '../../config/engine/findings.ts';
 
 /** Call it before anything is printed. It returns the check for the empty file, if any, that `>` has opened. */
 export function standardOutputCheck(): (decryptedKeys: readonly string[]) => Finding[] {

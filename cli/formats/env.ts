@@ -1,5 +1,5 @@
 import { parse as parseDotenv } from 'dotenv';
-import type { ConfigMap } from '../../src/document/tree.ts';
+import type { ConfigMap } from '../../config/document/tree.ts';
 import {
   type ConfigDocument,
   formatTruncatedList,

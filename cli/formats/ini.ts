@@ -1,4 +1,4 @@
-import type { ConfigMap } from '../../src/document/tree.ts';
+import type { ConfigMap } from '../../config/document/tree.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import {
   type ConfigDocument,

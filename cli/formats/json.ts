@@ -1,5 +1,5 @@
 import { visit } from 'jsonc-parser';
-import { withFloatTag } from '../../src/document/plain-scalar.ts';
+import { withFloatTag } from '../../config/document/plain-scalar.ts';
 import {
   type ConfigMap,
   type ConfigNode,
@@ -7,7 +7,7 @@ import {
   DocumentError,
   Literal,
   unquotedValue,
-} from '../../src/document/tree.ts';
+} from '../../config/document/tree.ts';
 import { describeJsonFault, lineAt } from '../../src/text/json-fault.ts';
 import { type ConfigDocument, type ParseOptions, rejectDuplicate, SettingsError, type Span } from './tree.ts';
 

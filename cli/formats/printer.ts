@@ -1,7 +1,8 @@
 /* Prints a document such that `parse` of its format, and other programs, read the same tree from it. */
-import { type Member, type StoredValue, treeOfMembers } from '../../src/config/read.ts';
-import { isTimeOfDay, withFloatTag } from '../../src/document/plain-scalar.ts';
-import { type ConfigMap, type ConfigNode, Literal, StrictLiteral } from '../../src/document/tree.ts';
+
+import { isTimeOfDay, withFloatTag } from '../../config/document/plain-scalar.ts';
+import { type ConfigMap, type ConfigNode, Literal, StrictLiteral } from '../../config/document/tree.ts';
+import { type Member, type StoredValue, treeOfMembers } from '../../config/engine/read.ts';
 import { printYaml } from './yaml-printer.ts';
 
 /** Replaces characters other than printable ASCII with escapes such as `\u00fc`, which both formats read in quotes. */

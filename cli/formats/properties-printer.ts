@@ -1,6 +1,6 @@
 /* Prints Java properties. The text is ASCII, because Java reads such files as ISO 8859-1 or as UTF-8, depending on the API. */
 import { escapeKey, escapeValue } from 'properties-file/escape';
-import type { PropertiesFile } from '../../src/config/properties.ts';
+import type { PropertiesFile } from '../../config/engine/properties.ts';
 
 /** Spring Boot separates documents with this line. For other readers, it is a comment. */
 const DOCUMENT_SEPARATOR = '#---\n';

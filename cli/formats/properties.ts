@@ -1,6 +1,6 @@
 import { Properties, type PropertyNode } from 'properties-file/parser';
-import { pathOfProperty, renderedNameOf } from '../../src/config/properties.ts';
-import type { ConfigMap } from '../../src/document/tree.ts';
+import type { ConfigMap } from '../../config/document/tree.ts';
+import { pathOfProperty, renderedNameOf } from '../../config/engine/properties.ts';
 import { lineAt } from '../../src/text/json-fault.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import {

@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer';
-import { type Destination, flatten, mergeMaps } from '../../src/document/flatten.ts';
-import { escapeName, firstSegmentOf } from '../../src/document/member-paths.ts';
-import type { Shape } from '../../src/document/shape.ts';
-import { type ConfigMap, DocumentError, type JsonParser } from '../../src/document/tree.ts';
-import { type Ambiguity, describeAmbiguity } from '../../src/document/unquoted.ts';
-import { flattenUntyped } from '../../src/document/untyped-file.ts';
+import { type Destination, flatten, mergeMaps } from '../../config/document/flatten.ts';
+import { escapeName, firstSegmentOf } from '../../config/document/member-paths.ts';
+import type { Shape } from '../../config/document/shape.ts';
+import { type ConfigMap, DocumentError, type JsonParser } from '../../config/document/tree.ts';
+import { type Ambiguity, describeAmbiguity } from '../../config/document/unquoted.ts';
+import { flattenUntyped } from '../../config/document/untyped-file.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { excerpt } from '../../src/wire/text.ts';

@@ -1,6 +1,6 @@
 /* Spring uses a document of a file only if its conditions hold. Merged documents have the conditions of all. */
 import { isDeepStrictEqual } from 'node:util';
-import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
+import type { ConfigMap, ConfigNode } from '../../config/document/tree.ts';
 
 /** Spring Boot called the condition `spring.profiles` before version 2.4. */
 const CONDITION = /^spring[./](?:config[./]activate[./]|profiles$)/;

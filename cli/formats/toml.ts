@@ -1,6 +1,6 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
-import { isTimeOfDay, plainScalar, withFloatTag } from '../../src/document/plain-scalar.ts';
-import { type ConfigMap, type ConfigNode, checkDepth, StrictLiteral } from '../../src/document/tree.ts';
+import { isTimeOfDay, plainScalar, withFloatTag } from '../../config/document/plain-scalar.ts';
+import { type ConfigMap, type ConfigNode, checkDepth, StrictLiteral } from '../../config/document/tree.ts';
 import { type ConfigDocument, type ParseOptions, rejectLine, SettingsError } from './tree.ts';
 
 /** The tokens of valid TOML, except spaces: a comment, the four kinds of string, bare text, or punctuation. */

@@ -1,4 +1,4 @@
-import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
+import type { ConfigMap, ConfigNode } from '../../config/document/tree.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 
 /* What the parsers of all configuration formats share: their interface, and their errors. */

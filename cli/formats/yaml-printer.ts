@@ -1,5 +1,5 @@
 /* Prints a tree as block-style YAML, which parsers of YAML 1.1 and 1.2 read alike. */
-import { type ConfigMap, type ConfigNode, Literal } from '../../src/document/tree.ts';
+import { type ConfigMap, type ConfigNode, Literal } from '../../config/document/tree.ts';
 
 const INDENT = '  ';
 /** A longer name needs the indicator `?` (§7.4.2). */

@@ -16,14 +16,14 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
-import { isAmbiguous, plainScalar, withFloatTag } from '../../src/document/plain-scalar.ts';
+import { isAmbiguous, plainScalar, withFloatTag } from '../../config/document/plain-scalar.ts';
 import {
   AmbiguousLiteral,
   type ConfigMap,
   type ConfigNode,
   checkDepth,
   Literal,
-} from '../../src/document/tree.ts';
+} from '../../config/document/tree.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { decodeBase64 } from './base64.ts';
 import {

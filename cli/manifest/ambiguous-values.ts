@@ -1,7 +1,7 @@
 /* Stops `apply` at an unquoted value such as `no` or `0644`, unless the layer has that value already. */
 import type { MemberChange } from '../../client/tooling/apply/members.ts';
-import { type Ambiguity, describeAmbiguity, storedJsonOf } from '../../src/document/unquoted.ts';
-import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import { type Ambiguity, describeAmbiguity, storedJsonOf } from '../../config/document/unquoted.ts';
+import type { SchemaPolicy } from '../../config/schema/policy-schemas.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { writingRulesOf } from '../review/schemas.ts';
 import type { LayerFile } from './layer-files.ts';

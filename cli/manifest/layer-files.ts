@@ -1,7 +1,7 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
 import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/tooling/apply/tokens.ts';
-import { isSwitch } from '../../src/config/secrets.ts';
-import { type ConfigNode, isBlank, Literal } from '../../src/document/tree.ts';
+import { type ConfigNode, isBlank, Literal } from '../../config/document/tree.ts';
+import { isSwitch } from '../../config/engine/secrets.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';

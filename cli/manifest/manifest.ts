@@ -1,13 +1,13 @@
 /* Reads raftline.yaml. raftline.schema.json describes the same settings for editors. */
 import { dirname, isAbsolute, join } from 'node:path';
 import { RECORD_PREFIX } from '../../client/config/layer-records.ts';
-import { jsonTextOf } from '../../src/document/json-text.ts';
-import { trimName } from '../../src/document/shape.ts';
-import { type ConfigNode, isBlank } from '../../src/document/tree.ts';
+import { jsonTextOf } from '../../config/document/json-text.ts';
+import { trimName } from '../../config/document/shape.ts';
+import { type ConfigNode, isBlank } from '../../config/document/tree.ts';
+import { checkSchemaText } from '../../config/schema/schema-text.ts';
+import { runToCompletion } from '../../server/state/work.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
-import { checkSchemaText } from '../../src/schema/schema-text.ts';
-import { runToCompletion } from '../../src/state/work.ts';
 import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';

@@ -1,7 +1,7 @@
 /* A parsed configuration file that knows the line of each member. */
-import { type Shape, trimName } from '../../src/document/shape.ts';
-import type { ConfigMap, ConfigNode } from '../../src/document/tree.ts';
-import type { Ambiguity } from '../../src/document/unquoted.ts';
+import { type Shape, trimName } from '../../config/document/shape.ts';
+import type { ConfigMap, ConfigNode } from '../../config/document/tree.ts';
+import type { Ambiguity } from '../../config/document/unquoted.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile, encodingOf } from '../../src/files/text-file.ts';

@@ -1,4 +1,4 @@
-import { MAX_ABOVE_REV } from '../../src/state/new-cluster.ts';
+import { MAX_ABOVE_REV } from '../../server/state/new-cluster.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 
 /** The option of `restore` and `recover` for data whose successor is ahead of the clock. */

@@ -1,6 +1,6 @@
 /* How the CLI prints the findings of the configuration engine, and the warnings of the client library. */
 import { WARNING_NAME } from '../../client/errors.ts';
-import { describeFindings, type Finding, isNote, ReportedFindings } from '../../src/config/findings.ts';
+import { describeFindings, type Finding, isNote, ReportedFindings } from '../../config/engine/findings.ts';
 import { printError } from './output.ts';
 
 export type FindingPrinter = (findings: Iterable<Finding>) => void;

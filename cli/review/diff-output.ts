@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
 import { baseOf } from '../../client/keys/key-selection.ts';
-import type { TextChange } from '../../src/document/outline-changes.ts';
+import type { TextChange } from '../../config/document/outline-changes.ts';
 import { decodeBinaryValue, isDataUrl } from '../../src/wire/binary-value.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import type { Invocation } from '../program/command-spec.ts';

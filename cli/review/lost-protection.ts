@@ -1,10 +1,10 @@
 /* Warnings for keys that lose a schema, masking or kept versions, because their policy changes or they are copied. */
 
 import type { Policy } from '../../client/client.ts';
-import { hasEncryptedPart } from '../../src/config/secrets.ts';
-import { policiesNear } from '../../src/document/policy-index.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
-import { isInDocument } from '../../src/schema/document-validation.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
+import { isSensitive } from '../../config/document/sensitive.ts';
+import { hasEncryptedPart } from '../../config/engine/secrets.ts';
+import { isInDocument } from '../../config/schema/document-validation.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 
 /** A prefix, and the policies of its cluster. */

@@ -1,5 +1,5 @@
 import { ClientError } from '../../client/errors.ts';
-import { OutlineChange, type TextChange } from '../../src/document/outline-changes.ts';
+import { OutlineChange, type TextChange } from '../../config/document/outline-changes.ts';
 
 interface ValueSource {
   /** Reads both sides of a key that the diff does not list. */

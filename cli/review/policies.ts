@@ -2,9 +2,9 @@ import type { Client } from '../../client/client.ts';
 import type { Policy } from '../../client/config/policies.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
 import { readPolicies } from '../../client/tooling/reader.ts';
-import { rootKeyOf } from '../../src/document/paths.ts';
-import { isInDocument } from '../../src/schema/document-validation.ts';
-import { type SchemaPolicy, withEncryption } from '../../src/schema/policy-schemas.ts';
+import { rootKeyOf } from '../../config/document/paths.ts';
+import { isInDocument } from '../../config/schema/document-validation.ts';
+import { type SchemaPolicy, withEncryption } from '../../config/schema/policy-schemas.ts';
 
 /** A policy as the validator takes it. The validator caches schemas by object identity, so reuse these objects. */
 export type ClusterPolicy = Policy & SchemaPolicy;

@@ -1,12 +1,12 @@
 /* Loads the schemas of a cluster, for the commands that validate or convert values locally. */
 
-import { pathOf, rootKeyOf, shapeAt } from '../../src/document/paths.ts';
-import { policiesNear } from '../../src/document/policy-index.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
-import { ANY_SHAPE, type Shape } from '../../src/document/shape.ts';
-import { loadSchema, type SchemaPolicy } from '../../src/schema/policy-schemas.ts';
-import type { StandardSchema } from '../../src/schema/standard-schema.ts';
-import { runToCompletion } from '../../src/state/work.ts';
+import { pathOf, rootKeyOf, shapeAt } from '../../config/document/paths.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
+import { isSensitive } from '../../config/document/sensitive.ts';
+import { ANY_SHAPE, type Shape } from '../../config/document/shape.ts';
+import { loadSchema, type SchemaPolicy } from '../../config/schema/policy-schemas.ts';
+import type { StandardSchema } from '../../config/schema/standard-schema.ts';
+import { runToCompletion } from '../../server/state/work.ts';
 
 /** The schema of a policy that `isStandard`. */
 export function schemaOf(policy: SchemaPolicy): StandardSchema {

@@ -1,6 +1,6 @@
 import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
-import { mayHoldCiphertext } from '../../src/config/secrets.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
+import { isSensitive } from '../../config/document/sensitive.ts';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import type { Flags, Invocation } from '../program/command-spec.ts';
 import { policiesOf } from './policies.ts';
 

@@ -1,13 +1,13 @@
-import type { Audience } from '../../src/config/findings.ts';
-import { armouredParts, isArmoured, isContainer, mayHoldCiphertext } from '../../src/config/secrets.ts';
 import {
   type EncryptionPolicy,
   encryptedParts,
   isCiphertext,
   replaceParts,
   type ValuePart,
-} from '../../src/document/encrypted.ts';
-import { isJsonObject } from '../../src/document/json-members.ts';
+} from '../../config/document/encrypted.ts';
+import { isJsonObject } from '../../config/document/json-members.ts';
+import type { Audience } from '../../config/engine/findings.ts';
+import { armouredParts, isArmoured, isContainer, mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';

@@ -8,7 +8,7 @@ import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { type ClientError, localError } from '../errors.ts';
 
 type Age = typeof import('age-encryption');
-type Validator = typeof import('../../src/schema/write-validation.ts');
+type Validator = typeof import('../../config/schema/write-validation.ts');
 
 export async function loadAge(): Promise<Age> {
   try {
@@ -31,7 +31,7 @@ function requireWithNode(name: string): unknown {
 
 /** The validator would load its libraries itself, but report a missing one as a value that cannot be validated. */
 export async function loadValidator(): Promise<Validator> {
-  const { provideLibraries } = await import('../../src/schema/libraries.ts');
+  const { provideLibraries } = await import('../../config/schema/libraries.ts');
   try {
     provideLibraries({
       'ajv/dist/2020.js': await import('ajv/dist/2020.js'),
@@ -41,7 +41,7 @@ export async function loadValidator(): Promise<Validator> {
   } catch (cause) {
     throw missingPackagesError('checking a value against its schema needs', 'ajv ajv-formats re2js', cause);
   }
-  return import('../../src/schema/write-validation.ts');
+  return import('../../config/schema/write-validation.ts');
 }
 
 /** The packages whose import has failed for lack of a file descriptor. Node.js may repeat that failure for good. */

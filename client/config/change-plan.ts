@@ -3,10 +3,10 @@
  * still as it was read.
  */
 
-import type { Finding } from '../../src/config/findings.ts';
-import type { CopyGoal, EditGoal, Plan, Target, Write } from '../../src/config/plan.ts';
-import { type HiddenKey, plan } from '../../src/config/plan.ts';
-import { isEncryptedAgain } from '../../src/config/secrets.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import type { CopyGoal, EditGoal, Plan, Target, Write } from '../../config/engine/plan.ts';
+import { type HiddenKey, plan } from '../../config/engine/plan.ts';
+import { isEncryptedAgain } from '../../config/engine/secrets.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';

@@ -1,6 +1,6 @@
 /* Commits a plan as one transaction, so that its writes share a revision. */
 
-import type { Plan, Write } from '../../src/config/plan.ts';
+import type { Plan, Write } from '../../config/engine/plan.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';

@@ -1,6 +1,6 @@
-import type { Version, Write } from '../../src/config/plan.ts';
-import { comparableValue } from '../../src/document/outline-changes.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
+import { comparableValue } from '../../config/document/outline-changes.ts';
+import { isSensitive } from '../../config/document/sensitive.ts';
+import type { Version, Write } from '../../config/engine/plan.ts';
 import type { ClientContext } from '../context/context.ts';
 import type { CallOptions } from '../options.ts';
 import { loadPolicies } from './target.ts';

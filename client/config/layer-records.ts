@@ -1,5 +1,5 @@
 /* Where `apply` keeps the record of a layer, and what the other writers need to know from it. */
-import type { PlanPolicy } from '../../src/config/plan.ts';
+import type { PlanPolicy } from '../../config/engine/plan.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { ClientContext } from '../context/context.ts';

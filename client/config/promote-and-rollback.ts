@@ -1,7 +1,7 @@
 /* The goals of a rollback, a promotion and an update. They differ only in where the new values come from. */
 
-import type { CopyGoal, HiddenKey, Version } from '../../src/config/plan.ts';
-import { copyOuterOutlines, OutlineIndex } from '../../src/document/outline-index.ts';
+import { copyOuterOutlines, OutlineIndex } from '../../config/document/outline-index.ts';
+import type { CopyGoal, HiddenKey, Version } from '../../config/engine/plan.ts';
 import { endsWithName } from '../../src/wire/text.ts';
 import type { ClientContext } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';

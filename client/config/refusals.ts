@@ -1,4 +1,4 @@
-import { describeFindings, type Finding, isRefusal } from '../../src/config/findings.ts';
+import { describeFindings, type Finding, isRefusal } from '../../config/engine/findings.ts';
 import { localError } from '../errors.ts';
 
 /** Throws if a rule forbids the plan. */

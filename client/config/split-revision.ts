@@ -1,7 +1,7 @@
 /* A secret that a rollback leaves alone may belong with a key that it restores, as a password does with its user. */
 
-import type { Finding } from '../../src/config/findings.ts';
-import { isOutline } from '../../src/document/outline.ts';
+import { isOutline } from '../../config/document/outline.ts';
+import type { Finding } from '../../config/engine/findings.ts';
 import type { ClientContext } from '../context/context.ts';
 import { changePages } from '../keys/history.ts';
 import type { KeyState } from '../keys/key-state.ts';

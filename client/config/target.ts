@@ -1,7 +1,7 @@
 /* Loads what `plan` compares a goal with: the stored keys, their surroundings and the policies. */
 
-import type { PlanPolicy, Target, Version } from '../../src/config/plan.ts';
-import { mayHoldToken, unwrapTokens } from '../../src/document/token.ts';
+import { mayHoldToken, unwrapTokens } from '../../config/document/token.ts';
+import type { PlanPolicy, Target, Version } from '../../config/engine/plan.ts';
 import { withoutRange } from '../../src/wire/key-ranges.ts';
 import { Identity } from '../age/identity.ts';
 import { type ClientContext, contextsByClient } from '../context/context.ts';

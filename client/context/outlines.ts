@@ -1,5 +1,5 @@
 /* Keeps outlines out of what applications list and watch. */
-import { listingFilter } from '../../src/document/listing.ts';
+import { listingFilter } from '../../config/document/listing.ts';
 import type { WatchUpdate } from '../results.ts';
 import type { ClientContext } from './context.ts';
 

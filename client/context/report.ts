@@ -1,4 +1,4 @@
-import { describeFindings, type Finding } from '../../src/config/findings.ts';
+import { describeFindings, type Finding } from '../../config/engine/findings.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { warn } from '../connection/notifications.ts';

@@ -1,7 +1,7 @@
-import { outlinesIn } from '../../src/document/outline.ts';
-import { rootKeyOf } from '../../src/document/paths.ts';
-import { policiesNear } from '../../src/document/policy-index.ts';
-import type { SchemaPolicy } from '../../src/schema/policy-schemas.ts';
+import { outlinesIn } from '../../config/document/outline.ts';
+import { rootKeyOf } from '../../config/document/paths.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
+import type { SchemaPolicy } from '../../config/schema/policy-schemas.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { loadValidator } from '../age/packages.ts';
 import type { Call } from '../connection/call.ts';

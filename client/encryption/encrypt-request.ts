@@ -1,6 +1,6 @@
 /* Every request with a value under an encrypting policy passes through here before it is sent. */
-import { plainParts, recipientsOf, replaceParts, type ValuePart } from '../../src/document/encrypted.ts';
-import { unwrapTokens } from '../../src/document/token.ts';
+import { plainParts, recipientsOf, replaceParts, type ValuePart } from '../../config/document/encrypted.ts';
+import { unwrapTokens } from '../../config/document/token.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { ListedPolicy, Violation } from '../../src/wire/policy-ops.ts';
 import { excerpt } from '../../src/wire/text.ts';

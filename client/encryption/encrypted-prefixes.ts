@@ -1,4 +1,4 @@
-import { policiesNear } from '../../src/document/policy-index.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
 import type { Reply } from '../connection/link.ts';
 
 /** From this stage on, a cluster has policies. */

@@ -1,5 +1,5 @@
-import { plainParts } from '../../src/document/encrypted.ts';
-import { policiesNear } from '../../src/document/policy-index.ts';
+import { plainParts } from '../../config/document/encrypted.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { Call, Fields } from '../connection/call.ts';
 import type { EncryptionGate } from '../connection/encryption-gate.ts';

@@ -1,4 +1,4 @@
-import { areDifferent } from '../../src/document/outline-changes.ts';
+import { areDifferent } from '../../config/document/outline-changes.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import type { ClientContext } from '../context/context.ts';
 import type { Entry } from '../results.ts';

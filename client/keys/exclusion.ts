@@ -1,4 +1,4 @@
-import { PathPatterns } from '../../src/document/path-patterns.ts';
+import { PathPatterns } from '../../config/document/path-patterns.ts';
 import { type KeyRange, rangeOfKey } from '../../src/wire/key-ranges.ts';
 import type { ClientContext } from '../context/context.ts';
 import { localError } from '../errors.ts';

@@ -1,6 +1,6 @@
 /* The keys outside a selection that decide what the keys inside it mean. */
-import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
-import { parentsOf } from '../../src/document/paths.ts';
+import { directoriesOf, outlineKeyOf } from '../../config/document/outline.ts';
+import { parentsOf } from '../../config/document/paths.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoreUnsupported, ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';

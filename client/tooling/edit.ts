@@ -1,5 +1,5 @@
-import type { Finding } from '../../src/config/findings.ts';
-import { type PlanPolicy, plan, type Version } from '../../src/config/plan.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import { type PlanPolicy, plan, type Version } from '../../config/engine/plan.ts';
 import type { Identity } from '../age/identity.ts';
 import { changePlanOf, type PlanWithFindings } from '../config/change-plan.ts';
 import { rejectRefusals } from '../config/refusals.ts';

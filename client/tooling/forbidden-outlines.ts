@@ -1,7 +1,8 @@
 /* Lets a user import a file who may write its keys, but not the outlines of the objects around them. */
-import type { Plan } from '../../src/config/plan.ts';
-import { hasOutlineName } from '../../src/document/listing.ts';
-import { findFirstRecords } from '../../src/document/outline-changes.ts';
+
+import { hasOutlineName } from '../../config/document/listing.ts';
+import { findFirstRecords } from '../../config/document/outline-changes.ts';
+import type { Plan } from '../../config/engine/plan.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoreUnsupported } from '../errors.ts';
 

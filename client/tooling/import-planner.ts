@@ -3,7 +3,8 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
-import type { Finding } from '../../src/config/findings.ts';
+import { directoriesOf, directoryOutlinedBy, isOutline } from '../../config/document/outline.ts';
+import type { Finding } from '../../config/engine/findings.ts';
 import {
   findListTails,
   type ImportGoal,
@@ -12,9 +13,8 @@ import {
   type Target,
   type Version,
   type Write,
-} from '../../src/config/plan.ts';
-import { mayBeRefused, secretsOf } from '../../src/config/secrets.ts';
-import { directoriesOf, directoryOutlinedBy, isOutline } from '../../src/document/outline.ts';
+} from '../../config/engine/plan.ts';
+import { mayBeRefused, secretsOf } from '../../config/engine/secrets.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';

@@ -1,6 +1,6 @@
 /* Applies the writes of an import: in one revision if they fit, and otherwise in batches while they are being planned. */
 
-import type { Plan, Write } from '../../src/config/plan.ts';
+import type { Plan, Write } from '../../config/engine/plan.ts';
 import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import {
   type ApplyOptions,

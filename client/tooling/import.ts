@@ -1,7 +1,7 @@
 /* Runs an import: reads what its parser needs, plans it, and plans again if another client changes the document. */
 
-import { isCiphertext } from '../../src/document/encrypted.ts';
-import { isJsonObject } from '../../src/document/json-members.ts';
+import { isCiphertext } from '../../config/document/encrypted.ts';
+import { isJsonObject } from '../../config/document/json-members.ts';
 import type { Identity } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import type { ApplyOptions } from '../config/commit.ts';

@@ -1,8 +1,13 @@
+import {
+  directoriesOf,
+  directoryOutlinedBy,
+  isOutline,
+  outlineKeyOf,
+} from '../../config/document/outline.ts';
+import { parentsOf, rootKeyOf } from '../../config/document/paths.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import { type Plan, plan, type Version, type Write } from '../../config/engine/plan.ts';
 import { partitionPoint } from '../../src/collections/partition-point.ts';
-import type { Finding } from '../../src/config/findings.ts';
-import { type Plan, plan, type Version, type Write } from '../../src/config/plan.ts';
-import { directoriesOf, directoryOutlinedBy, isOutline, outlineKeyOf } from '../../src/document/outline.ts';
-import { parentsOf, rootKeyOf } from '../../src/document/paths.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';

@@ -1,7 +1,7 @@
 /* Reviews new lists of sensitive or encrypted patterns against the stored secrets. */
 
-import type { Finding } from '../../src/config/findings.ts';
-import { unprotectedSecrets } from '../../src/config/secrets.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import { unprotectedSecrets } from '../../config/engine/secrets.ts';
 import type { Client } from '../client.ts';
 import type { PolicyChange } from '../config/policies.ts';
 import { contextOfClient, loadPolicies } from '../config/target.ts';

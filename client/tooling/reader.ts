@@ -1,10 +1,10 @@
 /* Loads and decrypts what `read` needs, for the CLI and the console. An identity is the text of an age identity file. */
 
-import type { EncryptionPolicy } from '../../src/document/encrypted.ts';
-import { outlinesIn } from '../../src/document/outline.ts';
-import { OutlineIndex } from '../../src/document/outline-index.ts';
-import { splitKey } from '../../src/document/paths.ts';
-import type { Shape } from '../../src/document/shape.ts';
+import type { EncryptionPolicy } from '../../config/document/encrypted.ts';
+import { outlinesIn } from '../../config/document/outline.ts';
+import { OutlineIndex } from '../../config/document/outline-index.ts';
+import { splitKey } from '../../config/document/paths.ts';
+import type { Shape } from '../../config/document/shape.ts';
 import { Identity, missingIdentityError } from '../age/identity.ts';
 import type { Client } from '../client.ts';
 import { listPolicies, type Policy } from '../config/policies.ts';

@@ -1,7 +1,7 @@
-import type { Finding } from '../../src/config/findings.ts';
-import { plan, type Version } from '../../src/config/plan.ts';
-import { mayHoldCiphertext } from '../../src/config/secrets.ts';
-import { encryptedParts, recipientsOf } from '../../src/document/encrypted.ts';
+import { encryptedParts, recipientsOf } from '../../config/document/encrypted.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import { plan, type Version } from '../../config/engine/plan.ts';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { encryptText } from '../age/age.ts';
 import type { Identity } from '../age/identity.ts';

@@ -3,17 +3,17 @@
  * an age identity file.
  */
 
-import type { Finding } from '../../src/config/findings.ts';
-import { plan } from '../../src/config/plan.ts';
+import { isSensitive } from '../../config/document/sensitive.ts';
+import { mayHoldToken } from '../../config/document/token.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import { plan } from '../../config/engine/plan.ts';
 import {
   forbiddenPartsOf,
   isLineWithNewline,
   leavesOf,
   looksSecret,
   mayHoldCiphertext,
-} from '../../src/config/secrets.ts';
-import { isSensitive } from '../../src/document/sensitive.ts';
-import { mayHoldToken } from '../../src/document/token.ts';
+} from '../../config/engine/secrets.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { FieldsOf } from '../../src/wire/request-fields.ts';
 import { generateKeyPair } from '../age/age.ts';

@@ -1,11 +1,12 @@
 /* Checks that a write of one key has the effect that its user expects, in the document around that key. */
-import type { Finding } from '../../src/config/findings.ts';
-import { isPlaceholder } from '../../src/document/document.ts';
-import { isJsonObject } from '../../src/document/json-members.ts';
-import { directoriesOf, outlineKeyOf } from '../../src/document/outline.ts';
-import { OutlineIndex } from '../../src/document/outline-index.ts';
-import { parentsOf } from '../../src/document/paths.ts';
-import { plainScalar } from '../../src/document/plain-scalar.ts';
+
+import { isPlaceholder } from '../../config/document/document.ts';
+import { isJsonObject } from '../../config/document/json-members.ts';
+import { directoriesOf, outlineKeyOf } from '../../config/document/outline.ts';
+import { OutlineIndex } from '../../config/document/outline-index.ts';
+import { parentsOf } from '../../config/document/paths.ts';
+import { plainScalar } from '../../config/document/plain-scalar.ts';
+import type { Finding } from '../../config/engine/findings.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import type { Client } from '../client.ts';
 import { contextOfClient } from '../config/target.ts';

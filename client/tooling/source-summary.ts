@@ -1,6 +1,6 @@
-import type { PlanPolicy } from '../../src/config/plan.ts';
-import { policiesNear } from '../../src/document/policy-index.ts';
-import { mayHoldToken } from '../../src/document/token.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
+import { mayHoldToken } from '../../config/document/token.ts';
+import type { PlanPolicy } from '../../config/engine/plan.ts';
 import { commonPrefixOf } from '../keys/prefixes.ts';
 import { comparedCharsOf, MAX_COMPARED_CHARS } from './stored-members.ts';
 

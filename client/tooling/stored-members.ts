@@ -1,7 +1,7 @@
 /* Reads only the keys that an import can affect. The other keys of its prefix may be millions, busy or unreadable. */
 
+import { OUTLINE_NAME } from '../../config/document/outline.ts';
 import { partitionPoint } from '../../src/collections/partition-point.ts';
-import { OUTLINE_NAME } from '../../src/document/outline.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { type KeyRange, rangeOfKey, rangesOverlap, successorOf } from '../../src/wire/key-ranges.ts';
 import { LIMITS } from '../../src/wire/limits.ts';

@@ -1,5 +1,5 @@
-import { ReportedFindings } from '../../src/config/findings.ts';
-import { findingsOfKey } from '../../src/config/read.ts';
+import { ReportedFindings } from '../../config/engine/findings.ts';
+import { findingsOfKey } from '../../config/engine/read.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { notifyListeners } from '../connection/notifications.ts';

@@ -1,6 +1,6 @@
-import type { Interpreter, Member, Reading, StoredValue } from '../../src/config/read.ts';
-import { isArmoured, type Secret } from '../../src/config/secrets.ts';
-import { parsePlainJson } from '../../src/document/tree.ts';
+import { parsePlainJson } from '../../config/document/tree.ts';
+import type { Interpreter, Member, Reading, StoredValue } from '../../config/engine/read.ts';
+import { isArmoured, type Secret } from '../../config/engine/secrets.ts';
 import { jsonOf, kindOf, parseStored, type Validator, validate } from './setting-values.ts';
 
 /** The layer of a `StoredValue`, without the nodes of that layer, which a setting must not keep in memory. */

@@ -1,12 +1,12 @@
-import type { Finding } from '../../src/config/findings.ts';
-import type { Reading } from '../../src/config/read.ts';
-import type { Secret } from '../../src/config/secrets.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import type { Reading } from '../../config/engine/read.ts';
+import type { Secret } from '../../config/engine/secrets.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { type Fault, isWithin, Pass, type Result } from './setting-pass.ts';
 import type { SettingProblem, Validator } from './setting-values.ts';
 
 /**
- * Derives the value of one setting from the merged document (src/config/read.ts). The default supplies types and missing
+ * Derives the value of one setting from the merged document (config/engine/read.ts). The default supplies types and missing
  * values. Its properties are looked up directly, so that an update does not scan the entries.
  */
 export class SettingReader {

@@ -1,6 +1,7 @@
 /* Parses and validates the value of one setting. */
-import type { StoredValue } from '../../src/config/read.ts';
-import { type ConfigNode, Literal } from '../../src/document/tree.ts';
+
+import { type ConfigNode, Literal } from '../../config/document/tree.ts';
+import type { StoredValue } from '../../config/engine/read.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { getOwn } from '../../src/collections/get-own.ts';
-import { type Finding, ReportedFindings } from '../../src/config/findings.ts';
+import { parentsOf } from '../../config/document/paths.ts';
+import { trimName } from '../../config/document/shape.ts';
+import { type Finding, ReportedFindings } from '../../config/engine/findings.ts';
 import {
   isOutline,
   type Layer,
@@ -8,9 +9,8 @@ import {
   READERS,
   type Reading,
   read,
-} from '../../src/config/read.ts';
-import { parentsOf } from '../../src/document/paths.ts';
-import { trimName } from '../../src/document/shape.ts';
+} from '../../config/engine/read.ts';
+import { getOwn } from '../../src/collections/get-own.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { type ClientContext, ignoreUnhandled } from '../context/context.ts';

@@ -4,8 +4,8 @@
  * cannot be decrypted is an error only once the reader uses it.
  */
 
-import type { Layer } from '../../src/config/read.ts';
-import { mayHoldCiphertext, type Secret, secretsInValue } from '../../src/config/secrets.ts';
+import type { Layer } from '../../config/engine/read.ts';
+import { mayHoldCiphertext, type Secret, secretsInValue } from '../../config/engine/secrets.ts';
 import type { Decrypter } from '../age/identity.ts';
 import type { Entry } from '../results.ts';
 

@@ -1,5 +1,5 @@
-import type { Audience } from '../../src/config/findings.ts';
-import type { Secret } from '../../src/config/secrets.ts';
+import type { Audience } from '../../config/engine/findings.ts';
+import type { Secret } from '../../config/engine/secrets.ts';
 import { type Identity, missingIdentity } from '../age/identity.ts';
 import { captureScope, inBackground } from '../connection/background.ts';
 import { backoffMs } from '../connection/backoff.ts';

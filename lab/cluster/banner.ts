@@ -1,5 +1,5 @@
 import { DEFAULT_ADDRESS } from '../../cli/program/command-spec.ts';
-import { STAGES } from '../../stages/stages.ts';
+import { STAGES } from '../../server/stages/stages.ts';
 import { isClone } from './clone.ts';
 import type { Cluster } from './cluster.ts';
 import { formatTable } from './commands.ts';

@@ -1,4 +1,5 @@
-import type { ReportRequest } from '../../src/ports/parent-messages.ts';
+import type { ReportRequest } from '../../server/ports/parent-messages.ts';
+import { STAGE_CHOICES, STAGES, type Stage, stageNumberOf } from '../../server/stages/stages.ts';
 import { closestNodeId } from '../../src/text/suggestions.ts';
 import {
   formatAddress,
@@ -9,7 +10,6 @@ import {
 } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import type { Status } from '../../src/wire/status.ts';
-import { STAGE_CHOICES, STAGES, type Stage, stageNumberOf } from '../../stages/stages.ts';
 import type { LabCluster } from './commands.ts';
 import { ResumeError } from './kept-cluster.ts';
 import { isPortUnavailableError, type Layout, portForNewNode, reserveLayouts } from './layout.ts';

@@ -1,5 +1,5 @@
 import { currentPlatform } from '../../client/connection/platform.ts';
-import type { NodeReport } from '../../src/ports/parent-messages.ts';
+import type { NodeReport } from '../../server/ports/parent-messages.ts';
 import { describeExit } from './commands.ts';
 import { Narrator } from './narrator.ts';
 import type { NodeProcess } from './node-process.ts';

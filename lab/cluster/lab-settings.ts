@@ -1,4 +1,4 @@
-import type { Stage } from '../../stages/stages.ts';
+import type { Stage } from '../../server/stages/stages.ts';
 import { findStage } from './cluster.ts';
 
 export const DEFAULT_FIRST_PORT = 7_001;

@@ -1,6 +1,6 @@
 import { defineCommand, type Flags, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
+import { FIRST_STAGE_WITH_DATA, STAGE_CHOICES, STAGES } from '../../server/stages/stages.ts';
 import { OPS } from '../../src/wire/ops.ts';
-import { FIRST_STAGE_WITH_DATA, STAGE_CHOICES, STAGES } from '../../stages/stages.ts';
 import { defaultClusterSize } from './cluster.ts';
 import { checkSettings, DEFAULT_FIRST_PORT, type LabSettings } from './lab-settings.ts';
 import { ProductionServers } from './production-servers.ts';

@@ -1,5 +1,5 @@
-import type { NodeReport } from '../../src/ports/parent-messages.ts';
-import type { NodeView } from '../../src/replica/view.ts';
+import type { NodeReport } from '../../server/ports/parent-messages.ts';
+import type { NodeView } from '../../server/replica/view.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';

@@ -1,5 +1,5 @@
+import { type ConfigurationView, type LogView, logViewUpTo } from '../../server/replica/view.ts';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
-import { type ConfigurationView, type LogView, logViewUpTo } from '../../src/replica/view.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import {
   diffViews,

@@ -5,7 +5,7 @@ import type { Writable } from 'node:stream';
 import split2 from 'split2';
 import { setPromptedPassword } from '../../client/connection/login.ts';
 import { openSocket, resolveTls } from '../../client/connection/tls.ts';
-import type { ListeningReport, NodeReport, ReportRequest } from '../../src/ports/parent-messages.ts';
+import type { ListeningReport, NodeReport, ReportRequest } from '../../server/ports/parent-messages.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import { describeExit, type Exit, type LabNode, NoReplyError } from './commands.ts';

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import { connect } from '../../client/client.ts';
 import { ClientError } from '../../client/errors.ts';
+import type { Stage } from '../../server/stages/stages.ts';
 import { formatAddress, type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import type { Status } from '../../src/wire/status.ts';
-import type { Stage } from '../../stages/stages.ts';
 import { fetchReply, NodeProcess, StartFailure } from './node-process.ts';
 import { poll } from './poll.ts';
 import { etcdPortFor } from './ports.ts';

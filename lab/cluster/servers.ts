@@ -1,6 +1,6 @@
+import type { Stage } from '../../server/stages/stages.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import type { Status } from '../../src/wire/status.ts';
-import type { Stage } from '../../stages/stages.ts';
 import type { NodeProcess, ProcessOptions } from './node-process.ts';
 import type { Switchboard } from './switchboard.ts';
 

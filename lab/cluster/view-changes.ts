@@ -1,5 +1,5 @@
 /** Describes how a node has changed between two of its reports. The page and the prompt use the same sentences. */
-import type { LogView, NodeView } from '../../src/replica/view.ts';
+import type { LogView, NodeView } from '../../server/replica/view.ts';
 
 /** A node's view, with what only an observer of its messages knows. */
 export interface ObservedView extends NodeView {

@@ -19,19 +19,8 @@ export function isPassed({ tests, failures, error }: Verdict): boolean {
   return error === undefined && failures.length === 0 && tests > 0;
 }
 
-/** The directories of compiled code that any test of an exercise may need. */
-const COMPILED_DIRECTORIES = [
-  'src',
-  'stages',
-  'sim',
-  'client',
-  'cli',
-  'lab',
-  'bin',
-  'tools/shared',
-  'test/shared',
-  'test/stages',
-];
+/** The compiled code that any test of an exercise may need, besides the product. */
+const TEST_DIRECTORIES = ['tools/shared', 'test/shared', 'test/stages'];
 /** Holds this process's temporary copies of the build. `npm run learn` removes the directory on exit. */
 export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
 const WORKER_URL = new URL('./test-worker.js', import.meta.url);
@@ -70,7 +59,7 @@ export async function withAttempt<T>(
     'file' in selection && !selection.file.startsWith('stages/') ? [`test/${dirname(selection.file)}`] : [],
   );
   try {
-    const tree = makeVariant(root, [...new Set([...COMPILED_DIRECTORIES, ...tests])], []);
+    const tree = makeVariant(root, [], [...TEST_DIRECTORIES, ...tests]);
     // Some tests read scenario files or a schema from the source tree.
     for (const directory of ['test', 'stages'])
       symlinkSync(join(PROJECT_ROOT, directory), join(root, directory), 'junction');

@@ -7,9 +7,9 @@ import { defineCommand, type Flags, type Invocation, UsageError } from '../../cl
 import { endWithNpm, IS_UNDER_NPX, PROGRAM_NAME } from '../../cli/program/npm.ts';
 import { formatCount, ignoreWriteErrors, print, printError } from '../../cli/program/output.ts';
 import { exitCodeForSignal } from '../../cli/program/signals.ts';
+import { STAGE_CHOICES, STAGES, stageNumberOf } from '../../server/stages/stages.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { STAGE_CHOICES, STAGES, stageNumberOf } from '../../stages/stages.ts';
 import { CHECKS, PING, requiredChecks, STAGES_WITHOUT_CHECKS } from './checks/catalog.ts';
 import type { Check } from './checks/check.ts';
 import { EXACTLY_ONCE } from './checks/exactly-once.ts';

@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import { MAX_VIEW_ENTRIES } from '../../server/replica/view.ts';
 import type { Entry, Position, Vote } from '../../src/raft/log.ts';
-import { MAX_VIEW_ENTRIES } from '../../src/replica/view.ts';
 
 /** The fields of a line in log.ndjson that the lab shows (see stages/4-log-replication/log-file.ts). */
 interface LogLine {

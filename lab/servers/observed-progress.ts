@@ -1,4 +1,4 @@
-import type { ProgressView } from '../../src/replica/view.ts';
+import type { ProgressView } from '../../server/replica/view.ts';
 import type { PeerMessage } from './wiretap.ts';
 
 /** The fields of a small leader's `status` that tell how far its followers are. */

@@ -1,6 +1,5 @@
 import { join } from 'node:path';
-import type { NodeReport, ReportRequest } from '../../src/ports/parent-messages.ts';
-import { isConfiguration } from '../../src/raft/configuration.ts';
+import type { NodeReport, ReportRequest } from '../../server/ports/parent-messages.ts';
 import {
   configurationsView,
   entryView,
@@ -8,7 +7,8 @@ import {
   MAX_VIEW_KEYS,
   messageViewOf,
   type NodeView,
-} from '../../src/replica/view.ts';
+} from '../../server/replica/view.ts';
+import { isConfiguration } from '../../src/raft/configuration.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { fetchReply, type NodeProcess } from '../cluster/node-process.ts';
 import type { ObservedView } from '../cluster/view-changes.ts';

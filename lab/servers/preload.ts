@@ -6,7 +6,7 @@
 import { syncBuiltinESMExports } from 'node:module';
 import net, { type LookupFunction, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { promisify } from 'node:util';
-import type { ReportRequest } from '../../src/ports/parent-messages.ts';
+import type { ReportRequest } from '../../server/ports/parent-messages.ts';
 
 /** For the port of each other node, the port of the switchboard's route to it, or null while that node is down. */
 export interface RouteTable {

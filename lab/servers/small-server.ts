@@ -1,4 +1,4 @@
-import type { ListeningReport, ReportRequest } from '../../src/ports/parent-messages.ts';
+import type { ListeningReport, ReportRequest } from '../../server/ports/parent-messages.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import { NodeProcess, type ProcessOptions } from '../cluster/node-process.ts';
 import { Observer } from './observer.ts';

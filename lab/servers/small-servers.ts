@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { type Client, connect } from '../../client/client.ts';
+import type { Stage } from '../../server/stages/stages.ts';
 import { type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import type { Status } from '../../src/wire/status.ts';
-import type { Stage } from '../../stages/stages.ts';
 import { fetchReply, type NodeProcess } from '../cluster/node-process.ts';
 import type { Placement, ServerOptions, Servers } from '../cluster/servers.ts';
 import type { Switchboard, TunnelEnds } from '../cluster/switchboard.ts';

@@ -1,4 +1,4 @@
-import type { MessageView, NodeView } from '../../src/replica/view.ts';
+import type { MessageView, NodeView } from '../../server/replica/view.ts';
 import { diffProcesses } from '../cluster/view-changes.ts';
 import { type ProcessState, Scene, type SceneEvent, type SceneSource } from './sandbox/scene.ts';
 

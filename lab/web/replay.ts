@@ -1,16 +1,16 @@
-import type { Violation } from '../../sim/checks/violation.ts';
-import { playScenario } from '../../sim/scenarios/scenarios.ts';
-import { MS } from '../../sim/world/event-loop.ts';
-import type { SimNode } from '../../sim/world/sim-node.ts';
-import { type SimulateOptions, simulate } from '../../sim/world/simulate.ts';
-import type { World } from '../../sim/world/world.ts';
 import {
   type MessageView,
   messageViewOf,
   type NodeView,
   progressView,
   viewOf,
-} from '../../src/replica/view.ts';
+} from '../../server/replica/view.ts';
+import type { Violation } from '../../sim/checks/violation.ts';
+import { playScenario } from '../../sim/scenarios/scenarios.ts';
+import { MS } from '../../sim/world/event-loop.ts';
+import type { SimNode } from '../../sim/world/sim-node.ts';
+import { type SimulateOptions, simulate } from '../../sim/world/simulate.ts';
+import type { World } from '../../sim/world/world.ts';
 import { type ProcessState, Scene, type SceneSource, type TimeControl } from './sandbox/scene.ts';
 
 const FRAME_INTERVAL_MS = 10;

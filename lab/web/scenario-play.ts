@@ -1,9 +1,9 @@
+import { type LogView, messageViewOf, viewOf } from '../../server/replica/view.ts';
+import { Store } from '../../server/state/store.ts';
 import { messageOf } from '../../sim/checks/violation.ts';
 import type { CoreCluster } from '../../sim/core/core-cluster.ts';
 import { Scenario } from '../../sim/core/scenario.ts';
 import type { Message } from '../../src/raft/messages.ts';
-import { type LogView, messageViewOf, viewOf } from '../../src/replica/view.ts';
-import { Store } from '../../src/state/store.ts';
 import { DecisionTracer } from './sandbox/decision-tracer.ts';
 import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from './sandbox/scene.ts';
 import { webStage } from './sandbox/stages.ts';

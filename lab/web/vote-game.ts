@@ -1,4 +1,4 @@
-import type { NodeView } from '../../src/replica/view.ts';
+import type { NodeView } from '../../server/replica/view.ts';
 import { Scene, type SceneSource } from './sandbox/scene.ts';
 
 const VOTERS = ['n1', 'n2', 'n3', 'n4', 'n5'];

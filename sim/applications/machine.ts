@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { syncDirectory, writeFileAtomically } from '../../src/disk/file-system.ts';
-import { Ledger } from '../../src/memory/ledger.ts';
-import type { NodeView } from '../../src/replica/view.ts';
+import { syncDirectory, writeFileAtomically } from '../../server/disk/file-system.ts';
+import { Ledger } from '../../server/memory/ledger.ts';
+import type { NodeView } from '../../server/replica/view.ts';
+import { STAGES, type Stage } from '../../server/stages/stages.ts';
 import { formatAddress } from '../../src/wire/address.ts';
-import { STAGES, type Stage } from '../../stages/stages.ts';
 import { SimDisk } from '../disk/sim-disk.ts';
 import { type HostedNode, type HostedNodeOptions, startHostedNode } from '../system/node.ts';
 import { MS } from '../world/event-loop.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../client/client.ts';
 import { streamBackup } from '../../client/tooling/backup.ts';
-import { restore } from '../../src/disk/restore.ts';
+import { restore } from '../../server/disk/restore.ts';
 import { startHostedNode } from '../system/node.ts';
 import { type Machine, PRODUCTION_STAGE } from './machine.ts';
 import type { Run } from './run.ts';

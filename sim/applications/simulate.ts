@@ -4,7 +4,7 @@
  * The checks use only what an application can observe; `World` checks the inside of the nodes.
  */
 import type { Client } from '../../client/client.ts';
-import { addEventsListener } from '../../src/ports/events.ts';
+import { addEventsListener } from '../../server/ports/events.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import { checkLinearizable } from '../checks/linearizability.ts';
 import type { Violation } from '../checks/violation.ts';

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { ImageReader, serializeStore } from '../../src/state/image.ts';
-import { rebaseForNewCluster, startNewCluster } from '../../src/state/new-cluster.ts';
-import type { Store } from '../../src/state/store.ts';
+import { ImageReader, serializeStore } from '../../server/state/image.ts';
+import { rebaseForNewCluster, startNewCluster } from '../../server/state/new-cluster.ts';
+import type { Store } from '../../server/state/store.ts';
 import type { Model } from '../model/model.ts';
 import { abbreviate } from '../model/replies.ts';
 import { violated } from './violation.ts';

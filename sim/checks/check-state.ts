@@ -1,8 +1,8 @@
 import { isDeepStrictEqual } from 'node:util';
-import { OWNER_LOGIN } from '../../src/state/access.ts';
-import { entryAfter } from '../../src/state/kept-history.ts';
-import { readStore } from '../../src/state/queries.ts';
-import type { Store } from '../../src/state/store.ts';
+import { OWNER_LOGIN } from '../../server/state/access.ts';
+import { entryAfter } from '../../server/state/kept-history.ts';
+import { readStore } from '../../server/state/queries.ts';
+import type { Store } from '../../server/state/store.ts';
 import { compareLeaseIds } from '../model/conditions.ts';
 import { ABSENT } from '../model/keys.ts';
 import type { Model } from '../model/model.ts';

@@ -3,9 +3,9 @@
  * later, or never in a run of a minute. So each is compared with what its source gives when it is computed from scratch.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { Replica } from '../../src/replica/replica.ts';
-import { NO_HISTORY } from '../../src/state/history.ts';
-import type { Store } from '../../src/state/store.ts';
+import type { Replica } from '../../server/replica/replica.ts';
+import { NO_HISTORY } from '../../server/state/history.ts';
+import type { Store } from '../../server/state/store.ts';
 import { abbreviate } from '../model/replies.ts';
 import type { Activity, ActivityListener } from '../world/activities.ts';
 import type { Build } from '../world/builds.ts';

@@ -1,6 +1,6 @@
 import { Ajv, type ErrorObject, type ValidateFunction } from 'ajv';
+import type { Command } from '../../server/state/command-levels.ts';
 import type { Position } from '../../src/raft/log.ts';
-import type { Command } from '../../src/state/command-levels.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 import { DOCUMENT_PREFIX } from '../generator/documents.ts';
 import type { KeyEntry } from '../model/keys.ts';

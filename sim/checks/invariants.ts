@@ -1,4 +1,4 @@
-import { encodeEntryLine } from '../../src/disk/record.ts';
+import { encodeEntryLine } from '../../server/disk/record.ts';
 import { type Configuration, isConfiguration, NO_CONFIGURATION } from '../../src/raft/configuration.ts';
 import type { Entry, Position } from '../../src/raft/log.ts';
 import type { State } from '../../src/raft/state.ts';

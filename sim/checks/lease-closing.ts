@@ -1,5 +1,5 @@
+import type { Command, LastRenewal } from '../../server/state/command-levels.ts';
 import type { Position } from '../../src/raft/log.ts';
-import type { Command, LastRenewal } from '../../src/state/command-levels.ts';
 import { type Effect, EXTENSION_AHEAD_MS, type Model } from '../model/model.ts';
 import type { Expiring } from '../model/sessions.ts';
 import type { CommandObserver } from './ledger.ts';

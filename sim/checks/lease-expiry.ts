@@ -1,5 +1,5 @@
+import type { Command } from '../../server/state/command-levels.ts';
 import type { Position } from '../../src/raft/log.ts';
-import type { Command } from '../../src/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';

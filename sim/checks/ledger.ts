@@ -1,6 +1,6 @@
-import { encodeEntryLine } from '../../src/disk/record.ts';
+import { encodeEntryLine } from '../../server/disk/record.ts';
+import type { Command } from '../../server/state/command-levels.ts';
 import type { Entry, Position } from '../../src/raft/log.ts';
-import type { Command } from '../../src/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';

@@ -1,4 +1,4 @@
-import type { NodeMessage } from '../../src/peers/codec.ts';
+import type { NodeMessage } from '../../server/peers/codec.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import type { Ledger } from './ledger.ts';
 import { violated } from './violation.ts';

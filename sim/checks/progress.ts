@@ -1,5 +1,5 @@
+import { isCommand } from '../../server/state/command-levels.ts';
 import { quorumOf } from '../../src/raft/configuration.ts';
-import { isCommand } from '../../src/state/command-levels.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import type { World } from '../world/world.ts';
 import { Violation } from './violation.ts';

@@ -1,5 +1,5 @@
+import type { Command } from '../../server/state/command-levels.ts';
 import type { Position } from '../../src/raft/log.ts';
-import type { Command } from '../../src/state/command-levels.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';
 import { PASSWORD_KEY, PIN_KEY, PLAIN_TEXT, SECRET_PREFIX } from '../generator/secrets.ts';
 import type { Model } from '../model/model.ts';

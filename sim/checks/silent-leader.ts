@@ -3,7 +3,7 @@
  * for nothing else. That is promised for default settings and fast machines, so the check has a short-lived cluster of its
  * own. The usual checks of a `World` notice a write that is applied twice or out of order.
  */
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';

@@ -1,8 +1,8 @@
 /* A watch that skips compacted revisions relies on a proof from what its node has left. The model has the whole log. */
 import { isDeepStrictEqual } from 'node:util';
-import { proveQuiet } from '../../src/state/quiet-range.ts';
-import type { Store } from '../../src/state/store.ts';
-import { runToCompletion } from '../../src/state/work.ts';
+import { proveQuiet } from '../../server/state/quiet-range.ts';
+import type { Store } from '../../server/state/store.ts';
+import { runToCompletion } from '../../server/state/work.ts';
 import { Rng } from '../core/rng.ts';
 import { compareStrings, type KeyChange, startsWithBytes } from '../model/keys.ts';
 import type { Model } from '../model/model.ts';

@@ -1,6 +1,6 @@
-import { SnapshotReader } from '../../src/disk/snapshot-format.ts';
-import { type Client, NATIVE_WATCH_TERMS, type Notification } from '../../src/ports/requests.ts';
-import { ImageReader } from '../../src/state/image.ts';
+import { SnapshotReader } from '../../server/disk/snapshot-format.ts';
+import { type Client, NATIVE_WATCH_TERMS, type Notification } from '../../server/ports/requests.ts';
+import { ImageReader } from '../../server/state/image.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { Outcome } from '../../src/wire/reply.ts';

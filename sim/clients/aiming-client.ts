@@ -1,5 +1,5 @@
+import { OWNER_LOGIN } from '../../server/state/access.ts';
 import type { Entry } from '../../src/raft/log.ts';
-import { OWNER_LOGIN } from '../../src/state/access.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { weighted } from '../generator/key-operations.ts';
 import { type GeneratorOptions, RequestGenerator } from '../generator/requests.ts';

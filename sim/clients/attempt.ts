@@ -1,4 +1,4 @@
-import { OWNER_LOGIN } from '../../src/state/access.ts';
+import { OWNER_LOGIN } from '../../server/state/access.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { markOf } from '../checks/ledger.ts';

@@ -1,4 +1,4 @@
-import { OWNER_LOGIN } from '../../src/state/access.ts';
+import { OWNER_LOGIN } from '../../server/state/access.ts';
 import type { Request, WriteRequest } from '../../src/wire/ops.ts';
 import { DOCUMENT_PREFIX, DocumentOperations } from '../generator/documents.ts';
 import { type GeneratorOptions, RequestGenerator } from '../generator/requests.ts';

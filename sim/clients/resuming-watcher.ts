@@ -4,7 +4,7 @@ import {
   type ClientListener,
   NATIVE_WATCH_TERMS,
   type Notification,
-} from '../../src/ports/requests.ts';
+} from '../../server/ports/requests.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { violated } from '../checks/violation.ts';
 import { changesOf, chooseTarget, NO_EVENT_IS_SKIPPED, type WatchTarget } from '../checks/watch-proofs.ts';

@@ -4,7 +4,7 @@ import {
   type ClientListener,
   NATIVE_WATCH_TERMS,
   type Notification,
-} from '../../src/ports/requests.ts';
+} from '../../server/ports/requests.ts';
 import type { RequestOf } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import type { Ledger } from '../checks/ledger.ts';

@@ -3,7 +3,7 @@ import {
   type ClientListener,
   NATIVE_WATCH_TERMS,
   type Notification,
-} from '../../src/ports/requests.ts';
+} from '../../server/ports/requests.ts';
 import type { Request, RequestOf } from '../../src/wire/ops.ts';
 import { violated } from '../checks/violation.ts';
 import { KeyOperations, sometimes, weighted } from '../generator/key-operations.ts';

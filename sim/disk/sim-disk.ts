@@ -1,4 +1,4 @@
-import type { DoneCallback, FileSystem } from '../../src/disk/file-system.ts';
+import type { DoneCallback, FileSystem } from '../../server/disk/file-system.ts';
 import type { Rng } from '../core/rng.ts';
 import { SimDirectory } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';

@@ -1,5 +1,5 @@
-import { errorCodeOf } from '../../src/disk/disk-errors.ts';
-import type { FileSystem } from '../../src/disk/file-system.ts';
+import { errorCodeOf } from '../../server/disk/disk-errors.ts';
+import type { FileSystem } from '../../server/disk/file-system.ts';
 
 function permissionError(call: string, reason: string): NodeJS.ErrnoException {
   return Object.assign(new Error(`EPERM: Windows refuses to ${call}: ${reason}`), {

@@ -1,4 +1,4 @@
-import { stageNumberOf } from '../../stages/stages.ts';
+import { stageNumberOf } from '../../server/stages/stages.ts';
 
 /** The limits of a search. Timeouts, restarts, reconnects and lost messages are unlimited. */
 export interface Bounds {

@@ -1,4 +1,4 @@
-import { requiredFeatureLevel } from '../../src/state/command-levels.ts';
+import { requiredFeatureLevel } from '../../server/state/command-levels.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { Condition, KeyOp, SingleWrite } from '../../src/wire/key-ops.ts';

@@ -1,16 +1,16 @@
-import { neverStored } from '../../src/replica/writes/withheld-values.ts';
-import { isInDocument } from '../../src/schema/document-validation.ts';
-import { findViolations } from '../../src/schema/write-validation.ts';
+import { isInDocument } from '../../config/schema/document-validation.ts';
+import { findViolations } from '../../config/schema/write-validation.ts';
+import { neverStored } from '../../server/replica/writes/withheld-values.ts';
 import {
   type Command,
   type LastRenewal,
   loginField,
   MAX_FEATURE_LEVEL,
   requiredFeatureLevel,
-} from '../../src/state/command-levels.ts';
-import { needsTime } from '../../src/state/commands.ts';
-import { type Findings, withoutValues } from '../../src/state/violations.ts';
-import { runToCompletion } from '../../src/state/work.ts';
+} from '../../server/state/command-levels.ts';
+import { needsTime } from '../../server/state/commands.ts';
+import { type Findings, withoutValues } from '../../server/state/violations.ts';
+import { runToCompletion } from '../../server/state/work.ts';
 import { FEATURE_LEVEL } from '../../src/wire/feature-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { WriteRequest } from '../../src/wire/ops.ts';

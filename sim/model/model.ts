@@ -1,4 +1,4 @@
-import type { Command } from '../../src/state/command-levels.ts';
+import type { Command } from '../../server/state/command-levels.ts';
 import type { LeaseId } from '../../src/wire/fields.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 import type { ReadRequest, RequestOf, WriteRequest } from '../../src/wire/ops.ts';
@@ -70,7 +70,7 @@ export function payloadsOf(write: WriteRequest): string[] {
 }
 
 /**
- * A second implementation of the store, which follows PROTOCOL.md and shares only types with `src`. It prefers
+ * A second implementation of the store, which follows PROTOCOL.md and shares only types with the node. It prefers
  * simplicity to speed: it keeps every version of every key, and recounts what the real store tracks incrementally.
  */
 export class Model {

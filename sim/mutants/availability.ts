@@ -2,7 +2,7 @@ import { AVAILABILITY } from '../checks/availability.ts';
 import type { Mutant } from './mutant.ts';
 
 const ADDRESSES_FILE = 'client/connection/addresses.js';
-const STALL_POLL_FILE = 'src/replica/cluster/stall-poll.js';
+const STALL_POLL_FILE = 'server/replica/cluster/stall-poll.js';
 
 /** Bugs that lose no data, but keep a healthy majority from serving. */
 export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
@@ -15,7 +15,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'availability: a node dials the address in its own log, however old that is',
-    file: 'src/peers/peers.js',
+    file: 'server/peers/peers.js',
     find: 'inbound.member > view.latestConfigIndex',
     replace: 'false',
     caughtBy: {
@@ -34,7 +34,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'availability: a stopping node refuses the clients that it has released',
-    file: 'src/net/frontend.js',
+    file: 'server/net/frontend.js',
     find: 'const isOverLimit =',
     replace: 'if (this.isStopping) return void socket.destroy(); const isOverLimit =',
     caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 12 },

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-const RENEWALS_FILE = 'src/replica/leases/renewals.js';
+const RENEWALS_FILE = 'server/replica/leases/renewals.js';
 
 /**
  * Bugs that show only where several features meet. No scenario aims at them, and seeds find them all. The two that name a
@@ -23,7 +23,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'heartbeats keep a leader whose entries do not arrive',
-    file: 'src/peers/stall-detector.js',
+    file: 'server/peers/stall-detector.js',
     find: 'return this.#stalledMs >= MAIN_CONNECTION_STALL_MS;',
     replace: 'return false;',
     caughtBy: {
@@ -34,11 +34,11 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a new leader does not catch up with the cluster time of its voters',
-    file: 'src/replica/leases/cluster-time.js',
+    file: 'server/replica/leases/cluster-time.js',
     find: 'if (!isSuperseded && !isKnown)',
     replace: 'if (false)',
     caughtBy: {
-      file: 'test/src/replica/leases/cluster-time.test.js',
+      file: 'test/server/replica/leases/cluster-time.test.js',
       title: 'a candidate catches up with the latest timestamp of its voters',
     },
   },
@@ -48,7 +48,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     find: 'if (isDue && this.#findOpen',
     replace: 'if (isDue && isInFlight(state, open.awaited)) continue; if (isDue && this.#findOpen',
     caughtBy: {
-      file: 'test/src/replica/leases/renewals.test.js',
+      file: 'test/server/replica/leases/renewals.test.js',
       title: 'does not wait for a request that will be rejected',
     },
   },
@@ -68,21 +68,21 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',
-    file: 'src/schema/document-validation.js',
+    file: 'config/schema/document-validation.js',
     find: 'includesLeased && hasGrown(earlier, finding)',
     replace: 'false',
     caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 17 },
   },
   {
     name: 'a sensitive value that its schema rejects is logged',
-    file: 'src/replica/writes/withheld-values.js',
+    file: 'server/replica/writes/withheld-values.js',
     find: 'const { policies, sessions } = store;',
     replace: 'const { policies, sessions } = store; return found;',
     caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 2 },
   },
   {
     name: 'a node replies to hash while it loads a snapshot',
-    file: 'src/node/client-requests.js',
+    file: 'server/node/client-requests.js',
     find: 'if (needsLoad && router !== undefined)',
     replace: 'if (false)',
     caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 8 },

@@ -11,33 +11,33 @@ const ONE_MAJORITY = '((has) => quorum.voters.filter(has).length * 2 > quorum.vo
 export const IN_FLIGHT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a set-role in flight goes unnoticed, so a removal skips validation',
-    file: 'src/replica/writes/rule-change-gate.js',
+    file: 'server/replica/writes/rule-change-gate.js',
     find: "'set-role': 'access',",
     replace: '',
     caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 2 },
   },
   {
     name: 'a long search for plain text goes on under the old policies',
-    file: 'src/replica/writes/encryption-gate.js',
+    file: 'server/replica/writes/encryption-gate.js',
     find: 'known?.policies === policies',
     replace: 'known !== undefined',
     caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 2 },
   },
   {
     name: 'a follower that installs a snapshot does not learn its open leases',
-    file: 'src/replica/components.js',
+    file: 'server/replica/components.js',
     find: 'renewals.reset();',
     replace: '',
     caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 6 },
   },
   {
     name: 'the rule for stalled links is off for gRPC',
-    file: 'src/peers/peers.js',
+    file: 'server/peers/peers.js',
     find: 'const { bytesReceived } = main.connection;',
     replace: 'const bytesReceived = main.connection.sendReply ? undefined : main.connection.bytesReceived;',
     // grpc-js cannot run in a simulation.
     caughtBy: {
-      file: 'test/src/peers/transports.test.js',
+      file: 'test/server/peers/transports.test.js',
       title: 'over grpc a node names the peer whose entries are stuck',
     },
   },

@@ -7,7 +7,7 @@ const CONFIGURATION_FILE = 'src/raft/configuration.js';
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node without data begins a cluster before the others have answered',
-    file: 'src/node/bootstrap.js',
+    file: 'server/node/bootstrap.js',
     find: "return this.#observations.get(id)?.is === 'ready' || isEmptyMember;",
     replace: "return this.#observations.get(id)?.is !== 'member' || isEmptyMember;",
     caughtBy: 'nodes that have lost their data do not outvote the last copy',

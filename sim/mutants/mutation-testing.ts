@@ -11,9 +11,8 @@ import { tuningOfWorld } from '../world/simulate.ts';
 import type { Mutant } from './mutant.ts';
 import { DIST_DIR, makeVariant } from './variants.ts';
 
-const COPIED_DIRECTORIES = ['src', 'client', 'stages', 'sim', 'tools/shared', 'test/shared'];
-/** What the fixtures of a test import besides. */
-const FIXTURE_DIRECTORIES = ['bin', 'cli', 'lab'];
+/** What the scenarios and tests import, besides the product. */
+const SHARED_DIRECTORIES = ['tools/shared', 'test/shared'];
 const MAX_SEARCHED_SEEDS = 200;
 
 export interface MutantResult {
@@ -25,7 +24,7 @@ export interface MutantResult {
   readonly runs: number;
 }
 
-/** The directory of a test and its helpers, such as `test/src/replica`. */
+/** The directory of a test and its helpers, such as `test/server/replica`. */
 function moduleOf(testFile: string): string {
   return dirname(testFile).split('/').slice(0, 3).join('/');
 }
@@ -36,10 +35,10 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
   const { caughtBy } = mutant;
   const directories =
     typeof caughtBy === 'object' && 'file' in caughtBy
-      ? [...COPIED_DIRECTORIES, ...FIXTURE_DIRECTORIES, moduleOf(caughtBy.file)]
-      : COPIED_DIRECTORIES;
+      ? [...SHARED_DIRECTORIES, moduleOf(caughtBy.file)]
+      : SHARED_DIRECTORIES;
   try {
-    return await use(makeVariant(root, directories, [mutant, ...(mutant.morePatches ?? [])]));
+    return await use(makeVariant(root, [mutant, ...(mutant.morePatches ?? [])], directories));
   } finally {
     rmSync(root, { recursive: true, force: true });
   }

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts';
 
-const COMPACTION_FILE = 'src/replica/snapshots/compaction.js';
+const COMPACTION_FILE = 'server/replica/snapshots/compaction.js';
 
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -12,7 +12,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the log is compacted before the name of the snapshot is durable',
-    file: 'src/disk/snapshot-files.js',
+    file: 'server/disk/snapshot-files.js',
     find: `const fd = spare.open(directory, DIRECTORY_OPEN_FLAGS);
             files.fsync(fd, error => {`,
     replace:
@@ -28,7 +28,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the files are compacted further than the log',
-    file: 'src/disk/segmented-log.js',
+    file: 'server/disk/segmented-log.js',
     find: 'const throughIndex = Math.min(base.index, retainAfterIndex);',
     replace: 'const throughIndex = retainAfterIndex;',
     caughtBy: 'a leader may compact its log while it sends snapshots',
@@ -49,11 +49,11 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'later chunks take the room of the missing one',
-    file: 'src/replica/snapshots/incoming-snapshot.js',
+    file: 'server/replica/snapshots/incoming-snapshot.js',
     find: 'offset < incoming.size + RECEIVE_WINDOW_BYTES',
     replace: "[...this.#chunks.values()].join('').length < RECEIVE_WINDOW_BYTES",
     caughtBy: {
-      file: 'test/src/replica/snapshots/incoming-snapshot.test.js',
+      file: 'test/server/replica/snapshots/incoming-snapshot.test.js',
       title: 'the missing chunk is accepted, whichever others have arrived before it',
     },
   },
@@ -63,7 +63,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     find: 'end - offset < maxBytes',
     replace: 'chunks.length < THRESHOLDS.snapshotChunksPerCycle',
     caughtBy: {
-      file: 'test/src/replica/snapshots/compaction.test.js',
+      file: 'test/server/replica/snapshots/compaction.test.js',
       title: 'a follower is sent fewer chunks in a cycle if large values make them longer',
     },
   },

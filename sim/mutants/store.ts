@@ -4,28 +4,28 @@ import type { Mutant } from './mutant.ts';
 export const STORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batched renewal answers OK and renews nothing',
-    file: 'src/state/lease-writes.js',
+    file: 'server/state/lease-writes.js',
     find: 'store.leases.renew(leaseId, time)',
     replace: 'store.leases.get(leaseId)',
     caughtBy: 'a batched renewal extends each of its leases',
   },
   {
     name: 'a lease is closed at its last logged renewal',
-    file: 'src/replica/leases/renewals.js',
+    file: 'server/replica/leases/renewals.js',
     find: 'due.push(this.#closingOf(id, open))',
     replace: 'due.push([id, store.time])',
     caughtBy: 'a lease that is renewed in memory expires on time',
   },
   {
     name: 'a leader replies to a renewal without confirming that it still leads',
-    file: 'src/replica/leases/renewals.js',
+    file: 'server/replica/leases/renewals.js',
     find: 'this.#replyIfStillLeader(responder, () =>',
     replace: '((_, outcomeOf) => responder.reply(outcomeOf()))(responder, () =>',
     caughtBy: 'a deposed leader confirms no renewal',
   },
   {
     name: "the reply to compact depends on the node's own history",
-    file: 'src/state/commands.js',
+    file: 'server/state/commands.js',
     find: 'if (rev > store.rev)',
     replace: 'if (rev > store.rev || rev < store.history.compacted)',
     caughtBy: {
@@ -35,7 +35,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the size of an entry does not count its conditions',
-    file: 'src/replica/writes/proposer.js',
+    file: 'server/replica/writes/proposer.js',
     find: 'proposals.push(proposal);',
     replace: 'proposals.push({ ...proposal, size: JSON.stringify({ ...command, if: [] }).length });',
     caughtBy: 'a follower catches up on entries with large conditions',

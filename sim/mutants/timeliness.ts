@@ -1,7 +1,7 @@
 import { ETCD_TIMELINESS, HONESTY, STABILITY, TIMELINESS } from '../checks/timeliness.ts';
 import type { Mutant } from './mutant.ts';
 
-const FRESHNESS_FILE = 'src/replica/watches/freshness.js';
+const FRESHNESS_FILE = 'server/replica/watches/freshness.js';
 
 /** Bugs that leave an application with old values, or make it move for no gain. */
 export const TIMELINESS_MUTANTS: readonly Mutant[] = [
@@ -35,7 +35,7 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'timeliness: an etcd watch stays at a node that is behind, as long as that knows a leader',
-    file: 'src/api/etcd/call-dispatcher.js',
+    file: 'server/api/etcd/call-dispatcher.js',
     find: 'if (behind !== true) this.#currentAt = now;',
     replace: 'this.#currentAt = now;',
     caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 42 },

@@ -1,7 +1,7 @@
 import { cpSync, linkSync, mkdirSync, readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 
 export const DIST_DIR = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -40,10 +40,27 @@ export function patchedFile(patch: Patch): string {
   return patchCompiled(readFileSync(join(DIST_DIR, patch.file), 'utf8'), patch);
 }
 
-/** Creates a patched copy of these directories of the compiled code, and returns its dist directory. */
-export function makeVariant(root: string, directories: readonly string[], patches: readonly Patch[]): string {
+/** The compiled code without the tools and the tests. */
+export const PRODUCT_DIRECTORIES: readonly string[] = [
+  'src',
+  'stages',
+  'config',
+  'server',
+  'sim',
+  'client',
+  'cli',
+  'lab',
+  'bin',
+];
+
+/** Creates a patched copy of the compiled product, and of any other directories, and returns its dist directory. */
+export function makeVariant(
+  root: string,
+  patches: readonly Patch[],
+  otherDirectories: readonly string[] = [],
+): string {
   const tree = join(root, 'dist/');
-  for (const directory of directories) {
+  for (const directory of new Set([...PRODUCT_DIRECTORIES, ...otherDirectories])) {
     for (const entry of readdirSync(join(DIST_DIR, directory), { recursive: true, withFileTypes: true })) {
       if (!entry.isFile() || !entry.name.endsWith('.js')) continue;
       const from = join(entry.parentPath, entry.name);
@@ -67,10 +84,10 @@ export function makeVariant(root: string, directories: readonly string[], patche
 
 /** The compiled modules that export the members of a `Build` (world/builds.ts). The web page bundles them too. */
 export const BUILD_MODULES: readonly string[] = [
-  'src/disk/journal-open.js',
-  'src/node/raft-node.js',
-  'src/state/image.js',
-  'src/state/store.js',
+  'server/disk/journal-open.js',
+  'server/node/raft-node.js',
+  'server/state/image.js',
+  'server/state/store.js',
   'src/wire/ops.js',
   'stages/8-membership/raft.js',
 ];
@@ -94,7 +111,7 @@ export const NEXT_VERSION_PATCHES: readonly Patch[] = [
     },`,
   },
   {
-    file: 'src/state/commands.js',
+    file: 'server/state/commands.js',
     find: 'function applyWrite(store, command) {',
     replace: `function applyWrite(store, command) {
     if (command.op === 'put') return applyWrite(store, { ...command, op: 'set' });`,

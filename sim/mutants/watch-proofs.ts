@@ -9,19 +9,19 @@ function seedsFrom(fromSeed: number): SeedSearch {
 export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
   {
     name: 'a proof misses a compacted write that a retained event hides',
-    file: 'src/state/quiet-range.js',
+    file: 'server/state/quiet-range.js',
     find: 'survivors.add(name, prev);',
     replace: ';',
     caughtBy: seedsFrom(1),
   },
   {
     name: 'a proof misses the keys that were deleted with their lease',
-    file: 'src/state/store.js',
+    file: 'server/state/store.js',
     find: 'if (entry === undefined) this.deletions.recordKey(',
     replace: 'if (entry === undefined && !events[0].prev?.lease) this.deletions.recordKey(',
     morePatches: [
       {
-        file: 'src/state/store.js',
+        file: 'server/state/store.js',
         find: 'this.deletions.record(events,',
         replace: 'this.deletions.record(events.filter(({ prev }) => !prev?.lease),',
       },
@@ -30,14 +30,14 @@ export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a proof takes a snapshot without a summary for one without deletions',
-    file: 'src/state/image.js',
+    file: 'server/state/image.js',
     find: 'this.#store.deletions.forgetThrough(rev);',
     replace: ';',
     caughtBy: seedsFrom(2),
   },
   {
     name: 'a proof after a crash lacks the deletions that were unmerged when the log was compacted',
-    file: 'src/state/deletion-summary.js',
+    file: 'server/state/deletion-summary.js',
     find: 'entries: this.#entries().map(',
     replace: 'entries: this.#merged.map(',
     caughtBy: seedsFrom(1),

@@ -1,7 +1,7 @@
-import { LineRequest, Pipeline } from '../../src/api/lines/pipeline.ts';
+import { LineRequest, Pipeline } from '../../server/api/lines/pipeline.ts';
+import { type Client, NATIVE_WATCH_TERMS, timeoutOf } from '../../server/ports/requests.ts';
+import { OWNER_LOGIN } from '../../server/state/access.ts';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
-import { type Client, NATIVE_WATCH_TERMS, timeoutOf } from '../../src/ports/requests.ts';
-import { OWNER_LOGIN } from '../../src/state/access.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 

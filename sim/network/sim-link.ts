@@ -1,10 +1,10 @@
-import type { PeerConnection, PeerSession } from '../../src/net/security.ts';
-import { type NodeMessage, raftCodec } from '../../src/peers/codec.ts';
-import { FrameReader, frameText } from '../../src/peers/frames.ts';
-import type { Handshake } from '../../src/peers/handshake.ts';
-import { INITIAL_BACKOFF_MS, MAX_BACKOFF_MS } from '../../src/peers/link.ts';
-import type { LinkEvents, PeerLink } from '../../src/peers/peers.ts';
-import type { Frame } from '../../src/ports/transport.ts';
+import type { PeerConnection, PeerSession } from '../../server/net/security.ts';
+import { type NodeMessage, raftCodec } from '../../server/peers/codec.ts';
+import { FrameReader, frameText } from '../../server/peers/frames.ts';
+import type { Handshake } from '../../server/peers/handshake.ts';
+import { INITIAL_BACKOFF_MS, MAX_BACKOFF_MS } from '../../server/peers/link.ts';
+import type { LinkEvents, PeerLink } from '../../server/peers/peers.ts';
+import type { Frame } from '../../server/ports/transport.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { messageOf, violated } from '../checks/violation.ts';
 import type { Timeline } from '../core/timeline.ts';

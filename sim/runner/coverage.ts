@@ -10,7 +10,14 @@ import { SEED_WORKER_OPTIONS } from './pool.ts';
 import type { TaskResult } from './task.ts';
 
 /** The directories that the seeds are meant to cover. */
-const DIRECTORIES = ['src/replica', 'src/state', 'src/memory', 'src/schema', 'src/peers', 'src/disk'];
+const DIRECTORIES = [
+  'server/replica',
+  'server/state',
+  'server/memory',
+  'config/schema',
+  'server/peers',
+  'server/disk',
+];
 /** A compiled line without code of its own: a comment, an import or closing brackets. */
 const NOT_CODE = /^\s*(\/\/|\/?\*|import |[\])};,\s]*$)/;
 

@@ -1,4 +1,4 @@
-import type { NodeMessage } from '../../src/peers/codec.ts';
+import type { NodeMessage } from '../../server/peers/codec.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import { hasEntriesAfter, isAppend, lastIndexOf, sentBy } from './entries.ts';
 import { type Scenario, scenarioDeclarer } from './scenario-driver.ts';

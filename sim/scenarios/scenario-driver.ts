@@ -1,5 +1,5 @@
-import type { NodeMessage } from '../../src/peers/codec.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import type { NodeMessage } from '../../server/peers/codec.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import type { KeyOp } from '../../src/wire/key-ops.ts';
 import type { KeyWrite, Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';

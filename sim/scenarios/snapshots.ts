@@ -1,4 +1,4 @@
-import type { NodeMessage } from '../../src/peers/codec.ts';
+import type { NodeMessage } from '../../server/peers/codec.ts';
 import { LARGE_VALUE_CHARS } from '../clients/sim-client.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import { commitIndexOf, isVoteFile, lastIndexOf, sentBy, sentTo, snapshotIndexOf } from './entries.ts';

@@ -1,10 +1,10 @@
 import { unlinkSync } from 'node:fs';
-import { type FileSystem, makeDirectory, REAL_FILE_SYSTEM } from '../../src/disk/file-system.ts';
-import { openLocked } from '../../src/disk/journal-open.ts';
-import { Ledger } from '../../src/memory/ledger.ts';
-import type { NodeOptions, RunningNode } from '../../src/node/options.ts';
-import { UNLIMITED_HEAP } from '../../src/ports/memory.ts';
-import type { Stage } from '../../stages/stages.ts';
+import { type FileSystem, makeDirectory, REAL_FILE_SYSTEM } from '../../server/disk/file-system.ts';
+import { openLocked } from '../../server/disk/journal-open.ts';
+import { Ledger } from '../../server/memory/ledger.ts';
+import type { NodeOptions, RunningNode } from '../../server/node/options.ts';
+import { UNLIMITED_HEAP } from '../../server/ports/memory.ts';
+import type { Stage } from '../../server/stages/stages.ts';
 import type { SimDisk } from '../disk/sim-disk.ts';
 import type { SimHost } from './host.ts';
 import type { HostOptions, Simulation } from './simulation.ts';

@@ -1,7 +1,7 @@
-import type { ClientConnection } from '../../src/net/client-connection.ts';
-import type { Frontend } from '../../src/net/frontend.ts';
-import { Http2Session } from '../../src/net/http2.ts';
-import { EVERY_SWEEP } from '../../src/net/sweep-schedule.ts';
+import type { ClientConnection } from '../../server/net/client-connection.ts';
+import type { Frontend } from '../../server/net/frontend.ts';
+import { Http2Session } from '../../server/net/http2.ts';
+import { EVERY_SWEEP } from '../../server/net/sweep-schedule.ts';
 
 /**
  * A node's sweep visits only the connections that are due. After each one, this scans them all, and throws if one was

@@ -2,9 +2,10 @@
  * Most bugs need two things at once, such as a policy change during the very validation that uses the policy. Such a
  * moment lasts about a millisecond, so requests and faults at random times rarely hit it. The monitor tells them when.
  */
+
+import type { Replica } from '../../server/replica/replica.ts';
 import type { Entry } from '../../src/raft/log.ts';
 import type { State } from '../../src/raft/state.ts';
-import type { Replica } from '../../src/replica/replica.ts';
 import type { SimNode } from './sim-node.ts';
 
 /** Whether a node is in each activity. */

@@ -2,10 +2,10 @@ import { rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { threadId } from 'node:worker_threads';
-import { openLocked } from '../../src/disk/journal-open.ts';
-import { RaftNode } from '../../src/node/raft-node.ts';
-import { ImageReader, serializeStore } from '../../src/state/image.ts';
-import { Store } from '../../src/state/store.ts';
+import { openLocked } from '../../server/disk/journal-open.ts';
+import { RaftNode } from '../../server/node/raft-node.ts';
+import { ImageReader, serializeStore } from '../../server/state/image.ts';
+import { Store } from '../../server/state/store.ts';
 import { isMutating, OPS } from '../../src/wire/ops.ts';
 import { Raft } from '../../stages/8-membership/raft.ts';
 import { BUILD_MODULES, DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../mutants/variants.ts';
@@ -43,7 +43,7 @@ export function nextBuild(): Build {
 
 function loadNextBuild(root: string): Build {
   try {
-    const tree = makeVariant(root, ['src', 'stages'], NEXT_VERSION_PATCHES);
+    const tree = makeVariant(root, NEXT_VERSION_PATCHES);
     const requireFromTree = createRequire(join(tree, 'src'));
     return Object.assign({}, ...BUILD_MODULES.map(path => requireFromTree(`./${path}`)));
   } finally {

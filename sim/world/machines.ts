@@ -1,6 +1,6 @@
-import { handleNodeRequest } from '../../src/api/lines/status.ts';
-import type { Dial } from '../../src/peers/peers.ts';
-import type { StatusQuery } from '../../src/replica/cluster/membership.ts';
+import { handleNodeRequest } from '../../server/api/lines/status.ts';
+import type { Dial } from '../../server/peers/peers.ts';
+import type { StatusQuery } from '../../server/replica/cluster/membership.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import { failure } from '../../src/wire/errors.ts';
 import { failed } from '../../src/wire/reply.ts';

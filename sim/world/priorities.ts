@@ -1,5 +1,5 @@
+import { MAX_PREFERENCE_WAIT_MS } from '../../server/replica/cluster/leader-preference.ts';
 import { quorumOf } from '../../src/raft/configuration.ts';
-import { MAX_PREFERENCE_WAIT_MS } from '../../src/replica/cluster/leader-preference.ts';
 import { MAX_GAP_MS } from '../checks/availability.ts';
 import { timeLimitMs } from '../checks/time-limit.ts';
 import { Violation } from '../checks/violation.ts';

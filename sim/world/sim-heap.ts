@@ -1,4 +1,4 @@
-import type { Heap } from '../../src/ports/memory.ts';
+import type { Heap } from '../../server/ports/memory.ts';
 
 /** A heap in which a scenario or a fault decides how much memory the runtime takes. */
 export class SimHeap implements Heap {

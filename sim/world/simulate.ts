@@ -1,6 +1,6 @@
-import { MAX_VOTE_FILE_BYTES } from '../../src/disk/journal.ts';
-import { DEFAULT_SEGMENT_BYTES } from '../../src/disk/segmented-log.ts';
-import { DEFAULT_COMPACTION_LIMITS } from '../../src/replica/snapshots/compaction.ts';
+import { MAX_VOTE_FILE_BYTES } from '../../server/disk/journal.ts';
+import { DEFAULT_SEGMENT_BYTES } from '../../server/disk/segmented-log.ts';
+import { DEFAULT_COMPACTION_LIMITS } from '../../server/replica/snapshots/compaction.ts';
 import { setThresholds } from '../../src/tuning/thresholds.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { ALLOWANCES } from '../checks/allowances.ts';

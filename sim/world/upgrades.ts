@@ -1,4 +1,4 @@
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
 import { CURRENT_BUILD, nextBuild } from './builds.ts';

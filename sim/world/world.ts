@@ -1,6 +1,6 @@
-import { type DataDirectoryError, errorCodeOf } from '../../src/disk/disk-errors.ts';
-import type { NodeMessage } from '../../src/peers/codec.ts';
-import type { OutdatedVersionError } from '../../src/state/command-levels.ts';
+import { type DataDirectoryError, errorCodeOf } from '../../server/disk/disk-errors.ts';
+import type { NodeMessage } from '../../server/peers/codec.ts';
+import type { OutdatedVersionError } from '../../server/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { checkState } from '../checks/check-state.ts';

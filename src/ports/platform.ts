@@ -24,7 +24,7 @@ export interface Network {
 
 /**
  * All sources of nondeterminism in a node or a client, apart from its files. The simulator has the other implementation
- * (sim/system/host.ts), and `npm run check` keeps `src` and `client` from bypassing it.
+ * (sim/system/host.ts), and `npm run check` keeps the node and the client from bypassing it.
  */
 export interface Platform {
   readonly clock: Clock;

@@ -30,7 +30,7 @@ export interface MemberStatus extends NodeAddress {
   readonly priority?: number;
 }
 
-// To add a field, declare it here. Then `src/api/lines/status.ts` and `src/node/node-status.ts` do not compile until
+// To add a field, declare it here. Then `server/api/lines/status.ts` and `server/node/node-status.ts` do not compile until
 // they set it, and `npm run check` fails until `StatusReply` of `proto/raftline.proto` has it.
 /** The state of a node. Indexes count log entries, and sizes are bytes. */
 export interface Status {

@@ -5,7 +5,7 @@ import { RawLineConnection } from '../../cli/prompt/raw-line-connection.ts';
 import { connect } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { streamBackup } from '../../client/tooling/backup.ts';
-import { queryNode } from '../../src/peers/query-node.ts';
+import { queryNode } from '../../server/peers/query-node.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { slow } from '../shared/long.ts';
 import { collect, failureOf, rejection } from '../shared/scripted-server.ts';

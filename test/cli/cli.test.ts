@@ -14,7 +14,7 @@ import { commandHelp, promptHelp } from '../../cli/program/help.ts';
 import { defaultAddresses, saveLabAddresses } from '../../cli/program/lab-addresses.ts';
 import { connect } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
-import type { RunningNode } from '../../src/node/options.ts';
+import type { RunningNode } from '../../server/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';

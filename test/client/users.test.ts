@@ -8,7 +8,7 @@ import {
   connect,
   type WatchUpdate,
 } from '../../client/client.ts';
-import { addEventsListener } from '../../src/ports/events.ts';
+import { addEventsListener } from '../../server/ports/events.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import { Verdicts } from '../../tools/chaos/verdicts.ts';
 import { World } from '../../tools/chaos/world.ts';
 import { freePort } from '../../tools/shared/free-ports.ts';

@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { COMMAND_LEVELS } from '../../src/state/command-levels.ts';
+import { COMMAND_LEVELS } from '../../server/state/command-levels.ts';
 
 const directory = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 

@@ -79,7 +79,7 @@ async function recordData(data: string): Promise<void> {
 /** Records the commands and fields that the release can log. Later additions need a higher feature level. */
 async function recordLevels(): Promise<void> {
   const { COMMAND_LEVELS } = await import(
-    pathToFileURL(join(clone, 'dist/src/state/command-levels.js')).href
+    pathToFileURL(join(clone, 'dist/server/state/command-levels.js')).href
   );
   writeFileSync(join(release, 'levels.json'), `${JSON.stringify(COMMAND_LEVELS, null, 1)}\n`);
 }

@@ -42,16 +42,24 @@ describe('the import rules of the source directories', () => {
 
     const faults: [file: string, text: string, imported: string][] = [
       ['src/raft/log.ts', "import { a } from '../wire/a.ts';", 'src/wire/a.ts'],
-      ['src/raft/deep/log.ts', "import '../../node/host.ts';", 'src/node/host.ts'],
-      ['src/kv/store.ts', "import type { Leases } from '../state/leases.ts';", 'src/state/leases.ts'],
+      ['src/raft/deep/log.ts', "import '../../../server/node/host.ts';", 'server/node/host.ts'],
+      [
+        'src/kv/store.ts',
+        "import type { Leases } from '../../server/state/leases.ts';",
+        'server/state/leases.ts',
+      ],
       ['src/wire/ops.ts', "export { a } from '../kv/a.ts';", 'src/kv/a.ts'],
-      ['src/net/tls.ts', "import { a } from '../api/lines/a.ts';", 'src/api/lines/a.ts'],
-      ['src/api/http/a.ts', "import { a } from '../lines/a.ts';", 'src/api/lines/a.ts'],
-      ['src/node/host.ts', "const a: import('../../client/a.ts').A = 1;", 'client/a.ts'],
+      ['server/net/tls.ts', "import { a } from '../api/lines/a.ts';", 'server/api/lines/a.ts'],
+      ['server/api/http/a.ts', "import { a } from '../lines/a.ts';", 'server/api/lines/a.ts'],
+      ['server/node/host.ts', "const a: import('../../client/a.ts').A = 1;", 'client/a.ts'],
       ['src/attic/a.ts', "import '../wire/a.ts';", 'src/wire/a.ts'],
       ['client/client.ts', "import {\n  a,\n  b,\n} from '../src/kv/a.ts';", 'src/kv/a.ts'],
       ['cli/review/a.ts', "await import('../../lab/cluster/a.ts');", 'lab/cluster/a.ts'],
-      ['cli/review/a.ts', "import { a } from '../../src/document/outline.ts';", 'src/document/outline.ts'],
+      [
+        'cli/review/a.ts',
+        "import { a } from '../../config/document/outline.ts';",
+        'config/document/outline.ts',
+      ],
       ['cli/review/a.ts', "import { a } from '../../client/age/age.ts';", 'client/age/age.ts'],
       [
         'cli/review/a.ts',
@@ -60,12 +68,16 @@ describe('the import rules of the source directories', () => {
       ],
       [
         'client/views/a.ts',
-        "import { a } from '../../src/document/encrypted.ts';",
-        'src/document/encrypted.ts',
+        "import { a } from '../../config/document/encrypted.ts';",
+        'config/document/encrypted.ts',
       ],
-      ['src/replica/a.ts', "import { a } from '../document/outline.ts';", 'src/document/outline.ts'],
-      ['client/config/a.ts', "import '../../src/config/reading/a.ts';", 'src/config/reading/a.ts'],
-      ['cli/review/a.ts', "import '../../src/config/sixth.ts';", 'src/config/sixth.ts'],
+      [
+        'server/replica/a.ts',
+        "import { a } from '../../config/document/outline.ts';",
+        'config/document/outline.ts',
+      ],
+      ['client/config/a.ts', "import '../../config/engine/reading/a.ts';", 'config/engine/reading/a.ts'],
+      ['cli/review/a.ts', "import '../../config/engine/sixth.ts';", 'config/engine/sixth.ts'],
       ['client/lock.ts', "import { a } from '../cli/review/a.ts';", 'cli/review/a.ts'],
       ['client/connection/a.ts', "import '../views/a.ts';", 'client/views/a.ts'],
       ['client/config/a.ts', "import '../client.ts';", 'client/client.ts'],
@@ -75,10 +87,19 @@ describe('the import rules of the source directories', () => {
       ['cli/prompt/a.ts', "import '../commands/keys/a.ts';", 'cli/commands/keys/a.ts'],
       ['sim/world/world.ts', "import { a } from '../../lab/web/a.ts';", 'lab/web/a.ts'],
       ['lab/cluster/a.ts', "import { a } from '../../stages/2-two/server.ts';", 'stages/2-two/server.ts'],
-      ['lab/cluster/a.ts', "import { a } from '../../src/node/a.ts';", 'src/node/a.ts'],
+      ['lab/cluster/a.ts', "import { a } from '../../server/node/a.ts';", 'server/node/a.ts'],
       ['stages/2-two/a.ts', "import { a } from '../4-four/a.ts';", 'stages/4-four/a.ts'],
       ['stages/4-four/raft.ts', "import { a } from '../2-two/raft.ts';", 'stages/2-two/raft.ts'],
-      ['stages/4-four/raft.ts', "import { a } from '../stages.ts';", 'stages/stages.ts'],
+      ['stages/4-four/server.ts', "import '../../server/node/a.ts';", 'server/node/a.ts'],
+      ['stages/4-four/server.ts', "import '../../config/document/a.ts';", 'config/document/a.ts'],
+      ['stages/4-four/server.ts', "import '../../client/client.ts';", 'client/client.ts'],
+      ['src/kv/a.ts', "import '../../config/document/a.ts';", 'config/document/a.ts'],
+      ['config/schema/a.ts', "import '../../server/memory/a.ts';", 'server/memory/a.ts'],
+      ['config/schema/a.ts', "import '../engine/read.ts';", 'config/engine/read.ts'],
+      ['client/views/a.ts', "import '../../server/ports/a.ts';", 'server/ports/a.ts'],
+      ['server/node/a.ts', "import '../../config/engine/read.ts';", 'config/engine/read.ts'],
+      ['server/node/a.ts', "import '../../stages/4-four/raft.ts';", 'stages/4-four/raft.ts'],
+      ['server/node/a.ts', "import '../stages/stages.ts';", 'server/stages/stages.ts'],
       ['cli/program/a.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
       ['tools/chaos/a.ts', "import { a } from '../../test/a.ts';", 'test/a.ts'],
       ['lab/cluster/a.ts', "import { a } from '../web/a.ts';", 'lab/web/a.ts'],
@@ -103,13 +124,18 @@ describe('the import rules of the source directories', () => {
     });
 
     it('the check accepts permitted imports', () => {
-      write('src/node/host.ts', "import '../ports/a.ts';\nimport '../raft/a.ts';\nimport '../wire/a.ts';");
-      write('stages/4-four/server.ts', "import '../../src/node/a.ts';\nimport '../2-two/replication.ts';");
-      write('stages/stages.ts', "import './4-four/server.ts';\nimport type { A } from '../src/node/a.ts';");
-      write('lab/cluster/lab.ts', "import '../../stages/stages.ts';\nimport '../../cli/program/verb.ts';");
+      write('server/node/host.ts', "import '../ports/a.ts';\nimport '../../src/raft/a.ts';");
+      write('server/state/a.ts', "import '../../config/schema/a.ts';");
+      write('config/engine/a.ts', "import '../document/a.ts';\nimport '../../src/wire/a.ts';");
+      write('stages/4-four/server.ts', "import '../../src/kv/a.ts';\nimport '../2-two/replication.ts';");
+      write('server/stages/stages.ts', "import '../../stages/4-four/raft.ts';\nimport '../node/a.ts';");
+      write(
+        'lab/cluster/lab.ts',
+        "import '../../server/stages/stages.ts';\nimport '../../cli/program/verb.ts';",
+      );
       write('lab/web/page/page.ts', "import '../../../src/raft/a.ts';\nimport '../../cluster/commands.ts';");
       write('bin/raftline.ts', "import '../lab/cluster/lab.ts';\nimport '../cli/main.ts';");
-      write('cli/program/a.ts', "import '../../src/node/a.ts';\nimport '../../client/a.ts';");
+      write('cli/program/a.ts', "import '../../server/node/a.ts';\nimport '../../client/a.ts';");
       write('test/a/b.test.ts', "import '../../src/raft/a.ts';\nimport '../../stages/4-four/raft.ts';");
       expect(findViolations(tree)).to.deep.equal([]);
     });

@@ -2,22 +2,36 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 
 /** The top-level directories that hold code. */
-const SOURCE_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin', 'tools', 'test'];
+const SOURCE_DIRECTORIES = [
+  'src',
+  'stages',
+  'config',
+  'server',
+  'sim',
+  'client',
+  'cli',
+  'lab',
+  'bin',
+  'tools',
+  'test',
+];
 
 /** Modules, lowest first. A module imports only from itself and from lower layers. */
 type Layers = readonly (readonly string[])[];
 
-const SRC_LAYERS: Layers = [
-  ['collections', 'text', 'tuning'],
-  ['wire', 'raft'],
-  ['document', 'files', 'ports'],
-  ['config', 'kv', 'memory'],
-  ['schema'],
+const SRC_LAYERS: Layers = [['collections', 'text', 'tuning'], ['wire', 'raft'], ['files', 'ports'], ['kv']];
+
+const CONFIG_LAYERS: Layers = [['document'], ['engine', 'schema']];
+
+const SERVER_LAYERS: Layers = [
+  ['ports'],
+  ['memory'],
   ['state'],
   ['disk', 'net'],
   ['peers'],
   ['replica', 'api'],
   ['node'],
+  ['stages'],
 ];
 
 const CLIENT_LAYERS: Layers = [
@@ -54,10 +68,18 @@ const COMMAND_LISTS: readonly string[] = [
   'bin/serve.ts',
 ];
 
-/** The modules of `src` that run outside a node too. The client library ships with them, so they have no dependencies. */
-const SHARED = ['collections', 'text', 'wire', 'document', 'config', 'files', 'ports'].map(
-  module => `src/${module}/`,
-);
+/** The modules that run outside a node too. The client library ships with them, so they have no dependencies. */
+const SHARED = [
+  ...['collections', 'text', 'wire', 'files', 'ports'].map(module => `src/${module}/`),
+  'config/document/',
+  'config/engine/',
+];
+
+/** The production node, with everything that it imports outside the stages. */
+const NODE = ['src/', 'config/', 'server/'];
+
+/** What the lab and the judge, which watch nodes from outside, know of the production node. */
+const NODE_INTERFACE = ['server/ports/', 'server/stages/stages.ts'];
 
 /** The lab's commands and sentences. They use no processes or sockets, so the page can import them. */
 const LAB_COMMANDS: readonly string[] = [
@@ -68,16 +90,16 @@ const LAB_COMMANDS: readonly string[] = [
 
 /** The other files of the configuration engine are private. */
 const ENGINE_INTERFACE: readonly string[] = ['read', 'properties', 'plan', 'secrets', 'findings'].map(
-  name => `src/config/${name}.ts`,
+  name => `config/engine/${name}.ts`,
 );
 
 /** The code that knows how outlines and ciphertext are stored. */
 const OUTLINES_AND_ENCRYPTION =
-  /^(src\/document\/(outline|outline-index|encrypted)\.ts$|client\/(age|encryption)\/)/;
+  /^(config\/document\/(outline|outline-index|encrypted)\.ts$|client\/(age|encryption)\/)/;
 
 /** Only the configuration engine, and the node's gates and schemas, may import that code. */
 const ENGINE_AND_GATES =
-  /^(src\/(config|document|schema)\/|client\/(age|config|encryption|tooling)\/|client\/(keys\/surroundings|views\/view-secrets)\.ts$|src\/replica\/writes\/[\w-]+-gate\.ts$|src\/state\/validate\.ts$)/;
+  /^(config\/|client\/(age|config|encryption|tooling)\/|client\/(keys\/surroundings|views\/view-secrets)\.ts$|server\/replica\/writes\/[\w-]+-gate\.ts$|server\/state\/validate\.ts$)/;
 
 /** The client creates one encrypter and one identity, and these files hold them. */
 const ENCRYPTION_HOLDERS: Readonly<Record<string, readonly string[]>> = {
@@ -179,29 +201,33 @@ function mayImport(file: string, imported: string): boolean {
   const [to = '', toModule = ''] = imported.split('/');
   if (from !== 'test' && OUTLINES_AND_ENCRYPTION.test(imported) && !mayKnowEncodings(file, imported))
     return false;
-  const entersEngine = imported.startsWith('src/config/') && !file.startsWith('src/config/');
+  const entersEngine = imported.startsWith('config/engine/') && !file.startsWith('config/engine/');
   if (from !== 'test' && entersEngine && !ENGINE_INTERFACE.includes(imported)) return false;
   const entersCommand = subjectOf(imported) !== undefined && subjectOf(imported) !== subjectOf(file);
   if (['cli', 'bin'].includes(from) && entersCommand && !COMMAND_LISTS.includes(file)) return false;
   switch (from) {
     case 'src':
-      if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
       return to === 'src' && isInOrder(SRC_LAYERS, fromModule, toModule);
+    case 'config':
+      return to === 'src' || (to === 'config' && isInOrder(CONFIG_LAYERS, fromModule, toModule));
+    case 'server':
+      if (adapterOf(file) && adapterOf(imported)) return adapterOf(file) === adapterOf(imported);
+      if (to === 'server') return isInOrder(SERVER_LAYERS, fromModule, toModule);
+      if (to === 'stages') return fromModule === 'stages';
+      return to === 'src' || (to === 'config' && toModule !== 'engine');
     case 'client':
       // No node can check the plain text of an encrypted value, so the client loads the validator on demand.
-      if (['age', 'encryption'].includes(fromModule) && imported.startsWith('src/schema/')) return true;
+      if (['age', 'encryption'].includes(fromModule) && imported.startsWith('config/schema/')) return true;
       if (to === 'client') return isInOrder(CLIENT_LAYERS, fromModule, toModule);
       return SHARED.some(module => imported.startsWith(module));
     case 'stages':
-      // The stage lists import every stage.
-      if (!/^stages\/\d/.test(file)) return ['src', 'stages'].includes(to);
-      return ['src', 'client'].includes(to) || mayImportStage(fromModule, imported);
+      return to === 'src' || mayImportStage(fromModule, imported);
     case 'sim':
-      return ['sim', 'client', 'src', 'stages'].includes(to);
+      return ['sim', 'client', 'src', 'stages', 'config', 'server'].includes(to);
     case 'cli':
       if (CLIENT_INTERNALS.includes(imported)) return false;
       if (to === 'cli') return isInOrder(CLI_LAYERS, fromModule, toModule);
-      return ['client', 'src'].includes(to) || imported === 'stages/stages.ts';
+      return ['client', 'src', 'config', 'server'].includes(to);
     case 'lab':
       return mayImportInLab(fromModule, imported);
     case 'bin':
@@ -219,7 +245,7 @@ function mayKnowEncodings(file: string, imported: string): boolean {
 
 /** The protocol adapter that a file belongs to, if any. Adapters do not import each other, but share `calls`. */
 function adapterOf(file: string): string | undefined {
-  return /^src\/api\/(?!calls\/)([^/]+)\//.exec(file)?.[1];
+  return /^server\/api\/(?!calls\/)([^/]+)\//.exec(file)?.[1];
 }
 
 /** The directory of `cli/commands` that a file belongs to, if any. */
@@ -229,19 +255,11 @@ function subjectOf(file: string): string | undefined {
 
 function mayImportInLab(part: string, imported: string): boolean {
   const allowed: Readonly<Record<string, readonly string[]>> = {
-    cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, 'src/replica/view.ts', 'stages/stages.ts'],
-    web: ['lab/web/', 'sim/', 'src/', 'stages/', ...LAB_COMMANDS],
-    servers: ['lab/servers/', 'lab/cluster/', 'client/', 'src/', 'stages/stages.ts'],
-    exercises: [
-      'lab/exercises/',
-      'lab/cluster/',
-      'lab/web/replay.ts',
-      'cli/',
-      'sim/',
-      'src/',
-      'stages/stages.ts',
-    ],
-    judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', ...SHARED, 'stages/stages.ts'],
+    cluster: ['lab/cluster/', 'cli/', 'client/', ...SHARED, ...NODE_INTERFACE, 'server/replica/view.ts'],
+    web: ['lab/web/', 'sim/', ...NODE, 'stages/', ...LAB_COMMANDS],
+    servers: ['lab/servers/', 'lab/cluster/', 'client/', ...NODE],
+    exercises: ['lab/exercises/', 'lab/cluster/', 'lab/web/replay.ts', 'cli/', 'sim/', ...NODE],
+    judge: ['lab/judge/', 'lab/cluster/', 'cli/', 'sim/', ...SHARED, ...NODE_INTERFACE],
   };
   return allowed[part]?.some(prefix => imported.startsWith(prefix)) ?? false;
 }

@@ -79,7 +79,7 @@ describe('the files of the package', function () {
       'examples/certs/ca.key',
       'docs/draft.txt',
     ];
-    const builtFiles = ['dist/test/a.test.js', 'dist/src/state/store.js', 'dist/.tsbuildinfo'];
+    const builtFiles = ['dist/test/a.test.js', 'dist/server/state/store.js', 'dist/.tsbuildinfo'];
     for (const file of [...expected, ...others, ...builtFiles, 'proto/notes', 'data/node.json', 'secret']) {
       mkdirSync(dirname(join(directory, file)), { recursive: true });
       writeFileSync(join(directory, file), 'x');
@@ -164,7 +164,7 @@ long.describe('the package', function () {
     const expected =
       /^((package|raftline\.schema)\.json|bin\/launcher\.cjs|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|src\/(collections|config|document|files|memory|ports|schema|text|tuning|wire))\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|client|serve|program)\.cjs|raftline\.1)$/;
+      /^dist\/((client|config|src)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|client|serve|program)\.cjs|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|svg|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
@@ -611,7 +611,7 @@ describe('the client-only package', function () {
   );
 
   long.it('the declarations of the client package are complete, and leave out the internal types', () => {
-    expect(existsSync(join(installAlone(), 'dist/src/config/read.d.ts'))).to.equal(false);
+    expect(existsSync(join(installAlone(), 'dist/config/engine/read.d.ts'))).to.equal(false);
     const files = ['use.mts', 'use.cts'];
     for (const file of files)
       writeFileSync(

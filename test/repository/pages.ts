@@ -5,7 +5,18 @@ import { fileURLToPath } from 'node:url';
 export const root = fileURLToPath(new URL('../../../', import.meta.url));
 
 /** `test` is excluded because it holds the frozen documentation of past releases. */
-const DIRECTORIES = ['client', 'docs', 'examples', 'lab', 'sim', 'src', 'stages', 'tools'];
+const DIRECTORIES = [
+  'client',
+  'config',
+  'docs',
+  'examples',
+  'lab',
+  'server',
+  'sim',
+  'src',
+  'stages',
+  'tools',
+];
 
 export function listPages(): string[] {
   const nested = DIRECTORIES.flatMap(directory =>

@@ -17,9 +17,9 @@ import { LIMITS } from '../../src/wire/limits.ts';
 import type { Op } from '../../src/wire/op-traits.ts';
 import { COMMON_FIELDS, OPS } from '../../src/wire/ops.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
+import { txn } from '../server/state/stores.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
-import { txn } from '../src/state/stores.ts';
 
 /**
  * Operations that gRPC itself provides: cancelling a watch call, closing the channel, and call metadata. `progress`

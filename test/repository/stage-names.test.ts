@@ -1,9 +1,9 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { STAGES, stageNumberOf } from '../../server/stages/stages.ts';
 import { parseBounds } from '../../sim/explore/bounds.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
-import { STAGES, stageNumberOf } from '../../stages/stages.ts';
 import { slow } from '../shared/long.ts';
 import { raftline } from '../shared/program.ts';
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { makeCertificates } from '../../cli/commands/access/certificates.ts';
-import { Security, type SecurityOptions } from '../../src/net/security.ts';
+import { Security, type SecurityOptions } from '../../server/net/security.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import { DEFAULT_TIMING, type Timing } from '../../src/raft/core.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import type { NodeAddress } from '../../src/wire/address.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 

@@ -1,4 +1,4 @@
-import type { RunningNode } from '../../src/node/options.ts';
+import type { RunningNode } from '../../server/node/options.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { conditions } from './conformance/conditions.ts';
 import { counters } from './conformance/counters.ts';

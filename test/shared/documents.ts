@@ -1,8 +1,8 @@
 /* Documents as earlier releases stored them. */
-import { flatten } from '../../src/document/flatten.ts';
-import { textsByPathOf } from '../../src/document/key-texts.ts';
-import { formatOutline, isObjectListed, isOutline, parseOutline } from '../../src/document/outline.ts';
-import { type ConfigMap, treeOf } from '../../src/document/tree.ts';
+import { flatten } from '../../config/document/flatten.ts';
+import { textsByPathOf } from '../../config/document/key-texts.ts';
+import { formatOutline, isObjectListed, isOutline, parseOutline } from '../../config/document/outline.ts';
+import { type ConfigMap, treeOf } from '../../config/document/tree.ts';
 
 /** The texts of a document by path, without outlines. */
 export function plainKeysOf(document: object): Map<string, string> {

@@ -1,5 +1,5 @@
-import { type AccountName, Ledger } from '../../src/memory/ledger.ts';
-import { UNLIMITED_HEAP } from '../../src/ports/memory.ts';
+import { type AccountName, Ledger } from '../../server/memory/ledger.ts';
+import { UNLIMITED_HEAP } from '../../server/ports/memory.ts';
 
 export type Limits = { readonly [Name in AccountName]?: number };
 

@@ -1,9 +1,9 @@
-import { LineServer } from '../../src/api/lines/server.ts';
-import type { ServerOptions } from '../../src/net/frontend.ts';
-import { withoutRaft } from '../../src/net/raft-service.ts';
+import { LineServer } from '../../server/api/lines/server.ts';
+import type { ServerOptions } from '../../server/net/frontend.ts';
+import { withoutRaft } from '../../server/net/raft-service.ts';
+import type { Responder, Service } from '../../server/ports/requests.ts';
+import { clientOriginOf } from '../../server/ports/requests.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
-import type { Responder, Service } from '../../src/ports/requests.ts';
-import { clientOriginOf } from '../../src/ports/requests.ts';
 import { formatAddress } from '../../src/wire/address.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { isSimulated, simulation } from './simulated.ts';

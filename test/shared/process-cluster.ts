@@ -1,6 +1,6 @@
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
-import type { TransportName } from '../../src/node/options.ts';
+import type { TransportName } from '../../server/node/options.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 import {
   connectedLeader,

@@ -2,7 +2,7 @@
  * Only the recommended heap of 1 GiB has room for extreme bursts (see docs/design/memory.md). Filling one takes long, so
  * these flags of Node.js give its room to a node that is filled as quickly as one with 128 MiB.
  */
-import { LIMIT_RATIO } from '../../src/memory/room.ts';
+import { LIMIT_RATIO } from '../../src/ports/room.ts';
 
 const preload = (script: string) => `--import=data:text/javascript,${encodeURIComponent(script)}`;
 

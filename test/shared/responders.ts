@@ -1,4 +1,4 @@
-import type { ClientOrigin, PeerOrigin, RequestOrigin, Responder } from '../../src/ports/requests.ts';
+import type { ClientOrigin, PeerOrigin, RequestOrigin, Responder } from '../../server/ports/requests.ts';
 
 /** The members of a responder and of its origin, side by side. With `peer`, another node has forwarded the request. */
 export type ResponderFields = Partial<Omit<Responder, 'origin'> & Omit<ClientOrigin, 'is'>> & {

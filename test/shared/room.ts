@@ -1,4 +1,4 @@
-import { setRoom } from '../../src/memory/room.ts';
+import { setRoom } from '../../src/ports/room.ts';
 
 /** Answers `hasRoom` in place of the heap of this process, until `resetRoom`. */
 export function fakeRoom(has: (bytes: number) => boolean, freeBytes = 0): void {

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, type ClientOptions, connect } from '../../client/client.ts';
+import { FIRST_STAGE_WITH_DATA } from '../../server/stages/stages.ts';
+import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import type { SimHost } from '../../sim/system/host.ts';
 import { DEFAULT_TIMING } from '../../src/raft/core.ts';
-import { MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
 import { formatAddress } from '../../src/wire/address.ts';
-import { FIRST_STAGE_WITH_DATA } from '../../stages/stages.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../tools/shared/line-client.ts';
 

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
+import type { RunningNode } from '../../server/node/options.ts';
 import type { HostedNode } from '../../sim/system/node.ts';
-import type { RunningNode } from '../../src/node/options.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { startNode, type TestOptions } from './nodes.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { deriveClusterId } from '../../src/disk/data-directory.ts';
-import type { RunningNode } from '../../src/node/options.ts';
+import { deriveClusterId } from '../../server/disk/data-directory.ts';
+import type { RunningNode } from '../../server/node/options.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { slow } from './long.ts';
 import { startNode } from './nodes.ts';

@@ -1,4 +1,4 @@
-import { addEventsListener, printErrorSync } from '../../src/ports/events.ts';
+import { addEventsListener, printErrorSync } from '../../server/ports/events.ts';
 
 /** These events are always allowed: a node polls for them only while a listener like the one below exists. */
 const POLLED_EVENTS = ['no-leader', 'attention'];

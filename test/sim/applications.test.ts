@@ -49,7 +49,7 @@ describe('simulated applications', () => {
     this.timeout(600_000);
     const root = join(DIST_DIR, 'planted', `${process.pid}-mixing-view`);
     try {
-      const tree = makeVariant(root, ['src', 'stages', 'sim', 'client'], [MIXING_VIEW]);
+      const tree = makeVariant(root, [MIXING_VIEW]);
       const variant = await import(pathToFileURL(join(tree, 'sim/applications/simulate.js')).href);
       let violation: Error | undefined;
       for (let seed = 1; seed <= 100 && violation === undefined; seed += 1)

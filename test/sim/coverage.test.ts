@@ -31,10 +31,10 @@ describe('the coverage of seeds', () => {
 
   it('the report lists the missed lines of each file, and the share of each directory', () => {
     const report = describeCoverage([
-      { file: 'src/state/a.ts', characters: 100, reached: 50, missedLines: [3, 4, 5, 9] },
-      { file: 'src/state/b.ts', characters: 300, reached: 300, missedLines: [] },
+      { file: 'server/state/a.ts', characters: 100, reached: 50, missedLines: [3, 4, 5, 9] },
+      { file: 'server/state/b.ts', characters: 300, reached: 300, missedLines: [] },
     ]);
-    expect(report).to.include('50.0%  src/state/a.ts: 3-5 9\n').and.to.include('87.5%  src/state\n');
+    expect(report).to.include('50.0%  server/state/a.ts: 3-5 9\n').and.to.include('87.5%  server/state\n');
     expect(report).not.to.include('b.ts');
   });
 });

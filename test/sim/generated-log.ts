@@ -1,9 +1,9 @@
+import { type Command, MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
+import { apply, startLongCommand } from '../../server/state/commands.ts';
+import type { Store } from '../../server/state/store.ts';
 import { Rng } from '../../sim/core/rng.ts';
 import { LogGenerator, type LogOptions } from '../../sim/generator/log.ts';
 import { Model } from '../../sim/model/model.ts';
-import { type Command, MAX_FEATURE_LEVEL } from '../../src/state/command-levels.ts';
-import { apply, startLongCommand } from '../../src/state/commands.ts';
-import type { Store } from '../../src/state/store.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 
 export const LEVELS: readonly number[] = Array.from({ length: MAX_FEATURE_LEVEL }, (_, index) => index + 1);

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import { COMMAND_LEVELS, requiredFeatureLevel } from '../../server/state/command-levels.ts';
 import { abbreviate } from '../../sim/model/replies.ts';
-import { COMMAND_LEVELS, requiredFeatureLevel } from '../../src/state/command-levels.ts';
 import type { Fields } from '../../src/wire/fields.ts';
 import { CONDITION_FIELDS, KEY_OPS } from '../../src/wire/key-ops.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';

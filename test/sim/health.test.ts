@@ -1,4 +1,6 @@
 import { expect } from 'chai';
+import type { NodeStatus } from '../../server/api/lines/status.ts';
+import { addEventsListener } from '../../server/ports/events.ts';
 import {
   runScenario,
   ScenarioDriver,
@@ -6,8 +8,6 @@ import {
 } from '../../sim/scenarios/scenario-driver.ts';
 import { MS } from '../../sim/world/event-loop.ts';
 import type { SimNode } from '../../sim/world/sim-node.ts';
-import type { NodeStatus } from '../../src/api/lines/status.ts';
-import { addEventsListener } from '../../src/ports/events.ts';
 import { long, slow } from '../shared/long.ts';
 
 /** A stall must be reported within this time. */

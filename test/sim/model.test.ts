@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
+import { UNBOUNDED_HISTORY } from '../../server/state/history.ts';
+import { readStore } from '../../server/state/queries.ts';
+import { Store } from '../../server/state/store.ts';
 import { checkState } from '../../sim/checks/check-state.ts';
 import { compareStrings } from '../../sim/model/keys.ts';
 import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
 import { tryOut } from '../../sim/model/trial.ts';
-import { UNBOUNDED_HISTORY } from '../../src/state/history.ts';
-import { readStore } from '../../src/state/queries.ts';
-import { Store } from '../../src/state/store.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
 import { IS_MUTATION_RUN, long } from '../shared/long.ts';
 import { applyLikeNode, LEVELS, startLog, type Workload } from './generated-log.ts';

@@ -1,17 +1,17 @@
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
-import { Rng } from '../../sim/core/rng.ts';
-import { abbreviate } from '../../sim/model/replies.ts';
-import { apply } from '../../src/state/commands.ts';
+import { apply } from '../../server/state/commands.ts';
 import {
   DEFAULT_HISTORY,
   type HistoryBounds,
   NO_HISTORY,
   UNBOUNDED_HISTORY,
-} from '../../src/state/history.ts';
-import { ImageReader, serializeStore } from '../../src/state/image.ts';
-import { rebaseForNewCluster } from '../../src/state/new-cluster.ts';
-import { Store } from '../../src/state/store.ts';
+} from '../../server/state/history.ts';
+import { ImageReader, serializeStore } from '../../server/state/image.ts';
+import { rebaseForNewCluster } from '../../server/state/new-cluster.ts';
+import { Store } from '../../server/state/store.ts';
+import { Rng } from '../../sim/core/rng.ts';
+import { abbreviate } from '../../sim/model/replies.ts';
 import { IS_MUTATION_RUN, long, slow } from '../shared/long.ts';
 import { applyLikeNode, generateLog, LEVELS, type Workload } from './generated-log.ts';
 

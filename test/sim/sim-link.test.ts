@@ -1,13 +1,13 @@
 import { expect } from 'chai';
+import type { PeerSession } from '../../server/net/security.ts';
+import type { NodeMessage } from '../../server/peers/codec.ts';
+import type { Handshake } from '../../server/peers/handshake.ts';
+import { MAX_BACKOFF_MS } from '../../server/peers/link.ts';
 import { Rng } from '../../sim/core/rng.ts';
 import { Timeline } from '../../sim/core/timeline.ts';
 import { NetworkPath } from '../../sim/network/network-path.ts';
 import { type LinkEnd, SimLink, simCodec } from '../../sim/network/sim-link.ts';
 import { MS } from '../../sim/world/event-loop.ts';
-import type { PeerSession } from '../../src/net/security.ts';
-import type { NodeMessage } from '../../src/peers/codec.ts';
-import type { Handshake } from '../../src/peers/handshake.ts';
-import { MAX_BACKOFF_MS } from '../../src/peers/link.ts';
 import { failure } from '../../src/wire/errors.ts';
 
 function startLink(timeline: Timeline, path: NetworkPath, accept: LinkEnd['accept']): SimLink {

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
+import type { FileSystem } from '../../server/disk/file-system.ts';
 import { Rng } from '../../sim/core/rng.ts';
 import { Timeline } from '../../sim/core/timeline.ts';
 import { SimDisk } from '../../sim/disk/sim-disk.ts';
 import { EventLoop, MS } from '../../sim/world/event-loop.ts';
-import type { FileSystem } from '../../src/disk/file-system.ts';
 import { long, slow } from '../shared/long.ts';
 
 interface Machine {

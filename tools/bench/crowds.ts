@@ -3,7 +3,7 @@ import { mkdtempSync } from 'node:fs';
 import { connect as openSocket, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../client/client.ts';
-import { availableDescriptors } from '../../src/net/client-limits.ts';
+import { availableDescriptors } from '../../server/net/client-limits.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { ByteCounter } from './byte-counter.ts';
 import { type Subject, withNode } from './subjects.ts';

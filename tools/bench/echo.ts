@@ -1,6 +1,6 @@
 import { createServer } from 'node:net';
-import { disablePretenuring } from '../../src/memory/heap.ts';
-import { LISTEN_BACKLOG } from '../../src/net/client-limits.ts';
+import { disablePretenuring } from '../../server/memory/heap.ts';
+import { LISTEN_BACKLOG } from '../../server/net/client-limits.ts';
 import { valueOfSize } from './requests.ts';
 
 // A real node sets the same V8 flag. Without it, pretenuring would randomly slow down one of the two servers.

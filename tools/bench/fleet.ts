@@ -1,7 +1,7 @@
 /* The measurements of the table `fleet`. docs/design/performance.md describes the method. */
 import { mkdtempSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { availableDescriptors } from '../../src/net/client-limits.ts';
+import { availableDescriptors } from '../../server/net/client-limits.ts';
 import { MAX_CLIENT_CONNECTIONS } from '../../src/wire/limits.ts';
 import { type FleetNode, type FleetPart, type FleetSubject, NODE_COUNT } from './fleet-subjects.ts';
 import { LoadGenerators } from './generators.ts';

@@ -1,7 +1,7 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import type { NodeOptions } from '../../src/node/options.ts';
+import type { NodeOptions } from '../../server/node/options.ts';
+import { STAGES } from '../../server/stages/stages.ts';
 import { systemPlatform } from '../../src/ports/platform.ts';
-import { STAGES } from '../../stages/stages.ts';
 
 // Runs a node and reports its event-loop stalls and heap size, which can only be measured in-process.
 

@@ -14,7 +14,7 @@ import { at, fail, filesIn, log, root, tool } from './shell.mjs';
 /** @typedef {(stamp: Stamp) => Job | undefined} Rule The job that brings a target up to date, if it needs one. */
 
 /** What `npm start` runs and the packages contain. The lab uses parts of the simulator. */
-const PRODUCT_DIRECTORIES = ['src', 'stages', 'sim', 'client', 'cli', 'lab', 'bin'];
+const PRODUCT_DIRECTORIES = ['src', 'stages', 'config', 'server', 'sim', 'client', 'cli', 'lab', 'bin'];
 const TEST_DIRECTORIES = ['tools', 'test'];
 export const SOURCE_DIRECTORIES = [...PRODUCT_DIRECTORIES, ...TEST_DIRECTORIES];
 /** The inputs of every target. */

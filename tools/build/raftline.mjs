@@ -79,7 +79,7 @@ async function check() {
     'dist/test/src/wire/ops.test.js',
     'dist/test/released/levels.test.js',
     'dist/test/sim/generator.test.js',
-    'dist/test/src/memory/workloads.test.js',
+    'dist/test/server/memory/workloads.test.js',
     'dist/test/sim/mutants.test.js',
   );
 }
@@ -128,7 +128,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   start [STAGE] [FLAGS]     a cluster of real nodes on this machine, with a prompt (raftline lab)
   cluster STAGE [FLAGS]     a cluster of a stage's small servers; see cluster --help
   test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
-  test PATH…                a directory below test/, or a file with its long tests: test src/state, test 6/failover
+  test PATH…                a directory below test/, or a file with its long tests: test server/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
   test [STAGE…] --full      also planted bugs and extreme loads
   test [STAGE…] --watch     runs the tests again whenever a file is saved

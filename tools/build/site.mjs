@@ -38,7 +38,7 @@ export async function buildSite(
 async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
   /** @type {typeof import('../../sim/mutants/variants.ts')} */
   const variants = await import(pathToFileURL(join(dist, 'sim', 'mutants', 'variants.js')).href);
-  const next = variants.makeVariant(temporary, ['src', 'stages'], variants.NEXT_VERSION_PATCHES);
+  const next = variants.makeVariant(temporary, variants.NEXT_VERSION_PATCHES);
   /** @param {string} tree @param {string} name */
   const importBuild = (tree, name) => {
     const imports = variants.BUILD_MODULES.map(

@@ -11,7 +11,7 @@ import { isWatchFlag, testOnEachChange } from './watch.mjs';
 export const MOCHA = at('node_modules', 'mocha', 'bin', 'mocha.js');
 
 /** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
-const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'src/node', 'cli', 'stages'];
+const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'server/node', 'cli', 'stages'];
 
 /** @param {string[]} specs */
 function slowestFirst(specs) {

@@ -1,4 +1,4 @@
-import { decodeRecord } from '../../src/disk/record.ts';
+import { decodeRecord } from '../../server/disk/record.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import type { TraceEvent } from './disk-faults.ts';
 import type { Verdicts } from './verdicts.ts';

@@ -5,8 +5,8 @@ import { type Cached, type Client, type ClientError, connect } from '../../clien
 import { Cluster } from '../../lab/cluster/cluster.ts';
 import { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { poll } from '../../lab/cluster/poll.ts';
+import { restore } from '../../server/disk/restore.ts';
 import type { Rng } from '../../sim/core/rng.ts';
-import { restore } from '../../src/disk/restore.ts';
 import { runCommand } from './command.ts';
 import { runInLoop } from './failover-connection.ts';
 import type { Verdicts } from './verdicts.ts';

@@ -41,7 +41,7 @@ let nextProgramPath: string | undefined;
 function createNextProgram(): string {
   const root = join(DIST_DIR, 'next', `${process.pid}`);
   process.once('exit', () => rmSync(root, { recursive: true, force: true }));
-  const tree = makeVariant(root, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], NEXT_VERSION_PATCHES);
+  const tree = makeVariant(root, NEXT_VERSION_PATCHES);
   return join(tree, 'bin/raftline.js');
 }
 

@@ -1,5 +1,5 @@
 /** The metrics reference, from the registry that serves `/metrics`. */
-import { Metrics } from '../../src/api/http/metrics.ts';
+import { Metrics } from '../../server/api/http/metrics.ts';
 import { systemClock } from '../../src/ports/system-clock.ts';
 import { code, escapeText, table } from './markdown.ts';
 

@@ -20,7 +20,7 @@ export interface Target {
 const filesOf = (...patterns: readonly string[]): RegExp => new RegExp(`^(${patterns.join('|')})`);
 
 const CORE_TEST_FILES =
-  /^test\/(stages\/|src\/(kv|state|replica|disk)\/|released\/levels\.|sim\/(model|replay)\.)/;
+  /^test\/(stages\/|server\/(state|replica|disk)\/|released\/levels\.|sim\/(model|replay)\.)/;
 
 export const TARGETS: readonly Target[] = [
   {
@@ -35,31 +35,31 @@ export const TARGETS: readonly Target[] = [
   },
   {
     name: 'state',
-    sources: /^src\/(kv|state)\//,
+    sources: /^(src\/kv|server\/state)\//,
     testFiles: CORE_TEST_FILES,
-    testImports: /\/src\/(kv|state)\//,
+    testImports: /\/(src\/kv|server\/state)\//,
     includesSimulated: false,
     minPercent: 85,
   },
   {
     name: 'replica',
-    sources: /^src\/replica\//,
-    testFiles: /^test\/(src\/(replica|node)\/|stages\/[4-8]-|sim\/scenarios\.)/,
+    sources: /^server\/replica\//,
+    testFiles: /^test\/(server\/(replica|node)\/|stages\/[4-8]-|sim\/scenarios\.)/,
     includesSimulated: true,
     minPercent: 80,
   },
   {
     name: 'node',
-    sources: /^src\/node\//,
+    sources: /^server\/node\//,
     testFiles:
-      /^test\/(src\/(node|api\/http)|stages\/[4-8]-[^/]+|cli\/commands\/cluster|examples\/runbooks)\/|^test\/cli\/(commands\/nodes\/(join|discovery)|options\/above-rev)/,
+      /^test\/(server\/(node|api\/http)|stages\/[4-8]-[^/]+|cli\/commands\/cluster|examples\/runbooks)\/|^test\/cli\/(commands\/nodes\/(join|discovery)|options\/above-rev)/,
     includesSimulated: true,
     minPercent: 80,
   },
   {
     name: 'etcd',
-    sources: /^src\/api\/(etcd|calls)\//,
-    testFiles: /^test\/src\/api\/etcd\//,
+    sources: /^server\/api\/(etcd|calls)\//,
+    testFiles: /^test\/server\/api\/etcd\//,
     includesSimulated: true,
     minPercent: 80,
   },
@@ -85,14 +85,14 @@ export const TARGETS: readonly Target[] = [
     // The mechanisms of docs/design/health.md that have a file of their own, outside the chapters.
     name: 'health',
     sources: filesOf(
-      'src/replica/cluster/(health|stall-poll|stall-timers|leader-preference|member-reach|leadership-transfers)\\.',
-      'src/(replica/watches/freshness|peers/stall-detector|node/(hand-over|peer-reachability)|api/readiness)\\.',
+      'server/replica/cluster/(health|stall-poll|stall-timers|leader-preference|member-reach|leadership-transfers)\\.',
+      'server/(replica/watches/freshness|peers/stall-detector|node/(hand-over|peer-reachability)|api/readiness)\\.',
       'client/connection/(liveness-check|node-search|link-roles)\\.',
     ),
     testFiles: filesOf(
       'test/sim/(health|stall-poll|slow-disks)\\.',
-      'test/src/replica/(cluster/(health|stall|leader)|watches/freshness)',
-      'test/src/(node/(failover|hand-over|leader-priority|peer-reachability|shutdown)|peers/large-packets|api/readiness)',
+      'test/server/replica/(cluster/(health|stall|leader)|watches/freshness)',
+      'test/server/(node/(failover|hand-over|leader-priority|peer-reachability|shutdown)|peers/large-packets|api/readiness)',
       'test/client/(views/timeliness\\.|connection/(at-rest|exchange|host-names|liveness-check|node-search|slow-))',
     ),
     includesSimulated: true,

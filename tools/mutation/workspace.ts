@@ -18,6 +18,7 @@ import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { linesToWrite } from '../../lab/exercises/chapter.ts';
 import { sourceOf } from '../../lab/exercises/exercise.ts';
+import { PRODUCT_DIRECTORIES } from '../../sim/mutants/variants.ts';
 import { instrument } from './instrument.ts';
 import type { Target } from './targets.ts';
 import type { ThreadOptions } from './test-thread.ts';
@@ -52,7 +53,7 @@ export class Workspace {
       if (entry.isFile()) cpSync(join(ROOT, entry.name), join(this.root, entry.name));
       else symlinkSync(join(ROOT, entry.name), join(this.root, entry.name), 'junction');
     }
-    const files = ['src', 'stages', 'client', 'test'].flatMap(typeScriptFilesIn);
+    const files = [...PRODUCT_DIRECTORIES, 'test'].flatMap(typeScriptFilesIn);
     const read = (file: string) => readFileSync(compiledPath(this.root, file), 'utf8');
     this.modules = new Map(files.filter(file => sources.test(file)).map(file => [file, read(file)]));
     this.testFiles = files

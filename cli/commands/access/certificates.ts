@@ -17,7 +17,7 @@ import {
   X509Certificate,
   X509CertificateGenerator,
 } from '@peculiar/x509';
-import { makeDirectory } from '../../../src/disk/file-system.ts';
+import { makeDirectory } from '../../../server/disk/file-system.ts';
 import { nodeDnsName } from '../../../src/files/certificate-names.ts';
 import { describeInvalidPeriod } from '../../../src/files/certificate-validity.ts';
 import { type NamedFile, parseCertificates, parsePrivateKey } from '../../../src/files/pem.ts';

@@ -1,11 +1,11 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { currentPlatform } from '../../../client/connection/platform.ts';
-import { DataDirectory } from '../../../src/disk/data-directory.ts';
-import { FILE_MODE, REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
+import { DataDirectory } from '../../../server/disk/data-directory.ts';
+import { FILE_MODE, REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
+import { hashPassword } from '../../../server/net/logins.ts';
+import { resetFilePath } from '../../../server/node/user-reset.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
-import { hashPassword } from '../../../src/net/logins.ts';
-import { resetFilePath } from '../../../src/node/user-reset.ts';
 import { accountName } from '../../../src/wire/fields.ts';
 import type { SentRequest } from '../../../src/wire/request-fields.ts';
 import { AtomicFile } from '../../files/atomic-file.ts';

@@ -5,9 +5,9 @@ import type { NotSeen, ProvenanceConflict } from '../../../client/tooling/apply/
 import { countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { tokensOfStored } from '../../../client/tooling/apply/tokens.ts';
-import { isOutline } from '../../../src/config/read.ts';
-import { isJsonList } from '../../../src/document/json-members.ts';
-import { parentsOf } from '../../../src/document/paths.ts';
+import { isJsonList } from '../../../config/document/json-members.ts';
+import { parentsOf } from '../../../config/document/paths.ts';
+import { isOutline } from '../../../config/engine/read.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
 import { warn } from '../../manifest/problems.ts';
 import { pagesOf } from '../../program/command-context.ts';

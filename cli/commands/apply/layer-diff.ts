@@ -2,8 +2,8 @@
 import type { Difference } from '../../../client/client.ts';
 import { countOf, type FlatMember, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
-import { leavesOf, looksSecret, mayHoldCiphertext } from '../../../src/config/secrets.ts';
-import { isSensitive } from '../../../src/document/sensitive.ts';
+import { isSensitive } from '../../../config/document/sensitive.ts';
+import { leavesOf, looksSecret, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
 import type { Invocation } from '../../program/command-spec.ts';
 import { colourise, formatCount, print, quoteIfNeeded } from '../../program/output.ts';
 import { formatDifference } from '../../review/diff-output.ts';

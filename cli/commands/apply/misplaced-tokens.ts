@@ -1,6 +1,6 @@
 /* Finds the tokens that are valid, but that the nodes would not protect, or that a layer's readers could not decrypt. */
 import { isToken } from '../../../client/tooling/apply/tokens.ts';
-import { isArmoured, markedLeavesOf, mayHoldCiphertext } from '../../../src/config/secrets.ts';
+import { isArmoured, markedLeavesOf, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
 import { type LayerFile, locateKey, overrides } from '../../manifest/layer-files.ts';
 import { locate } from '../../manifest/source-file.ts';
 

@@ -7,7 +7,7 @@ import {
   leavesOf,
   looksSecret,
   nearMissOf,
-} from '../../../src/config/secrets.ts';
+} from '../../../config/engine/secrets.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
 import type { Problems } from '../../manifest/problems.ts';

@@ -1,6 +1,6 @@
 /* The warnings of `policy set` about recipients, with the remedies of a manifest. */
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
-import { reviewRecipients } from '../../../src/config/secrets.ts';
+import { reviewRecipients } from '../../../config/engine/secrets.ts';
 import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
 
 export function describeRecipientChanges(

@@ -1,9 +1,9 @@
 import { ClientError, connect } from '../../../client/client.ts';
 import { resolveAddress, type Targets } from '../../../client/connection/addresses.ts';
 import { type BackupReply, streamBackup } from '../../../client/tooling/backup.ts';
-import { loadBackup } from '../../../src/disk/backup-file.ts';
-import { errorCodeOf } from '../../../src/disk/disk-errors.ts';
-import { NULL_STATE_BUILDER, SnapshotReader } from '../../../src/disk/snapshot-format.ts';
+import { loadBackup } from '../../../server/disk/backup-file.ts';
+import { errorCodeOf } from '../../../server/disk/disk-errors.ts';
+import { NULL_STATE_BUILDER, SnapshotReader } from '../../../server/disk/snapshot-format.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { type Address, formatAddress } from '../../../src/wire/address.ts';
 import { withFileErrors } from '../../files/atomic-file.ts';

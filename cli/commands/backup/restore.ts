@@ -1,4 +1,4 @@
-import { restore as restoreTo } from '../../../src/disk/restore.ts';
+import { restore as restoreTo } from '../../../server/disk/restore.ts';
 import { isNodeId, parseNodes } from '../../../src/wire/address.ts';
 import { withFileErrors } from '../../files/atomic-file.ts';
 import { ABOVE_REV_FLAG, parseAboveRev } from '../../options/above-rev.ts';

@@ -1,29 +1,29 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { basename } from 'node:path';
-import { getOwn } from '../../../src/collections/get-own.ts';
 import {
   DataDirectory,
   type DirectoryIdentity,
   deriveClusterId,
   lockDirectory,
-} from '../../../src/disk/data-directory.ts';
-import { DataDirectoryError } from '../../../src/disk/disk-errors.ts';
-import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
-import { seedDirectory } from '../../../src/disk/restore.ts';
+} from '../../../server/disk/data-directory.ts';
+import { DataDirectoryError } from '../../../server/disk/disk-errors.ts';
+import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
+import { seedDirectory } from '../../../server/disk/restore.ts';
 import {
   type LogLoss,
   removeObsoleteSegments,
   type SalvageResult,
   salvage,
-} from '../../../src/disk/salvage.ts';
+} from '../../../server/disk/salvage.ts';
+import { isCommand } from '../../../server/state/command-levels.ts';
+import { apply } from '../../../server/state/commands.ts';
+import { DEFAULT_HISTORY } from '../../../server/state/history.ts';
+import { rebaseForNewCluster } from '../../../server/state/new-cluster.ts';
+import { Store } from '../../../server/state/store.ts';
+import { getOwn } from '../../../src/collections/get-own.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { type Configuration, configurationOf } from '../../../src/raft/configuration.ts';
-import { isCommand } from '../../../src/state/command-levels.ts';
-import { apply } from '../../../src/state/commands.ts';
-import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
-import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
-import { Store } from '../../../src/state/store.ts';
 import type { NodeAddress } from '../../../src/wire/address.ts';
 import { ABOVE_REV_FLAG, parseAboveRev } from '../../options/above-rev.ts';
 import { defineCommand, UsageError } from '../../program/command-spec.ts';

@@ -2,7 +2,7 @@
  * `poolName` and `pool-name` are one setting for Spring, but two variables, of which it prefers POOLNAME. So a later
  * layer overrides the variables of all spellings.
  */
-import type { LayerValue } from '../../../src/config/read.ts';
+import type { LayerValue } from '../../../config/engine/read.ts';
 
 /** Where a word starts without a separator, as in `poolName` and `URLPath`. */
 const CAMEL_CASE_WORD = /(?<=[a-z])(?=[A-Z])|(?<=[A-Z\d])(?=[A-Z][a-z])/g;

@@ -4,7 +4,7 @@ import { hasCode } from '../../../client/errors.ts';
 import { parseLayers, prefixOfLayer } from '../../../client/views/layer-names.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
-import { isOutline, type Layer } from '../../../src/config/read.ts';
+import { isOutline, type Layer } from '../../../config/engine/read.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';

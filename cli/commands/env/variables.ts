@@ -1,9 +1,9 @@
 /* The environment variables of some layers. */
 
-import type { Finding } from '../../../src/config/findings.ts';
-import { withoutReplacedItems } from '../../../src/config/properties.ts';
-import { type Layer, type LayerValue, READERS, type Reading, read } from '../../../src/config/read.ts';
-import type { Secret } from '../../../src/config/secrets.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { withoutReplacedItems } from '../../../config/engine/properties.ts';
+import { type Layer, type LayerValue, READERS, type Reading, read } from '../../../config/engine/read.ts';
+import type { Secret } from '../../../config/engine/secrets.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 import { findRespelled, wordsOf } from './alike-names.ts';

@@ -3,7 +3,7 @@ import { ignoring } from '../../../client/errors.ts';
 import { Importer } from '../../../client/tooling/import.ts';
 import type { ImportPlan } from '../../../client/tooling/import-planner.ts';
 import type { ImportCounts, ImportWriter } from '../../../client/tooling/import-writer.ts';
-import { findFirstRecords, type TextChange } from '../../../src/document/outline-changes.ts';
+import { findFirstRecords, type TextChange } from '../../../config/document/outline-changes.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';

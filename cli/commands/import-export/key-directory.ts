@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { makeDirectory } from '../../../src/disk/file-system.ts';
+import { makeDirectory } from '../../../server/disk/file-system.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { isBinaryKey } from '../../../src/wire/binary-key.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';

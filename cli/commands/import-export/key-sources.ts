@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import type { ConfigurationFile } from '../../../client/tooling/import-planner.ts';
-import { gunzipIfNeeded } from '../../../src/disk/backup-file.ts';
-import { hasOutlineName } from '../../../src/document/listing.ts';
+import { hasOutlineName } from '../../../config/document/listing.ts';
+import { gunzipIfNeeded } from '../../../server/disk/backup-file.ts';
 import { decodeText, textLines } from '../../../src/files/text-stream.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../../src/wire/fields.ts';

@@ -1,7 +1,7 @@
 import type { ImportedKey } from '../../../client/tooling/import-planner.ts';
 import { SourceSummary } from '../../../client/tooling/source-summary.ts';
-import { isEmptyDocument } from '../../../src/document/flatten.ts';
-import { hashOfText } from '../../../src/state/digest.ts';
+import { isEmptyDocument } from '../../../config/document/flatten.ts';
+import { hashOfText } from '../../../server/state/digest.ts';
 import { isBinaryKey } from '../../../src/wire/binary-key.ts';
 import { isLargeValue } from '../../../src/wire/fields.ts';
 import { UsageError } from '../../program/command-spec.ts';

@@ -1,7 +1,7 @@
 import type { Client, Condition } from '../../../client/client.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { loadValue } from '../../../client/tooling/edit.ts';
-import { isArmoured } from '../../../src/config/secrets.ts';
+import { isArmoured } from '../../../config/engine/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { planDocument } from '../../documents/document-edit.ts';

@@ -12,8 +12,8 @@ import {
   withoutLineEndOfSecret,
 } from '../../../client/tooling/secret-keys.ts';
 import { checkSingleWrite } from '../../../client/tooling/single-write.ts';
-import { findingsOfKey } from '../../../src/config/read.ts';
-import { listingFilter } from '../../../src/document/listing.ts';
+import { listingFilter } from '../../../config/document/listing.ts';
+import { findingsOfKey } from '../../../config/engine/read.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { describeJsonFault } from '../../../src/text/json-fault.ts';
 import {

@@ -1,8 +1,8 @@
 import { type Client, type ClientOptions, connect, RaftlineError } from '../../../client/client.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
-import { DataDirectory } from '../../../src/disk/data-directory.ts';
-import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
-import { queryNode } from '../../../src/peers/query-node.ts';
+import { DataDirectory } from '../../../server/disk/data-directory.ts';
+import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
+import { queryNode } from '../../../server/peers/query-node.ts';
 import { isNodeId, NODE_ID_RULE, type NodeAddress } from '../../../src/wire/address.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { parseJson } from '../../../src/wire/json.ts';

@@ -6,9 +6,9 @@ import { describeClusters, sightingOf } from '../../../client/connection/cluster
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
 import { switchNode } from '../../../client/tooling/connections.ts';
-import type { Security } from '../../../src/net/security.ts';
-import { removedNodeMessage } from '../../../src/peers/handshake.ts';
-import { queryNode } from '../../../src/peers/query-node.ts';
+import type { Security } from '../../../server/net/security.ts';
+import { removedNodeMessage } from '../../../server/peers/handshake.ts';
+import { queryNode } from '../../../server/peers/query-node.ts';
 import { Resolver } from '../../../src/ports/resolver.ts';
 import {
   type Address,

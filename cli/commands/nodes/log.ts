@@ -1,21 +1,21 @@
 import { basename } from 'node:path';
-import { DataDirectory, type DirectoryIdentity } from '../../../src/disk/data-directory.ts';
-import { corruptionError, DataDirectoryError, errorCodeOf } from '../../../src/disk/disk-errors.ts';
-import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
-import { readVoteFile } from '../../../src/disk/journal.ts';
+import { DataDirectory, type DirectoryIdentity } from '../../../server/disk/data-directory.ts';
+import { corruptionError, DataDirectoryError, errorCodeOf } from '../../../server/disk/disk-errors.ts';
+import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
+import { readVoteFile } from '../../../server/disk/journal.ts';
 import {
   commitFromRecord,
   entryFromRecord,
   isTornWrite,
   RecordReader,
   resetFromRecord,
-} from '../../../src/disk/record.ts';
-import { readStartupState } from '../../../src/disk/recovery.ts';
-import { listSegments } from '../../../src/disk/segmented-log.ts';
-import { listSnapshots } from '../../../src/disk/snapshot-files.ts';
-import { readSnapshotHeader } from '../../../src/disk/snapshot-format.ts';
+} from '../../../server/disk/record.ts';
+import { readStartupState } from '../../../server/disk/recovery.ts';
+import { listSegments } from '../../../server/disk/segmented-log.ts';
+import { listSnapshots } from '../../../server/disk/snapshot-files.ts';
+import { readSnapshotHeader } from '../../../server/disk/snapshot-format.ts';
+import type { SnapshotHeader } from '../../../server/ports/storage.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
-import type { SnapshotHeader } from '../../../src/ports/storage.ts';
 import type { Vote } from '../../../src/raft/log.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { defineCommand, UsageError } from '../../program/command-spec.ts';

@@ -1,4 +1,4 @@
-import { addEventsListener, type NodeEvent, printErrorSync } from '../../../src/ports/events.ts';
+import { addEventsListener, type NodeEvent, printErrorSync } from '../../../server/ports/events.ts';
 
 export const LOG_FORMATS = ['text', 'json'] as const;
 export type LogFormat = (typeof LOG_FORMATS)[number];

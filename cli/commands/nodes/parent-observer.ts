@@ -1,6 +1,6 @@
-import type { NodeInspector } from '../../../src/node/options.ts';
-import type { ListeningReport, NodeReport, ReportRequest } from '../../../src/ports/parent-messages.ts';
-import { messageViewOf } from '../../../src/replica/view.ts';
+import type { NodeInspector } from '../../../server/node/options.ts';
+import type { ListeningReport, NodeReport, ReportRequest } from '../../../server/ports/parent-messages.ts';
+import { messageViewOf } from '../../../server/replica/view.ts';
 
 /** Messages beyond this limit are counted, but not included in a report. */
 const MAX_REPORTED_MESSAGES = 100;

@@ -1,5 +1,5 @@
-import { Security } from '../../../src/net/security.ts';
-import type { TlsOptions } from '../../../src/net/tls.ts';
+import { Security } from '../../../server/net/security.ts';
+import type { TlsOptions } from '../../../server/net/tls.ts';
 import { type Address, formatAddress, isLoopback } from '../../../src/wire/address.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import type { Flags, FlagValues, Invocation } from '../../program/command-spec.ts';

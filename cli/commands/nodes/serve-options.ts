@@ -3,20 +3,27 @@ import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join as joinPath } from 'node:path';
 import { currentPlatform } from '../../../client/connection/platform.ts';
-import { DataDirectory } from '../../../src/disk/data-directory.ts';
-import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
-import { DEFAULT_SEGMENT_BYTES } from '../../../src/disk/segmented-log.ts';
-import { type NodeOptions, TRANSPORTS, type TransportName } from '../../../src/node/options.ts';
-import { queryNode } from '../../../src/peers/query-node.ts';
-import { systemPlatform } from '../../../src/ports/platform.ts';
-import { DEFAULT_TIMING, type Timing } from '../../../src/raft/core.ts';
+import { DataDirectory } from '../../../server/disk/data-directory.ts';
+import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
+import { DEFAULT_SEGMENT_BYTES } from '../../../server/disk/segmented-log.ts';
+import { type NodeOptions, TRANSPORTS, type TransportName } from '../../../server/node/options.ts';
+import { queryNode } from '../../../server/peers/query-node.ts';
 import {
   type CompactionLimits,
   DEFAULT_COMPACTION_LIMITS,
   MAX_SNAPSHOT_INTERVAL_BYTES,
   MIN_SNAPSHOT_INTERVAL_BYTES,
-} from '../../../src/replica/snapshots/compaction.ts';
-import { DEFAULT_HISTORY, type HistoryBounds } from '../../../src/state/history.ts';
+} from '../../../server/replica/snapshots/compaction.ts';
+import {
+  FIRST_STAGE_WITH_DATA,
+  STAGE_CHOICES,
+  STAGES,
+  type Stage,
+  stageNumberOf,
+} from '../../../server/stages/stages.ts';
+import { DEFAULT_HISTORY, type HistoryBounds } from '../../../server/state/history.ts';
+import { systemPlatform } from '../../../src/ports/platform.ts';
+import { DEFAULT_TIMING, type Timing } from '../../../src/raft/core.ts';
 import { closestNodeId } from '../../../src/text/suggestions.ts';
 import {
   type Address,
@@ -31,13 +38,6 @@ import { RaftlineError } from '../../../src/wire/errors.ts';
 import { BOOTSTRAP_DELAY_MS } from '../../../src/wire/limits.ts';
 import { OPS } from '../../../src/wire/ops.ts';
 import type { SentRequest } from '../../../src/wire/request-fields.ts';
-import {
-  FIRST_STAGE_WITH_DATA,
-  STAGE_CHOICES,
-  STAGES,
-  type Stage,
-  stageNumberOf,
-} from '../../../stages/stages.ts';
 import { type Flags, type Invocation, namesOf } from '../../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';
 import { readSecurity, rejectOption, SECURITY_FLAGS } from './security-options.ts';

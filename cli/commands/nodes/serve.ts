@@ -3,24 +3,24 @@ import { rmSync } from 'node:fs';
 import { resolve as resolvePath, sep } from 'node:path';
 import { isatty } from 'node:tty';
 import { format } from 'node:util';
-import { DataDirectoryError, DELETED_FILES_REASON } from '../../../src/disk/disk-errors.ts';
+import { DataDirectoryError, DELETED_FILES_REASON } from '../../../server/disk/disk-errors.ts';
+import { disablePretenuring } from '../../../server/memory/heap.ts';
+import { HeapTooSmallError } from '../../../server/memory/heap-too-small.ts';
+import type { MemberState, NodeOptions, RunningNode } from '../../../server/node/options.ts';
+import { lostDataMessage } from '../../../server/peers/handshake.ts';
+import { emitEvent, type NodeEvent } from '../../../server/ports/events.ts';
+import { FIRST_STAGE_WITH_DATA, type Stage } from '../../../server/stages/stages.ts';
+import { OutdatedVersionError } from '../../../server/state/command-levels.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
-import { disablePretenuring } from '../../../src/memory/heap.ts';
-import { HeapTooSmallError } from '../../../src/memory/heap-too-small.ts';
-import type { MemberState, NodeOptions, RunningNode } from '../../../src/node/options.ts';
-import { lostDataMessage } from '../../../src/peers/handshake.ts';
-import { emitEvent, type NodeEvent } from '../../../src/ports/events.ts';
 import {
   CommittedEntryConflictError,
   LostEntriesError,
   StateDivergedError,
   TwoLeadersError,
 } from '../../../src/raft/safety-errors.ts';
-import { OutdatedVersionError } from '../../../src/state/command-levels.ts';
 import { formatAddress, isLoopback } from '../../../src/wire/address.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { OPS } from '../../../src/wire/ops.ts';
-import { FIRST_STAGE_WITH_DATA, type Stage } from '../../../stages/stages.ts';
 import { defineCommand } from '../../program/command-spec.ts';
 import { endWithNpm } from '../../program/npm.ts';
 import { formatCount, ignoreWriteErrors, printError } from '../../program/output.ts';

@@ -2,8 +2,10 @@
 import { hasCode } from '../../../client/errors.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
-import type { Finding } from '../../../src/config/findings.ts';
-import { readProperties, withoutReplacedItems } from '../../../src/config/properties.ts';
+import { ANY_SHAPE, type Shape } from '../../../config/document/shape.ts';
+import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../config/document/tree.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { readProperties, withoutReplacedItems } from '../../../config/engine/properties.ts';
 import {
   allMembers,
   isOutline,
@@ -12,10 +14,8 @@ import {
   READERS,
   type Reading,
   read,
-} from '../../../src/config/read.ts';
-import { looksSecret, type Secret } from '../../../src/config/secrets.ts';
-import { ANY_SHAPE, type Shape } from '../../../src/document/shape.ts';
-import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
+} from '../../../config/engine/read.ts';
+import { looksSecret, type Secret } from '../../../config/engine/secrets.ts';
 import { isDataUrl } from '../../../src/wire/binary-value.ts';
 import { escapeControls } from '../../../src/wire/text.ts';
 import { parseStoredJson } from '../../formats/json.ts';

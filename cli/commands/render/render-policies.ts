@@ -2,8 +2,8 @@
 import type { Client } from '../../../client/client.ts';
 import type { ReaderNotes } from '../../../client/views/cache-file.ts';
 import type { View } from '../../../client/views/view.ts';
-import { isOutline } from '../../../src/config/read.ts';
-import { isSensitive } from '../../../src/document/sensitive.ts';
+import { isSensitive } from '../../../config/document/sensitive.ts';
+import { isOutline } from '../../../config/engine/read.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { policiesOf } from '../../review/policies.ts';
 

@@ -1,6 +1,6 @@
 /* The interface between `render`, which writes and checks files, and the two sources of their content. */
 
-import type { Finding } from '../../../src/config/findings.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
 import type { RenderPolicies } from './render-policies.ts';
 
 export const FORMATS = ['yaml', 'json', 'properties'] as const;

@@ -1,7 +1,7 @@
 /* Without an identity, a template may read a key with ciphertext, as when it lists a prefix, but must not use that. */
 import type { Liquid } from 'liquidjs';
 import { rejectUndecrypted } from '../../../client/tooling/reader.ts';
-import { mayHoldCiphertext, type Secret } from '../../../src/config/secrets.ts';
+import { mayHoldCiphertext, type Secret } from '../../../config/engine/secrets.ts';
 
 /** These pass a ciphertext on as it is, so a later step shows whether it is used. */
 const PASSING_FILTERS: ReadonlySet<string> = new Set(['default', 'parse_json']);

@@ -9,10 +9,10 @@ import {
   isUsableToken,
   tokenOfStoredFile,
 } from '../../../client/tooling/apply/tokens.ts';
-import { isLineWithNewline } from '../../../src/config/secrets.ts';
-import { trimName } from '../../../src/document/shape.ts';
-import { startsWithToken } from '../../../src/document/token.ts';
-import type { ConfigNode } from '../../../src/document/tree.ts';
+import { trimName } from '../../../config/document/shape.ts';
+import { startsWithToken } from '../../../config/document/token.ts';
+import type { ConfigNode } from '../../../config/document/tree.ts';
+import { isLineWithNewline } from '../../../config/engine/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';

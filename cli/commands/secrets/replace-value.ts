@@ -1,5 +1,5 @@
 /* Puts a token into the bytes of a file, so that its comments, layout and encoding stay. */
-import { leavesOf } from '../../../src/config/secrets.ts';
+import { leavesOf } from '../../../config/engine/secrets.ts';
 import { SettingsError, type Span } from '../../formats/tree.ts';
 import { encodeLike, formatOf, parseSourceFile, type SourceFile } from '../../manifest/source-file.ts';
 

@@ -1,7 +1,7 @@
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
 import { ENDING_FOR_RESTART } from '../../../client/views/denials.ts';
-import { listingFilter } from '../../../src/document/listing.ts';
+import { listingFilter } from '../../../config/document/listing.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { EXIT_NOT_FOUND, runHook } from '../../program/child-command.ts';
 import {

@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
-import { hasOutlineName } from '../../../src/document/listing.ts';
+import { hasOutlineName } from '../../../config/document/listing.ts';
 import { hasPrefix } from '../../../src/wire/binary-key.ts';
 import type { Target } from '../api.ts';
 import { KeyTree } from '../key-tree.ts';

@@ -6,7 +6,7 @@
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Write } from '../../../src/config/plan.ts';
+import type { Write } from '../../../config/engine/plan.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import type { Client } from '../../client.ts';
 import { type ApplyOptions, commit, dryRun, fitsOneRevision } from '../../config/commit.ts';

@@ -1,9 +1,15 @@
 /* A layer as a flat list of members and policy settings. `apply` compares, shows and records this list. */
-import { layerOf, type Member, membersOf, READERS, read } from '../../../src/config/read.ts';
-import { jsonTextOf } from '../../../src/document/json-text.ts';
-import { isOutline } from '../../../src/document/outline.ts';
-import { trimName } from '../../../src/document/shape.ts';
-import { type ConfigNode, type JsonParser, Literal, unlessTooComplex } from '../../../src/document/tree.ts';
+
+import { jsonTextOf } from '../../../config/document/json-text.ts';
+import { isOutline } from '../../../config/document/outline.ts';
+import { trimName } from '../../../config/document/shape.ts';
+import {
+  type ConfigNode,
+  type JsonParser,
+  Literal,
+  unlessTooComplex,
+} from '../../../config/document/tree.ts';
+import { layerOf, type Member, membersOf, READERS, read } from '../../../config/engine/read.ts';
 import { parseJson as parseStrictJson } from '../../../src/wire/json.ts';
 import type { ListedPolicy, PolicySettings } from '../../../src/wire/policy-ops.ts';
 

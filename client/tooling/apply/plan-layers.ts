@@ -1,8 +1,8 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 
-import { type Plan, plan, type Target, type Write } from '../../../src/config/plan.ts';
-import { EMPTY_OUTLINE, outlineKeyOf } from '../../../src/document/outline.ts';
-import type { JsonParser } from '../../../src/document/tree.ts';
+import { EMPTY_OUTLINE, outlineKeyOf } from '../../../config/document/outline.ts';
+import type { JsonParser } from '../../../config/document/tree.ts';
+import { type Plan, plan, type Target, type Write } from '../../../config/engine/plan.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { lockKeyOf, provenanceKeyOf, recordKeyOf } from '../../config/layer-records.ts';

@@ -5,7 +5,7 @@
  * It has a key of its own, and the files are stored inside the commit. Earlier releases wrote the record without the one
  * or the other, so the files count only while they name the record's version.
  */
-import type { Write } from '../../../src/config/plan.ts';
+import type { Write } from '../../../config/engine/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import { patternsIn } from '../../config/layer-records.ts';
 import type { Entry } from '../../results.ts';

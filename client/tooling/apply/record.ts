@@ -6,7 +6,7 @@
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Write } from '../../../src/config/plan.ts';
+import type { Write } from '../../../config/engine/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import type { Entry } from '../../results.ts';
 import {

@@ -1,5 +1,5 @@
 /* Creates, checks and decrypts the tokens in the files of `apply`. */
-import { ciphertextsOf, isSwitch, leavesOf } from '../../../src/config/secrets.ts';
+
 import {
   type EncryptionPolicy,
   encryptsKey,
@@ -8,8 +8,9 @@ import {
   recipientsOf,
   replaceParts,
   type ValuePart,
-} from '../../../src/document/encrypted.ts';
-import { digestOf, fitsScope, formatToken, parseToken, scopeOf } from '../../../src/document/token.ts';
+} from '../../../config/document/encrypted.ts';
+import { digestOf, fitsScope, formatToken, parseToken, scopeOf } from '../../../config/document/token.ts';
+import { ciphertextsOf, isSwitch, leavesOf } from '../../../config/engine/secrets.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { encryptText } from '../../age/age.ts';
 import { Identity } from '../../age/identity.ts';

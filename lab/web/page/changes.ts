@@ -1,4 +1,4 @@
-import type { NodeView } from '../../../src/replica/view.ts';
+import type { NodeView } from '../../../server/replica/view.ts';
 import type { Scene } from '../sandbox/scene.ts';
 import { elementById, html } from './dom.ts';
 

@@ -1,4 +1,4 @@
-import type { LogView, ProgressView } from '../../../src/replica/view.ts';
+import type { LogView, ProgressView } from '../../../server/replica/view.ts';
 import { termAt } from '../../cluster/view-changes.ts';
 import type { Scene, SceneEvent, SceneNode } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';

@@ -10,12 +10,12 @@ import type {
   SnapshotStream,
   Storage,
   StorageListener,
-} from '../../../src/ports/storage.ts';
+} from '../../../server/ports/storage.ts';
+import { ImageReader } from '../../../server/state/image.ts';
+import type { Store } from '../../../server/state/store.ts';
+import { runToCompletion, type Work } from '../../../server/state/work.ts';
 import { BrokenInvariantError } from '../../../src/raft/invariant-error.ts';
 import type { Entry, Position, Proposal, Vote } from '../../../src/raft/log.ts';
-import { ImageReader } from '../../../src/state/image.ts';
-import type { Store } from '../../../src/state/store.ts';
-import { runToCompletion, type Work } from '../../../src/state/work.ts';
 
 const SYNC_LATENCY_MS = 4;
 
@@ -34,7 +34,7 @@ interface LogContents {
  * crash loses the rest.
  *
  * The web page uses this in place of the real journal on a `SimDisk`, which would add `Buffer`, SHA-256 and most of
- * src/disk to its first load.
+ * server/disk to its first load.
  */
 export class MemoryStorage implements Storage<Store> {
   listener: StorageListener | undefined;

@@ -1,8 +1,8 @@
-import { handleNodeRequest, STATUS_WITHOUT_LOG } from '../../../src/api/lines/status.ts';
-import { keysView, type NodeView } from '../../../src/replica/view.ts';
-import { apply } from '../../../src/state/commands.ts';
-import { readLocally } from '../../../src/state/queries.ts';
-import { Store } from '../../../src/state/store.ts';
+import { handleNodeRequest, STATUS_WITHOUT_LOG } from '../../../server/api/lines/status.ts';
+import { keysView, type NodeView } from '../../../server/replica/view.ts';
+import { apply } from '../../../server/state/commands.ts';
+import { readLocally } from '../../../server/state/queries.ts';
+import { Store } from '../../../server/state/store.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { isKeyWrite, isOfKind, type KeyWrite, type Request } from '../../../src/wire/ops.ts';
 import { failed, type Outcome } from '../../../src/wire/reply.ts';

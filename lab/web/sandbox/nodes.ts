@@ -1,5 +1,5 @@
+import type { LogView, NodeView } from '../../../server/replica/view.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
-import type { LogView, NodeView } from '../../../src/replica/view.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 

@@ -1,7 +1,5 @@
-import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
-import { handleNodeRequest, type NodeStatus } from '../../../src/api/lines/status.ts';
-import type { NodeMessage } from '../../../src/peers/codec.ts';
-import type { Clock } from '../../../src/ports/clock.ts';
+import { handleNodeRequest, type NodeStatus } from '../../../server/api/lines/status.ts';
+import type { NodeMessage } from '../../../server/peers/codec.ts';
 import {
   type Client,
   NATIVE_WATCH_TERMS,
@@ -9,15 +7,17 @@ import {
   type Responder,
   timeoutOf,
   timeoutOutcome,
-} from '../../../src/ports/requests.ts';
-import type { Transport } from '../../../src/ports/transport.ts';
+} from '../../../server/ports/requests.ts';
+import type { Transport } from '../../../server/ports/transport.ts';
+import { roleOf } from '../../../server/replica/cluster/leadership.ts';
+import type { StatusQuery } from '../../../server/replica/cluster/membership.ts';
+import { type RaftStage, Replica } from '../../../server/replica/replica.ts';
+import { type CompactionLimits, NO_COMPACTION } from '../../../server/replica/snapshots/compaction.ts';
+import { durableLogView, type LogView, type NodeView, viewOf } from '../../../server/replica/view.ts';
+import { OWNER_LOGIN } from '../../../server/state/access.ts';
+import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
 import { NO_CONFIGURATION } from '../../../src/raft/configuration.ts';
-import { roleOf } from '../../../src/replica/cluster/leadership.ts';
-import type { StatusQuery } from '../../../src/replica/cluster/membership.ts';
-import { type RaftStage, Replica } from '../../../src/replica/replica.ts';
-import { type CompactionLimits, NO_COMPACTION } from '../../../src/replica/snapshots/compaction.ts';
-import { durableLogView, type LogView, type NodeView, viewOf } from '../../../src/replica/view.ts';
-import { OWNER_LOGIN } from '../../../src/state/access.ts';
 import { failure } from '../../../src/wire/errors.ts';
 import { OPS, type Request } from '../../../src/wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../../src/wire/reply.ts';

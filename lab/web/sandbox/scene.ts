@@ -1,4 +1,4 @@
-import type { LogView, MessageView, NodeView } from '../../../src/replica/view.ts';
+import type { LogView, MessageView, NodeView } from '../../../server/replica/view.ts';
 import type { ErrorCode } from '../../../src/wire/errors.ts';
 import { type Decision, diffViews } from '../../cluster/view-changes.ts';
 

@@ -1,5 +1,5 @@
-import type { RaftStage } from '../../../src/replica/replica.ts';
-import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
+import type { RaftStage } from '../../../server/replica/replica.ts';
+import { RAFT_STAGES } from '../../../server/stages/raft-stages.ts';
 
 interface WebStage {
   readonly number: number;

@@ -1,9 +1,9 @@
+import { timeoutOf } from '../../../server/ports/requests.ts';
+import { messageViewOf } from '../../../server/replica/view.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { Timeline } from '../../../sim/core/timeline.ts';
 import { EventLoop, MS } from '../../../sim/world/event-loop.ts';
-import { timeoutOf } from '../../../src/ports/requests.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
-import { messageViewOf } from '../../../src/replica/view.ts';
 import { isOfKind } from '../../../src/wire/ops.ts';
 import { encodeReply, type Outcome } from '../../../src/wire/reply.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';

@@ -4,16 +4,16 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { makeCertificates } from '../../../cli/commands/access/certificates.ts';
-import { DataDirectory } from '../../../src/disk/data-directory.ts';
-import { REAL_FILE_SYSTEM } from '../../../src/disk/file-system.ts';
-import { openJournal } from '../../../src/disk/journal-open.ts';
+import { DataDirectory } from '../../../server/disk/data-directory.ts';
+import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
+import { openJournal } from '../../../server/disk/journal-open.ts';
 import { systemClock } from '../../../src/ports/system-clock.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
+import { corruptByte } from '../../server/disk/snapshot-helpers.ts';
 import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
-import { corruptByte } from '../../src/disk/snapshot-helpers.ts';
 
 /**
  * Runs a command, and aborts it at its file operation number `step`, counting renames and removals. Like a killed

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { Document, Scalar, type ScalarTag, visit } from 'yaml';
 import { type Escaper, printTree } from '../../../cli/formats/printer.ts';
-import { type ConfigMap, type ConfigNode, Literal } from '../../../src/document/tree.ts';
+import { type ConfigMap, type ConfigNode, Literal } from '../../../config/document/tree.ts';
 import { escapeControls, escapeInvisible } from '../../../src/wire/text.ts';
 import { Random } from '../../../tools/shared/random.ts';
 import { slow } from '../../shared/long.ts';

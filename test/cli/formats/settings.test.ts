@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { YAMLError } from 'yaml';
 import { parseSettings, type SettingFormat, settingFormatsOf } from '../../../cli/formats/settings.ts';
 import { SettingsError } from '../../../cli/formats/tree.ts';
-import { hasOutlineName } from '../../../src/document/listing.ts';
+import { hasOutlineName } from '../../../config/document/listing.ts';
 import { long } from '../../shared/long.ts';
 
 /** The texts of the values, without the outlines. */

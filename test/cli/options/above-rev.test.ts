@@ -1,7 +1,7 @@
 import { existsSync, renameSync } from 'node:fs';
 import { expect } from 'chai';
-import { rebaseForNewCluster } from '../../../src/state/new-cluster.ts';
-import { Store } from '../../../src/state/store.ts';
+import { rebaseForNewCluster } from '../../../server/state/new-cluster.ts';
+import { Store } from '../../../server/state/store.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';

@@ -2,7 +2,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { connect } from '../../../client/client.ts';
-import type { RunningNode } from '../../../src/node/options.ts';
+import type { RunningNode } from '../../../server/node/options.ts';
 import { long } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';
 import { PROGRAM, runInProcess } from '../../shared/program.ts';

@@ -8,7 +8,7 @@ import { loadClientCommands } from '../../../cli/commands/client-commands.ts';
 import { History } from '../../../cli/prompt/history.ts';
 import { complete } from '../../../cli/prompt/repl.ts';
 import { connect } from '../../../client/client.ts';
-import type { RunningNode } from '../../../src/node/options.ts';
+import type { RunningNode } from '../../../server/node/options.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { indentedTransaction } from '../../shared/conformance/lines.ts';
 import { long } from '../../shared/long.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { isSensitive } from '../../../src/document/sensitive.ts';
+import { isSensitive } from '../../../config/document/sensitive.ts';
 import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
+import { addUsers, asRoot, PASSWORD } from '../../server/api/etcd/etcd-cluster.ts';
 import { slow } from '../../shared/long.ts';
 import { InProcessProgram } from '../../shared/program.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings, collectProcessWarnings } from '../../shared/warnings.ts';
-import { addUsers, asRoot, PASSWORD } from '../../src/api/etcd/etcd-cluster.ts';
 
 describe(
   'a watching command that is denied',

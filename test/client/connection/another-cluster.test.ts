@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { type Client, type ClientError, connect, type WatchUpdate } from '../../../client/client.ts';
-import { restore } from '../../../src/disk/restore.ts';
-import { snapshotPath } from '../../../src/disk/snapshot-files.ts';
+import { restore } from '../../../server/disk/restore.ts';
+import { snapshotPath } from '../../../server/disk/snapshot-files.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { RawLineConnection } from '../../../cli/prompt/raw-line-connection.ts';
 import { connect } from '../../../client/client.ts';
-import type { RunningNode } from '../../../src/node/options.ts';
+import type { RunningNode } from '../../../server/node/options.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
 import { long, slow } from '../../shared/long.ts';
 import { startNode } from '../../shared/nodes.ts';

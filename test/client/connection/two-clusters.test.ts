@@ -15,7 +15,7 @@ import { LineLink } from '../../../client/connection/line-link.ts';
 import type { Dial } from '../../../client/connection/link.ts';
 import { ConnectionMonitor } from '../../../client/connection/monitor.ts';
 import { Outbox } from '../../../client/connection/outbox.ts';
-import { Security } from '../../../src/net/security.ts';
+import { Security } from '../../../server/net/security.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { ClientError, Instance } from '../../../client/client.ts';
-import { restore } from '../../../src/disk/restore.ts';
+import { restore } from '../../../server/disk/restore.ts';
 import { NEW_CLUSTER_OFFSET } from '../../../src/wire/limits.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { ExcusedTime } from '../../../client/encryption/excused-time.ts';
 import { localError } from '../../../client/errors.ts';
-import { ManualClock } from '../../src/replica/fake-node.ts';
+import { ManualClock } from '../../server/replica/fake-node.ts';
 
 describe('the time that is excused for encryption', () => {
   let clock: ManualClock;

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { CacheChange, Client, ClientError, WatchUpdate } from '../../../client/client.ts';
-import { DEFAULT_HISTORY } from '../../../src/state/history.ts';
+import { DEFAULT_HISTORY } from '../../../server/state/history.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';

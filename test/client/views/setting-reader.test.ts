@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { SettingReader } from '../../../client/views/setting-reader.ts';
-import { READERS, read } from '../../../src/config/read.ts';
+import { READERS, read } from '../../../config/engine/read.ts';
 import { collect } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';

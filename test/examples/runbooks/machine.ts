@@ -7,12 +7,12 @@ import { readClusterBootstrap, readOptions, readStage } from '../../../cli/comma
 import { withSettings } from '../../../cli/commands/nodes/settings.ts';
 import { parseInvocation } from '../../../cli/program/arguments.ts';
 import { splitWords, withoutComment } from '../../../cli/program/split-words.ts';
+import type { NodeOptions, RunningNode } from '../../../server/node/options.ts';
+import type { Stage } from '../../../server/stages/stages.ts';
 import type { SimHost } from '../../../sim/system/host.ts';
 import { startHostedNode } from '../../../sim/system/node.ts';
 import type { HostOptions, Simulation } from '../../../sim/system/simulation.ts';
-import type { NodeOptions, RunningNode } from '../../../src/node/options.ts';
 import { isLoopback, isWildcardHost } from '../../../src/wire/address.ts';
-import type { Stage } from '../../../stages/stages.ts';
 import { PinnedLeader } from '../../shared/pinned-leader.ts';
 import { InProcessProgram, type RunResult } from '../../shared/program.ts';
 import { isSimulated, simulation } from '../../shared/simulated.ts';

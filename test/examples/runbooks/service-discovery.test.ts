@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { restore } from '../../../src/disk/restore.ts';
+import { restore } from '../../../server/disk/restore.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';

@@ -2,9 +2,9 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
+import { MAX_FEATURE_LEVEL } from '../../../server/state/command-levels.ts';
 import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/mutants/variants.ts';
 import { startHostedNode } from '../../../sim/system/node.ts';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
@@ -24,10 +24,10 @@ long.describe(
     let nextVersion: Version;
 
     before(async () => {
-      const tree = makeVariant(nextRoot, ['src', 'stages', 'sim/system'], NEXT_VERSION_PATCHES);
+      const tree = makeVariant(nextRoot, NEXT_VERSION_PATCHES);
       const load = (file: string) => import(pathToFileURL(join(tree, file)).href);
       const [{ STAGES }, nodes, events] = await Promise.all(
-        ['stages/stages.js', 'sim/system/node.js', 'src/ports/events.js'].map(load),
+        ['server/stages/stages.js', 'sim/system/node.js', 'server/ports/events.js'].map(load),
       );
       events.addEventsListener(() => {}); // or it would print the warnings of each restart
       nextVersion = (simulation, _stage, options) =>

@@ -10,7 +10,7 @@ import type { LabCluster } from '../../../lab/cluster/commands.ts';
 import { requestOnce } from '../../../lab/cluster/node-process.ts';
 import { etcdPortFor, portBlocks, randomFirstPort } from '../../../lab/cluster/ports.ts';
 import { Session } from '../../../lab/cluster/session.ts';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../../server/state/command-levels.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { isAlive, LabProgram, Program } from '../../shared/program.ts';

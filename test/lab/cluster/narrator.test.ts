@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import { Narrator } from '../../../lab/cluster/narrator.ts';
 import type { ObservedView } from '../../../lab/cluster/view-changes.ts';
-import { configurationsView, entryView, type LogView } from '../../../src/replica/view.ts';
+import { configurationsView, entryView, type LogView } from '../../../server/replica/view.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 
 /** A log whose entries have these terms. */

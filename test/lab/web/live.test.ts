@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { LiveLab } from '../../../lab/web/live.ts';
 import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
-import type { NodeView } from '../../../src/replica/view.ts';
+import type { NodeView } from '../../../server/replica/view.ts';
 
 const LEADER_VIEW: NodeView = {
   role: 'leader',

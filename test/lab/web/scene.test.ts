@@ -2,8 +2,8 @@ import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
+import { PacedClock } from '../../../server/ports/paced-clock.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
-import { PacedClock } from '../../../src/ports/paced-clock.ts';
 import { long, slow } from '../../shared/long.ts';
 
 describe('the simulated cluster in the browser', () => {

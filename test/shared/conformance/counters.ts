@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import { MAX_FEATURE_LEVEL } from '../../../server/state/command-levels.ts';
 import type { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../cluster.ts';
 import { slow } from '../long.ts';

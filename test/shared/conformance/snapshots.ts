@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { decodeRecord } from '../../../src/disk/record.ts';
+import { decodeRecord } from '../../../server/disk/record.ts';
 import { slow } from '../long.ts';
 import { expectRejection, type Subject, setAll } from './subject.ts';
 

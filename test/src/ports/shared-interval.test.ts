@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { withSharedInterval } from '../../../src/ports/shared-interval.ts';
-import { ManualClock } from '../replica/fake-node.ts';
+import { ManualClock } from '../../server/replica/fake-node.ts';
 
 describe('periodic timers that share an interval', () => {
   let manual: ManualClock;

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { loginField } from '../../../src/state/command-levels.ts';
-import { Policies } from '../../../src/state/policies.ts';
-import { schemasAffectedBy, withoutValues } from '../../../src/state/violations.ts';
+import { loginField } from '../../../server/state/command-levels.ts';
+import { Policies } from '../../../server/state/policies.ts';
+import { schemasAffectedBy, withoutValues } from '../../../server/state/violations.ts';
 import { key, prefix, rangeEnd, rangeStart, textPrefix, value } from '../../../src/wire/fields.ts';
 import { SINGLE_OPS } from '../../../src/wire/key-ops.ts';
 import type { Op, OwnFieldNames } from '../../../src/wire/op-traits.ts';

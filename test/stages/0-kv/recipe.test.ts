@@ -65,7 +65,7 @@ long.describe('the recipe for adding an operation, followed in a copy', function
 
   before(function () {
     if ('append' in OPERATIONS) skip(this, 'this clone has already followed the recipe');
-    makeVariant(COPY, ['src', 'stages'], []);
+    makeVariant(COPY, []);
     for (const directory of ['src', 'stages'])
       cpSync(join(PROJECT_ROOT, directory), join(COPY, directory), { recursive: true });
     const table = insert(

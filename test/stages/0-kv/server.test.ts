@@ -139,7 +139,7 @@ describe('the small server on real sockets', () => {
       const files = urls
         .filter(url => url.startsWith(DIST.href))
         .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
-        .filter(file => /^(src|stages)\//.test(file));
+        .filter(file => /^(src|stages|config|server)\//.test(file));
       // The table grows with each operation that the owner of a clone adds.
       const fixedFiles = files.filter(file => file !== 'src/kv/operations.ts');
       const lines = fixedFiles.flatMap(file =>

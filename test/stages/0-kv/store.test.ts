@@ -1,10 +1,10 @@
 import { expect } from 'chai';
-import type { Command } from '../../../src/state/command-levels.ts';
-import { apply, startLongCommand } from '../../../src/state/commands.ts';
-import { Digest, fingerprintOf, hashOf as hashOfEntry, hashOfNumbers } from '../../../src/state/digest.ts';
-import { readStore } from '../../../src/state/queries.ts';
-import { Store } from '../../../src/state/store.ts';
-import { TreeBuilder } from '../../../src/state/tree-builder.ts';
+import type { Command } from '../../../server/state/command-levels.ts';
+import { apply, startLongCommand } from '../../../server/state/commands.ts';
+import { Digest, fingerprintOf, hashOf as hashOfEntry, hashOfNumbers } from '../../../server/state/digest.ts';
+import { readStore } from '../../../server/state/queries.ts';
+import { Store } from '../../../server/state/store.ts';
+import { TreeBuilder } from '../../../server/state/tree-builder.ts';
 import type { Condition } from '../../../src/wire/key-ops.ts';
 import type { KeyWrite, RequestOf } from '../../../src/wire/ops.ts';
 import { type Random, withSeed } from '../../../tools/shared/random.ts';

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { expect } from 'chai';
-import type { RunningNode } from '../../../src/node/options.ts';
+import type { RunningNode } from '../../../server/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { slow } from '../../shared/long.ts';
 import { isInstalled, NETCATS } from '../../shared/netcats.ts';

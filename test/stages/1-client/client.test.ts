@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { type Client, type ClientError, connect, type Entry, RaftlineError } from '../../../client/client.ts';
 import { AddressList, parseAddresses } from '../../../client/connection/addresses.ts';
-import type { RunningNode } from '../../../src/node/options.ts';
+import type { RunningNode } from '../../../server/node/options.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddress } from '../../../tools/shared/free-ports.ts';
 import { long, slow } from '../../shared/long.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { apply } from '../../../src/state/commands.ts';
-import { Store } from '../../../src/state/store.ts';
+import { apply } from '../../../server/state/commands.ts';
+import { Store } from '../../../server/state/store.ts';
 import type { KeyWrite } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import {

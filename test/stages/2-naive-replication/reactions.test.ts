@@ -1,5 +1,5 @@
-import { apply } from '../../../src/state/commands.ts';
-import { Store } from '../../../src/state/store.ts';
+import { apply } from '../../../server/state/commands.ts';
+import { Store } from '../../../server/state/store.ts';
 import type { KeyWrite } from '../../../src/wire/ops.ts';
 import { NaiveReplication } from '../../../stages/2-naive-replication/naive-replication.ts';
 import { itReacts, listOf, nodeIds } from '../../shared/reactions.ts';

@@ -6,9 +6,9 @@ import {
   encodeFrame,
   type PeerMessages,
   readMessages,
-} from '../../../src/api/grpc/peer-stream.ts';
-import { encodeProposal, encodeRecord } from '../../../src/disk/record.ts';
-import { MESSAGE_FIELDS, type NodeMessage, raftCodec } from '../../../src/peers/codec.ts';
+} from '../../../server/api/grpc/peer-stream.ts';
+import { encodeProposal, encodeRecord } from '../../../server/disk/record.ts';
+import { MESSAGE_FIELDS, type NodeMessage, raftCodec } from '../../../server/peers/codec.ts';
 import type { Entry } from '../../../src/raft/log.ts';
 import { lengthDelimitedFields, messageTypeOf } from '../../../src/wire/grpc.ts';
 import { checkRequest } from '../../../src/wire/request.ts';

@@ -6,8 +6,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { type Client, ClientError, connect } from '../../../client/client.ts';
 import { Link } from '../../../lab/cluster/switchboard.ts';
-import type { TransportName } from '../../../src/node/options.ts';
-import { MAX_FEATURE_LEVEL } from '../../../src/state/command-levels.ts';
+import type { TransportName } from '../../../server/node/options.ts';
+import { STAGES } from '../../../server/stages/stages.ts';
+import { MAX_FEATURE_LEVEL } from '../../../server/state/command-levels.ts';
 import { parseAddress } from '../../../src/wire/address.ts';
 import {
   type Fields,
@@ -18,7 +19,6 @@ import {
   messageTypeOf,
   toMessage,
 } from '../../../src/wire/grpc.ts';
-import { STAGES } from '../../../stages/stages.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';

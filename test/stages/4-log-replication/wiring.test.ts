@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import { ourChoice } from '../../../lab/exercises/choices.ts';
+import { RAFT_STAGES } from '../../../server/stages/raft-stages.ts';
 import { configurationWithVoters } from '../../../sim/core/model-disk.ts';
 import { type Core, DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { InitialState } from '../../../src/raft/state.ts';
-import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
 import { initialState, ScriptedNode } from '../../shared/scripted-node.ts';
 
 // Each stage has its own copy of the code that wires the Raft modules together, so these tests run on every stage.

@@ -1,11 +1,11 @@
 import { expect } from 'chai';
-import { encodeProposal } from '../../../src/disk/record.ts';
-import type { NodeMessage } from '../../../src/peers/codec.ts';
-import type { Storage } from '../../../src/ports/storage.ts';
+import { encodeProposal } from '../../../server/disk/record.ts';
+import type { NodeMessage } from '../../../server/peers/codec.ts';
+import type { Storage } from '../../../server/ports/storage.ts';
+import { Replica } from '../../../server/replica/replica.ts';
+import type { Store } from '../../../server/state/store.ts';
 import { initialConfiguration } from '../../../src/raft/configuration.ts';
 import { withDefaultChapters } from '../../../src/raft/core.ts';
-import { Replica } from '../../../src/replica/replica.ts';
-import type { Store } from '../../../src/state/store.ts';
 import { Raft } from '../../../stages/5-heartbeats/raft.ts';
 import { responderOf } from '../../shared/responders.ts';
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
-import { TRANSPORTS } from '../../../src/node/options.ts';
+import { TRANSPORTS } from '../../../server/node/options.ts';
 import { sleep } from '../../../src/ports/clock.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';

@@ -1,11 +1,11 @@
 import { expect } from 'chai';
 import { ourChoice } from '../../../lab/exercises/choices.ts';
+import { ClusterStatus } from '../../../server/replica/cluster/cluster-status.ts';
 import { CoreCluster, type MakeCore } from '../../../sim/core/core-cluster.ts';
 import { configurationWithVoters, type DurableState, diskWith } from '../../../sim/core/model-disk.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { Message, RequestVote, RequestVoteResponse } from '../../../src/raft/messages.ts';
 import { TwoLeadersError } from '../../../src/raft/safety-errors.ts';
-import { ClusterStatus } from '../../../src/replica/cluster/cluster-status.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
 import { Random } from '../../../tools/shared/random.ts';
 

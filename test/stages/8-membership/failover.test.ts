@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import { ourChoice } from '../../../lab/exercises/choices.ts';
+import { RAFT_STAGES } from '../../../server/stages/raft-stages.ts';
 import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import { Raft } from '../../../stages/8-membership/raft.ts';
-import { RAFT_STAGES } from '../../../stages/raft-stages.ts';
 import { slow } from '../../shared/long.ts';
 import { nodeIds } from '../../shared/reactions.ts';
 import { runSchedules } from '../../shared/schedule.ts';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { DEFAULT_COMPACTION_LIMITS } from '../../../src/replica/snapshots/compaction.ts';
+import { DEFAULT_COMPACTION_LIMITS } from '../../../server/replica/snapshots/compaction.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';

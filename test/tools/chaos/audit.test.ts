@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { encodeRecord } from '../../../src/disk/record.ts';
+import { encodeRecord } from '../../../server/disk/record.ts';
 import { Audit, checkAcknowledgements } from '../../../tools/chaos/audit.ts';
 import type { TraceEvent } from '../../../tools/chaos/disk-faults.ts';
 import { readStrace } from '../../../tools/chaos/strace.ts';

@@ -5,8 +5,8 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
 import { poll } from '../../../lab/cluster/poll.ts';
+import { STAGES } from '../../../server/stages/stages.ts';
 import { DIST_DIR, makeVariant, type Patch } from '../../../sim/mutants/variants.ts';
-import { STAGES } from '../../../stages/stages.ts';
 import { AvailabilityMonitor } from '../../../tools/chaos/availability.ts';
 import { lastingFaults } from '../../../tools/chaos/faults/lasting.ts';
 import { checkFaultIsReported, checkStallsEnd, HEALTH_CHECKS } from '../../../tools/chaos/health.ts';
@@ -19,7 +19,7 @@ const stage = STAGES.at(-1)?.number ?? 0;
 
 /** A node that never notices a stall. */
 const NO_STALL_DETECTION: Patch = {
-  file: 'src/replica/cluster/health.js',
+  file: 'server/replica/cluster/health.js',
   find: 'Math.max(NODE_STALLED_AFTER_MS, ',
   replace: 'Math.max(Infinity, ',
 };
@@ -150,7 +150,7 @@ long.describe('health checks on real processes', function () {
   });
 
   full.it('the health checks fail for a mutant without stall detection', async () => {
-    const tree = makeVariant(variant, ['bin', 'src', 'stages', 'client', 'cli', 'lab'], [NO_STALL_DETECTION]);
+    const tree = makeVariant(variant, [NO_STALL_DETECTION]);
     const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
     // If the leader is deposed on a busy machine, the metrics and probes correctly report that there is no leader.

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { STAGES } from '../../../stages/stages.ts';
+import { STAGES } from '../../../server/stages/stages.ts';
 import { auditTrace, withWorld, writeWithId } from '../../../tools/chaos/durability.ts';
 import { NodeConnection } from '../../../tools/chaos/node-connection.ts';
 import { formatReport } from '../../../tools/chaos/report.ts';

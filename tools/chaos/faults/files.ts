@@ -1,6 +1,6 @@
 import { appendFileSync, copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { encodeRecord } from '../../../server/disk/record.ts';
 import { Rng } from '../../../sim/core/rng.ts';
-import { encodeRecord } from '../../../src/disk/record.ts';
 import { lastSegment, lastSnapshot, voteFile } from '../node-files.ts';
 import { type Fault, onOneNode, randomSeed } from './fault.ts';
 

@@ -14,11 +14,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
-import { lockDirectory } from '../../../../src/disk/data-directory.ts';
-import { restore } from '../../../../src/disk/restore.ts';
+import { lockDirectory } from '../../../../server/disk/data-directory.ts';
+import { restore } from '../../../../server/disk/restore.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { freeAddresses } from '../../../../tools/shared/free-ports.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
+import { corruptByte } from '../../../server/disk/snapshot-helpers.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';
@@ -27,7 +28,6 @@ import { failureOf } from '../../../shared/scripted-server.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
-import { corruptByte } from '../../../src/disk/snapshot-helpers.ts';
 
 describe(
   'raftline restore',

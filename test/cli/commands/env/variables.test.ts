@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Environment } from '../../../../cli/commands/env/variables.ts';
-import { layerOf } from '../../../../src/config/read.ts';
+import { layerOf } from '../../../../config/engine/read.ts';
 
 type Texts = Readonly<Record<string, string>>;
 

@@ -3,7 +3,7 @@ import { contextOfClient } from '../../../../client/config/target.ts';
 import { Importer } from '../../../../client/tooling/import.ts';
 import { SourceSummary } from '../../../../client/tooling/source-summary.ts';
 import { MAX_COMPARED_CHARS, readBatch } from '../../../../client/tooling/stored-members.ts';
-import { parsePlainJson } from '../../../../src/document/tree.ts';
+import { parsePlainJson } from '../../../../config/document/tree.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 

@@ -17,7 +17,7 @@ import { gzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import { stageIfChanged } from '../../../../cli/files/atomic-file.ts';
 import type { Client } from '../../../../client/client.ts';
-import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
+import { DEFAULT_HISTORY } from '../../../../server/state/history.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { PROGRAM, Program, raftline, runInProcess } from '../../../shared/program.ts';

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { runProgram } from '../../../../cli/main.ts';
-import type { RunningNode } from '../../../../src/node/options.ts';
+import type { RunningNode } from '../../../../server/node/options.ts';
 import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { long } from '../../../shared/long.ts';
 import { startNode } from '../../../shared/nodes.ts';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Format } from '../../../../cli/commands/import-export/input-layout.ts';
 import { openSource } from '../../../../cli/commands/import-export/key-sources.ts';
-import { hasOutlineName } from '../../../../src/document/listing.ts';
+import { hasOutlineName } from '../../../../config/document/listing.ts';
 import { long, slow } from '../../../shared/long.ts';
 
 describe('detecting and reading the input of import', () => {

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Client } from '../../../../client/client.ts';
 import { Importer } from '../../../../client/tooling/import.ts';
-import { parsePlainJson } from '../../../../src/document/tree.ts';
+import { parsePlainJson } from '../../../../config/document/tree.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { backUpAndRestore, logIn } from '../../../shared/features.ts';
 import { long, slow } from '../../../shared/long.ts';

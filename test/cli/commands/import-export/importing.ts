@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Client } from '../../../../client/client.ts';
-import { hasOutlineName } from '../../../../src/document/listing.ts';
+import { hasOutlineName } from '../../../../config/document/listing.ts';
 import type { RunResult } from '../../../shared/program.ts';
 import { collect } from '../../../shared/scripted-server.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';

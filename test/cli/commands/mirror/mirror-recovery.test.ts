@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { addUsers, asRoot, PASSWORD } from '../../../server/api/etcd/etcd-cluster.ts';
 import { FaultyCluster } from '../../../shared/faulty-cluster.ts';
 import { slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
@@ -6,7 +7,6 @@ import { InProcessProgram } from '../../../shared/program.ts';
 import { advance, simulated, simulation } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 import { allowWarnings, collectProcessWarnings } from '../../../shared/warnings.ts';
-import { addUsers, asRoot, PASSWORD } from '../../../src/api/etcd/etcd-cluster.ts';
 
 describe(
   'a mirror that loses a cluster',

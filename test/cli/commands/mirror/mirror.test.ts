@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { connect } from '../../../../client/client.ts';
-import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
+import { DEFAULT_HISTORY } from '../../../../server/state/history.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';

@@ -1,16 +1,16 @@
 import { statSync } from 'node:fs';
 import { expect } from 'chai';
-import { slow } from '../../../shared/long.ts';
-import { runInProcess } from '../../../shared/program.ts';
-import { failureOf } from '../../../shared/scripted-server.ts';
-import { TempJournals } from '../../../src/disk/journal-helpers.ts';
+import { TempJournals } from '../../../server/disk/journal-helpers.ts';
 import {
   compact,
   corruptByte,
   keyedEntries,
   snapshotsIn,
   writeSnapshot,
-} from '../../../src/disk/snapshot-helpers.ts';
+} from '../../../server/disk/snapshot-helpers.ts';
+import { slow } from '../../../shared/long.ts';
+import { runInProcess } from '../../../shared/program.ts';
+import { failureOf } from '../../../shared/scripted-server.ts';
 
 const journals = new TempJournals();
 afterEach(() => journals.clean());

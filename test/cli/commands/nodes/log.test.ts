@@ -1,11 +1,11 @@
 import { spawn } from 'node:child_process';
 import { appendFileSync, closeSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { expect } from 'chai';
-import { encodeEntryLine, encodeRecord } from '../../../../src/disk/record.ts';
+import { encodeEntryLine, encodeRecord } from '../../../../server/disk/record.ts';
+import { contents, entries, entry, segments, TempJournals } from '../../../server/disk/journal-helpers.ts';
 import { long } from '../../../shared/long.ts';
 import { type RunResult, runInProcess } from '../../../shared/program.ts';
 import { failureOf } from '../../../shared/scripted-server.ts';
-import { contents, entries, entry, segments, TempJournals } from '../../../src/disk/journal-helpers.ts';
 
 const journals = new TempJournals();
 afterEach(() => journals.clean());

@@ -8,7 +8,7 @@ import type { Readable } from 'node:stream';
 import { expect } from 'chai';
 import { PROGRAM, requestOnce } from '../../../../lab/cluster/node-process.ts';
 import { Switchboard } from '../../../../lab/cluster/switchboard.ts';
-import { STAGES } from '../../../../stages/stages.ts';
+import { STAGES } from '../../../../server/stages/stages.ts';
 import { freePorts } from '../../../../tools/shared/free-ports.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long, slow } from '../../../shared/long.ts';

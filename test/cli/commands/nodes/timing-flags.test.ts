@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { serve } from '../../../../cli/commands/nodes/serve.ts';
 import { readHistory, readTiming } from '../../../../cli/commands/nodes/serve-options.ts';
 import { parseInvocation } from '../../../../cli/program/arguments.ts';
-import { DEFAULT_HISTORY } from '../../../../src/state/history.ts';
+import { DEFAULT_HISTORY } from '../../../../server/state/history.ts';
 import { freeAddresses } from '../../../../tools/shared/free-ports.ts';
 import { long } from '../../../shared/long.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';

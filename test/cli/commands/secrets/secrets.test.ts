@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { createBackend } from '../../../../cli/console/backend.ts';
 import { Identity } from '../../../../client/age/identity.ts';
-import { isCiphertext } from '../../../../src/document/encrypted.ts';
+import { isCiphertext } from '../../../../config/document/encrypted.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';

@@ -1,6 +1,6 @@
 /* A store with a generated document, and the dimensions in which both can grow. */
-import { flatten } from '../../../../src/document/flatten.ts';
-import { type ConfigMap, treeOf } from '../../../../src/document/tree.ts';
+import { flatten } from '../../../../config/document/flatten.ts';
+import { type ConfigMap, treeOf } from '../../../../config/document/tree.ts';
 import { type Fixture, times } from '../fixture.ts';
 import type { Interface, Row } from '../row.ts';
 import type { Store } from '../store.ts';

@@ -1,0 +1,165 @@
+/* What a change of an outline means to a user: the members whose type or name changes. */
+
+import { byCodePoint } from '../../src/wire/key-order.ts';
+import { truncateText } from '../../src/wire/text.ts';
+import {
+  directoryOutlinedBy,
+  formatOutline,
+  guessTypeOf,
+  type Member,
+  type Outline,
+  outlineKeyOf,
+  parseOutline,
+  recordedOrderOf,
+} from './outline.ts';
+
+/** Null means that the key does not exist. */
+export interface TextChange {
+  readonly before: string | null;
+  readonly after: string | null;
+}
+
+/** The value of a member before and after the change; undefined if it is unknown or must not be shown. */
+export type MemberTexts = (key: string) => TextChange | undefined;
+
+const MAX_VALUE_CHARS = 40;
+
+/**
+ * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
+ * from YAML or was imported by 0.7.0. That is no difference.
+ */
+export function comparableValue<Text extends string | null | undefined>(
+  key: string,
+  text: Text,
+): Text | string {
+  const members = directoryOutlinedBy(key) === undefined ? [] : [...(parseOutline(text) ?? [])];
+  if (!members.some(([, { strict }]) => strict)) return text;
+  return formatOutline(new Map(members.map(([path, { strict: _, ...member }]) => [path, member])));
+}
+
+/** Whether two values of a key differ. */
+export function areDifferent(key: string, first: string | null | undefined, second: typeof first): boolean {
+  return first !== second && comparableValue(key, first) !== comparableValue(key, second);
+}
+
+/**
+ * The outlines among these changes that only record what was never recorded: the types of stored keys, their order, or
+ * that a null was a YAML name without a value. No stored outline contradicts them.
+ */
+export function findFirstRecords(changes: ReadonlyMap<string, TextChange>): Set<string> {
+  // An object without keys exists only as its outline. If that has a member with a key, the key shows whether it is new.
+  const isNewEmptyObject = (directory: string): boolean => {
+    const { before, after } = changes.get(outlineKeyOf(directory)) ?? {};
+    const members = before === null ? parseOutline(after) : undefined;
+    return (
+      members !== undefined &&
+      [...members].every(([path, member]) => isNewWithoutKey(directory + path, member))
+    );
+  };
+  const isNewWithoutKey = (key: string, { type }: Member): boolean =>
+    type === 'null' || (type === 'object' && isNewEmptyObject(`${key}/`));
+  const isFirstRecord = (directory: string, { before, after }: TextChange): boolean => {
+    const [old, next] = [parseOutline(before), parseOutline(after)];
+    if (old === undefined || next === undefined) return before === null && next !== undefined;
+    const isKept = ([path, { name, type, blank }]: [string, Member]): boolean => {
+      const member = next.get(path);
+      return member?.name === name && member.type === type && (!blank || member.blank === true);
+    };
+    const order = recordedOrderOf(old.values());
+    const ordered = new Set(order);
+    return (
+      [...old].every(isKept) &&
+      ![...next].some(([path, member]) => !old.has(path) && isNewWithoutKey(directory + path, member)) &&
+      recordedOrderOf(next.values())
+        .filter(name => ordered.has(name))
+        .every((name, index) => name === order[index])
+    );
+  };
+  return new Set(
+    [...changes].flatMap(([key, change]) => {
+      const directory = directoryOutlinedBy(key);
+      return directory !== undefined && isFirstRecord(directory, change) ? key : [];
+    }),
+  );
+}
+
+export class OutlineChange {
+  /** What the keys of the members begin with. */
+  readonly directory: string;
+  readonly #before: Outline;
+  readonly #after: Outline;
+  /** The paths whose type or name differs, or that only one outline lists. */
+  readonly #paths: readonly string[];
+
+  private constructor(directory: string, before: Outline, after: Outline) {
+    this.directory = directory;
+    this.#before = before;
+    this.#after = after;
+    this.#paths = [...new Set([...before.keys(), ...after.keys()])].sort(byCodePoint).filter(path => {
+      const [old, current] = [before.get(path), after.get(path)];
+      return old?.type !== current?.type || old?.name !== current?.name || old?.blank !== current?.blank;
+    });
+  }
+
+  /** Undefined unless the key holds an outline wherever it exists. */
+  static of(key: string, change: TextChange): OutlineChange | undefined {
+    const directory = directoryOutlinedBy(key);
+    if (directory === undefined) return undefined;
+    const [before, after] = [change.before, change.after].map(text =>
+      text === null ? new Map() : parseOutline(text),
+    );
+    return before && after && new OutlineChange(directory, before, after);
+  }
+
+  /** The keys whose values `describe` asks for. */
+  get memberKeys(): string[] {
+    return this.#paths.map(path => this.directory + path);
+  }
+
+  /** Lines such as `port: 80 → "80"`. A member is left out if its own key shows all that has changed. */
+  describe(textsOf: MemberTexts): string[] {
+    const lines = this.#paths.flatMap(
+      path => this.#describeMember(path, textsOf(this.directory + path)) ?? [],
+    );
+    const [oldOrder = [], order = []] = [this.#before, this.#after].map(outline =>
+      recordedOrderOf(outline.values()),
+    );
+    const [oldNames, names] = [new Set(oldOrder), new Set(order)];
+    const isReordered =
+      order.length > 0 && oldOrder.length === 0
+        ? true
+        : JSON.stringify(oldOrder.filter(name => names.has(name))) !==
+          JSON.stringify(order.filter(name => oldNames.has(name)));
+    if (isReordered) lines.push(`(order: ${truncateText(order.join(', '), 5 * MAX_VALUE_CHARS)})`);
+    else if (oldOrder.length > 0 && order.length === 0 && this.#after.size > 0)
+      lines.push('(order: sorted by name)');
+    return lines;
+  }
+
+  #describeMember(path: string, texts: TextChange | undefined): string | undefined {
+    const [old, current] = [this.#before.get(path), this.#after.get(path)];
+    const isTypeSwitched = texts === undefined && old !== undefined && current !== undefined;
+    if (!isTypeSwitched && isEvident(path, old, texts?.before) && isEvident(path, current, texts?.after))
+      return undefined;
+    const [oldName, name] = [old?.name ?? path, current?.name ?? path];
+    const [from, to] = [formatMember(old, texts?.before), formatMember(current, texts?.after)];
+    if (from === undefined) return `${name}: ${to}`;
+    if (to === undefined) return `${oldName}: ${from} → (removed)`;
+    return oldName === name ? `${name}: ${from} → ${to}` : `${oldName}: ${from} → ${name}: ${to}`;
+  }
+}
+
+/** Whether a reader would guess a member's name from its path, and its type from its text. */
+function isEvident(path: string, member: Member | undefined, text: string | null | undefined): boolean {
+  if (member === undefined) return true;
+  if (member.name !== path || member.type === 'null') return false;
+  return typeof text !== 'string' || member.type === 'yaml' || member.type === guessTypeOf(text);
+}
+
+/** Undefined if there is no such member. */
+function formatMember(member: Member | undefined, text: string | null | undefined): string | undefined {
+  if (member?.type === 'null') return member.blank ? '(no value)' : 'null';
+  if (typeof text !== 'string') return member && `(${member.type})`;
+  const shown = truncateText(text, MAX_VALUE_CHARS);
+  return (member?.type ?? guessTypeOf(text)) === 'string' ? JSON.stringify(shown) : shown;
+}

@@ -1,0 +1,160 @@
+/*
+ * An outline records what the keys of one object lose: the type of each member, and the names that differ from their
+ * paths. It is an ordinary key beside those members, so history, permissions, backups and copies carry it with them.
+ *
+ *     /app/python              3.10
+ *     /app/api/search          20
+ *     /app/.raftline-outline   {"api/search":{"name":"/api/search","type":"number"},"python":"string","user":"null"}
+ *
+ * A null has no key. Nor has an object, which is listed only if its name needs that, since it has an outline itself.
+ *
+ * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
+ * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
+ * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
+ * Those of 0.14.0 ignore `"blank":true`. An unknown type would make the whole outline invalid for them.
+ */
+
+import { isObject, parseJson } from '../../src/wire/json.ts';
+import { byCodePoint } from '../../src/wire/key-order.ts';
+
+export const OUTLINE_NAME = '.raftline-outline';
+/** The outline of an object without members. */
+export const EMPTY_OUTLINE = '{}';
+
+/** `yaml` is an unquoted scalar that JSON would spell differently, such as `0644` or `True`. */
+const MEMBER_TYPES = ['string', 'number', 'boolean', 'array', 'object', 'null', 'yaml'] as const;
+export type MemberType = (typeof MEMBER_TYPES)[number];
+
+export interface Member {
+  readonly name: string;
+  readonly type: MemberType;
+  /** Its place among its siblings, if the order is recorded. Members without a position follow those that have one. */
+  readonly position?: number;
+  /** Whether it is, or its list has, a `StrictLiteral`. The same text from a YAML file may be a commit id, and is left as it is. */
+  readonly strict?: true;
+  /** Whether a null was a YAML name without a value. Unlike a written null, that erases no members. */
+  readonly blank?: true;
+}
+
+/** The members of an object, by the path at which each is stored below it. */
+export type Outline = ReadonlyMap<string, Member>;
+
+/** Finds the outline of a directory. A directory is what the keys of its members begin with, such as `/app/db/`. */
+export type OutlineLookup = (directory: string) => Outline | undefined;
+
+export const NO_OUTLINES: OutlineLookup = () => undefined;
+
+/** An object is listed only if its name cannot be read from its path. */
+export function isObjectListed(name: string, path: string): boolean {
+  return name !== path || name.includes('/');
+}
+
+/** The type of a text that no outline lists and no schema describes. */
+export function guessTypeOf(text: string): MemberType {
+  const value = parseJson(text);
+  if (Array.isArray(value)) return 'array';
+  if (value === null) return 'null';
+  const type = typeof value;
+  return type === 'number' || type === 'boolean' || type === 'object' ? type : 'string';
+}
+
+export function outlineKeyOf(directory: string): string {
+  return directory + OUTLINE_NAME;
+}
+
+/** The directory that a key with the name of an outline describes; undefined for any other key. */
+export function directoryOutlinedBy(key: string): string | undefined {
+  return key.endsWith(OUTLINE_NAME) ? key.slice(0, -OUTLINE_NAME.length) : undefined;
+}
+
+/** A key that has the name of an outline, but other content, is an ordinary value. */
+export function isOutline(key: string, text: string | null | undefined): boolean {
+  return key.endsWith(OUTLINE_NAME) && parseOutline(text) !== undefined;
+}
+
+/** Undefined unless the text is a valid outline. */
+export function parseOutline(text: string | null | undefined): Outline | undefined {
+  const entries = typeof text === 'string' ? parseJson(text) : undefined;
+  if (!isObject(entries)) return undefined;
+  const outline = new Map<string, Member>();
+  const names = new Set<string>();
+  for (const path of Object.keys(entries)) {
+    const member = memberOf(path, (entries as Record<string, unknown>)[path]);
+    if (member === undefined || names.has(member.name)) return undefined;
+    names.add(member.name);
+    outline.set(path, member);
+  }
+  return outline;
+}
+
+function memberOf(path: string, entry: unknown): Member | undefined {
+  const fields = isObject(entry) ? entry : { name: path, type: entry };
+  const { name, type, position, strict, blank } = fields as Record<string, unknown>;
+  const knownType = MEMBER_TYPES[MEMBER_TYPES.indexOf(type as MemberType)];
+  if (path === '' || typeof name !== 'string' || knownType === undefined) return undefined;
+  const member =
+    typeof position === 'number' ? { name, type: knownType, position } : { name, type: knownType };
+  // Spreading is slow, and few members have these marks.
+  if (strict !== true && blank !== true) return member;
+  return { ...member, ...(strict === true && { strict }), ...(blank === true && { blank }) };
+}
+
+/** Equal outlines have the same text, so that importing a file again writes nothing. */
+export function formatOutline(outline: Outline): string {
+  const entries = [...outline]
+    .sort(([a], [b]) => byCodePoint(a, b))
+    .map(([path, { name, type, position, strict, blank }]) => [
+      path,
+      name === path && (position ?? strict ?? blank) === undefined
+        ? type
+        : { name, type, position, strict, blank },
+    ]);
+  return JSON.stringify(Object.fromEntries(entries));
+}
+
+/** The names that have a position, in that order. */
+export function recordedOrderOf(members: Iterable<Member>): string[] {
+  return [...members]
+    .filter((member): member is Member & { position: number } => member.position !== undefined)
+    .sort((a, b) => a.position - b.position || byCodePoint(a.name, b.name))
+    .map(({ name }) => name);
+}
+
+/**
+ * Applies the order of `upper` to that of `lower`. A name that only `lower` has keeps its place. A new name goes before
+ * the next one that both have, or else last, so `[x, any]` over `[a, any]` gives `[a, x, any]`.
+ */
+export function mergeOrders(lower: readonly string[], upper: readonly string[]): string[] {
+  const [inLower, inUpper] = [new Set(lower), new Set(upper)];
+  const merged: string[] = [];
+  let next = 0;
+  for (const name of lower) {
+    if (!inUpper.has(name)) merged.push(name);
+    else {
+      do merged.push(upper[next] as string);
+      while (!inLower.has(upper[next++] as string));
+    }
+  }
+  return merged.concat(upper.slice(next));
+}
+
+/** A lookup that reads and parses each outline once. */
+export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
+  const parsed = new Map<string, Outline | undefined>();
+  return directory => {
+    const known = parsed.get(directory);
+    if (known !== undefined || parsed.has(directory)) return known;
+    const text = textOf(outlineKeyOf(directory));
+    // A directory without an outline gets no entry, since a large prefix has very many of those.
+    if (typeof text === 'string') parsed.set(directory, parseOutline(text));
+    return parsed.get(directory);
+  };
+}
+
+/** The directories that contain a key, outermost first: `/a/b` is in `/` and `/a/`. */
+export function directoriesOf(key: string): string[] {
+  const directories: string[] = [];
+  for (let slash = key.indexOf('/'); slash !== -1; slash = key.indexOf('/', slash + 1))
+    directories.push(key.slice(0, slash + 1));
+  return directories;
+}

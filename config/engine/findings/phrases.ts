@@ -1,0 +1,27 @@
+/* What the text of a finding depends on besides the finding, and the phrases that findings share. */
+import { excerpt } from '../../../src/wire/text.ts';
+
+/** Who reads a warning. A remedy names an option for the library, and a flag or a command for the others. */
+export type Audience = 'library' | 'cli' | 'console';
+
+/** For each code, a function that says what was found, in which keys, and what to do. The text has no final full stop. */
+export type Describers<Findings extends { readonly code: string }> = {
+  readonly [Code in Findings['code']]: (
+    finding: Extract<Findings, { readonly code: Code }>,
+    audience: Audience,
+  ) => string;
+};
+
+const MAX_NAMED_KEYS = 5;
+const MAX_KEY_LENGTH = 200;
+
+export function quoteKey(key: string): string {
+  return excerpt(key, MAX_KEY_LENGTH);
+}
+
+/** Names the first few keys: `"/a"`, `"/a" and "/b"`, or `"/a", "/b", … and 7 more`. */
+export function listKeys(keys: readonly string[]): string {
+  const names = keys.slice(0, MAX_NAMED_KEYS).map(quoteKey);
+  if (keys.length > names.length) names.push(`${keys.length - names.length} more`);
+  return names.length <= 1 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
+}

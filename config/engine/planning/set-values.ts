@@ -1,0 +1,255 @@
+/* Plans the goals that give keys new values: an import, an edit, an update, a promotion and a rollback. */
+
+import { byCodePoint } from '../../../src/wire/key-order.ts';
+import { isPinned } from '../../document/encrypted.ts';
+import { literalStartOf } from '../../document/key-pattern.ts';
+import { directoriesOf, EMPTY_OUTLINE, isOutline, outlineKeyOf } from '../../document/outline.ts';
+import { PathPatterns } from '../../document/path-patterns.ts';
+import { policiesNear } from '../../document/policy-index.ts';
+import { layerOf, READERS, read } from '../read.ts';
+import { SecretKeeper } from '../secrets/keep-secrets.ts';
+import { hasEncryptedPart, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
+import { reviewPromotion } from './canary-differences.ts';
+import type { CopyGoal, Draft, PlanPolicy, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
+import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
+import { findRespelledNumbers } from './respelled-numbers.ts';
+import { findingsOfHidden, type PlanFinding } from './warnings.ts';
+
+export function planValues(target: Target, goal: ValuesGoal): Draft {
+  if (goal.kind === 'rollback') return compare(target, keepEmptyLayers(target, goal));
+  if (goal.kind !== 'import') return compare(target, keepHiddenKeys(target, goal));
+  const keeper = new SecretKeeper(target, goal);
+  const draft = compare(target, keeper.goalWithSecrets(), keeper.kept);
+  return { ...draft, findings: [...draft.findings, ...keeper.findings] };
+}
+
+function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>()): Draft {
+  const { entries, base } = target;
+  const leased = goal.kind === 'import' ? [] : leasedKeysOf(entries, goal.values);
+  const skips = new Skips(target, goal, leased);
+  const isWanted = (key: string) =>
+    (goal.values.has(key) || goal.removes?.(key) === true) && !skips.isExcluded(key);
+  const current = unleasedTextsOf(entries);
+  const outerOutlines = isCopy(goal) ? (goal.outerOutlines ?? []) : [];
+  const wanted = new Map([...outerOutlines, ...unleasedTextsOf(goal.values)]);
+  const change = {
+    base,
+    current,
+    goal: wanted,
+    removes: goal.removes ?? (() => false),
+    keeps: skips.has,
+    dropsOrder: goal.kind === 'rollback',
+  };
+  const resolve = (): ResolvedChange => (goal.isVerbatim ? resolveVerbatim(change) : resolveChange(change));
+
+  skips.addProtected(isWanted);
+  let resolved = resolve();
+  // A null or a value of an exact document also removes keys that the goal does not name.
+  while (skips.addProtected(key => resolved.writes.has(key))) resolved = resolve();
+
+  // A null has no effect while a key is stored below it. Above a kept secret, that is what the user has asked for.
+  const hidden = resolved.hidden.filter(
+    ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptSecrets.has(hiddenBy),
+  );
+  // A source that replaces the whole target is no layer over it.
+  const mayBeLayer = goal.kind === 'promote' && ![...current.keys()].some(change.removes);
+  return {
+    ...writesOf(target, goal, resolved, skips.has),
+    findings: [
+      ...skips.findings,
+      ...findingsOfHidden(hidden),
+      ...(isCopy(goal) ? [] : findRespelledNumbers(goal.values.keys(), current, resolved.writes)),
+      ...(mayBeLayer ? reviewPromotion(change, resolved) : []),
+    ],
+    hidden,
+    skipped: skips.reasons,
+    kept: [...keptSecrets].filter(key => goal.values.has(key)),
+    leased: leased.filter(isWanted),
+  };
+}
+
+/** An editor does not show the keys that a value of an exact document hides. They stay as long as that value does. */
+function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal {
+  if (goal.kind !== 'edit' || goal.isVerbatim) return goal;
+  const shown = [...unleasedTextsOf(entries)].flatMap(([key, value]) =>
+    key.startsWith(base) ? { key, value } : [],
+  );
+  const hiders = read([layerOf(base, shown)], READERS.export).hiddenKeys();
+  const stays = (key: string) => goal.values.has(key) || goal.keeps?.(key) === true;
+  const hidden = new Set([...hiders].flatMap(([key, hiddenBy]) => (stays(hiddenBy) ? key : [])));
+  return { ...goal, keeps: key => hidden.has(key) || goal.keeps?.(key) === true };
+}
+
+/** `apply` gives each layer a policy, and an empty one an outline, without which readers take it for missing. */
+function keepEmptyLayers({ entries, policies }: Target, goal: CopyGoal): CopyGoal {
+  const pastDirectories = new Set([...unleasedTextsOf(goal.values).keys()].flatMap(directoriesOf));
+  const outlines = policies
+    .filter(({ prefix }) => !pastDirectories.has(prefix))
+    .map(({ prefix }) => outlineKeyOf(prefix))
+    .filter(key => goal.selects(key) && entries.get(key)?.value === EMPTY_OUTLINE)
+    .map(key => [key, { value: EMPTY_OUTLINE }] as const);
+  return outlines.length === 0
+    ? goal
+    : { ...goal, values: new Map<string, Version>([...goal.values, ...outlines]) };
+}
+
+function isCopy(goal: ValuesGoal): goal is CopyGoal {
+  return 'exclusion' in goal;
+}
+
+/** The keys that a plan leaves alone. */
+class Skips {
+  readonly findings: PlanFinding[] = [];
+  /** The policies with `pinned`, each under the text that its patterns begin with. */
+  #pinning: { readonly prefix: string; readonly policy: PlanPolicy }[] | undefined;
+  readonly reasons = new Map<string, SkipReason>();
+  readonly #target: Target;
+  readonly #goal: ValuesGoal;
+  readonly #keys: Set<string>;
+
+  constructor(target: Target, goal: ValuesGoal, leased: readonly string[]) {
+    this.#target = target;
+    this.#goal = goal;
+    this.#keys = new Set(leased);
+  }
+
+  readonly has = (key: string): boolean =>
+    this.#keys.has(key) || this.#goal.keeps?.(key) === true || this.isExcluded(key) || this.#isPinned(key);
+
+  isExcluded(key: string): boolean {
+    const goal = this.#goal;
+    return isCopy(goal) && goal.selects(key) && goal.exclusion.covers(key.slice(this.#target.base.length));
+  }
+
+  /** Adds those of the changing keys that a pattern or a policy protects. Returns whether there were any. */
+  addProtected(isChanged: (key: string) => boolean): boolean {
+    const goal = this.#goal;
+    if (!isCopy(goal)) return false;
+    const { entries } = this.#target;
+    const { size } = this.#keys;
+    for (const key of [...new Set([...entries.keys(), ...goal.values.keys()])].sort(byCodePoint)) {
+      const [before, after] = [entries.get(key)?.value ?? null, goal.values.get(key)?.value ?? null];
+      if (before === after || !goal.selects(key) || !isChanged(key)) continue;
+      if (this.#keys.has(key) || isOutline(key, after ?? before)) continue;
+      const reason = this.#reasonToSkip(goal, key, before, after);
+      if (reason === undefined) continue;
+      this.#keys.add(key);
+      this.reasons.set(key, reason);
+      if (reason === 'withheld') this.findings.push({ code: 'withheld', keys: [key] });
+      // A missing secret has its own warning.
+      if (reason === 'pinned' && before === null && !mayHoldCiphertext(after))
+        this.findings.push({ code: 'pin-missing', keys: [key] });
+    }
+    return this.#keys.size > size;
+  }
+
+  #reasonToSkip(
+    goal: CopyGoal,
+    key: string,
+    before: string | null,
+    after: string | null,
+  ): SkipReason | undefined {
+    const path = key.slice(this.#target.base.length);
+    if (goal.exclusion.isChangedBy(path, before, after)) return 'withheld';
+    if (this.#isPinned(key) || this.#changesPinnedMember(key, before, after)) return 'pinned';
+    return reasonToKeepSecret(this.#target, goal, path, before, after);
+  }
+
+  #isPinned(key: string): boolean {
+    const { policies, canonicalKey } = this.#target;
+    const goal = this.#goal;
+    return goal.kind === 'promote' && goal.selects(key) && isPinned(policies, canonicalKey?.(key) ?? key);
+  }
+
+  #changesPinnedMember(name: string, before: string | null, after: string | null): boolean {
+    if (this.#goal.kind !== 'promote') return false;
+    const key = this.#target.canonicalKey?.(name) ?? name;
+    this.#pinning ??= this.#target.policies.flatMap(policy =>
+      policy.pinned === undefined ? [] : { prefix: literalStartOf(policy.prefix), policy },
+    );
+    return policiesNear(this.#pinning, literalStartOf(key)).some(
+      ({ policy: { prefix, base, pinned = [] } }) => {
+        // In a namespace, the patterns of an enclosing policy begin at `base`.
+        if (base !== undefined)
+          return new PathPatterns(pinned).isChangedBy(base + key.slice(prefix.length), before, after);
+        const patterns = pinned.map(pattern => prefix + pattern.replace(/^\//, ''));
+        return new PathPatterns(patterns).isChangedBy(key, before, after);
+      },
+    );
+  }
+}
+
+/**
+ * A promotion leaves the secrets of its target alone, whether the source or the target encrypts or masks them. A rollback
+ * leaves only encrypted keys alone, and restores one that is missing.
+ */
+function reasonToKeepSecret(
+  { policies, base, canonicalKey = name => name }: Target,
+  { kind, includesEncrypted, sourceBase = base }: CopyGoal,
+  path: string,
+  before: string | null,
+  after: string | null,
+): SkipReason | undefined {
+  if (kind === 'update' || includesEncrypted || (kind === 'rollback' && before === null)) return undefined;
+  const [key, sourceKey] = [canonicalKey(base + path), canonicalKey(sourceBase + path)];
+  if ([key, sourceKey].some(name => [before, after].some(value => hasEncryptedPart(policies, name, value))))
+    return 'encrypted';
+  if (kind === 'rollback') return undefined;
+  const sensitiveTextOf = (value: string | null) =>
+    String(
+      sensitiveLeavesOf(policies, { key, sourceKey }, value)
+        .map(leaf => JSON.stringify([leaf.key, leaf.text]))
+        .sort(),
+    );
+  return sensitiveTextOf(before) === sensitiveTextOf(after) ? undefined : 'sensitive';
+}
+
+function resolveVerbatim({
+  current,
+  goal,
+  removes,
+  keeps,
+}: Parameters<typeof resolveChange>[0]): ResolvedChange {
+  const writes = new Map<string, string | null>();
+  for (const [key, text] of goal) if (text !== current.get(key) && !keeps(key)) writes.set(key, text);
+  for (const key of current.keys()) if (!goal.has(key) && removes(key) && !keeps(key)) writes.set(key, null);
+  return { writes, hidden: [] };
+}
+
+/** The writes follow the order of the goal, on which the id of a diff depends. */
+function writesOf(
+  { entries }: Target,
+  { values, isVerbatim }: ValuesGoal,
+  resolved: ResolvedChange,
+  isSkipped: (key: string) => boolean,
+): Pick<Draft, 'writes' | 'unchanged'> {
+  const [outlines, others, removals]: [Write[], Write[], Write[]] = [[], [], []];
+  const unchanged = new Map<string, string>();
+  for (const key of new Set([...values.keys(), ...resolved.writes.keys()])) {
+    const [before, wanted, value] = [entries.get(key), values.get(key), resolved.writes.get(key)];
+    if (value === undefined) {
+      if (typeof before?.value === 'string' && !isSkipped(key)) unchanged.set(key, before.value);
+    } else if (value === null) removals.push({ key, before, after: undefined });
+    else {
+      const after = wanted?.value === value ? wanted : { value };
+      if (!isVerbatim && isOutline(key, value)) outlines.push({ key, before, after });
+      else others.push({ key, before, after });
+    }
+  }
+  removals.sort((a, b) => byCodePoint(a.key, b.key));
+  return { writes: [...outlines, ...others, ...removals], unchanged };
+}
+
+function leasedKeysOf(...sides: readonly ReadonlyMap<string, Version>[]): string[] {
+  const keys = sides.flatMap(side =>
+    [...side].flatMap(([key, { lease }]) => (lease === undefined ? [] : key)),
+  );
+  return [...new Set(keys)].sort(byCodePoint);
+}
+
+/** A key with a lease is not part of a document. */
+function unleasedTextsOf(entries: ReadonlyMap<string, Version>): Map<string, string> {
+  const texts = new Map<string, string>();
+  for (const [key, { value, lease }] of entries) if (lease === undefined) texts.set(key, value ?? '');
+  return texts;
+}

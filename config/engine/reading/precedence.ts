@@ -1,0 +1,193 @@
+/*
+ * How layers override each other. At each path, the value of the last layer that has one replaces everything that the
+ * layers up to that one have there, even if it is a JSON object. The keys of later layers replace single members.
+ * A YAML name without a value is a null that gives way to the object of an earlier layer.
+ */
+
+import { byCodePoint } from '../../../src/wire/key-order.ts';
+import type { DocumentNode } from '../../document/document.ts';
+import { isJsonObject } from '../../document/json-members.ts';
+import { mergeOrders } from '../../document/outline.ts';
+import { rootKeyOf } from '../../document/paths.ts';
+import type { TypedLayer } from './typed-layer.ts';
+
+export interface LayerKey {
+  readonly layer: TypedLayer;
+  readonly key: string;
+}
+
+/** What one layer stores at a path. */
+export interface StoredValue extends LayerKey {
+  /** Undefined for an exact null, which has no key. */
+  readonly text: string | undefined;
+  /** Has the type that an outline or a schema gives to the text. */
+  readonly node: DocumentNode;
+}
+
+/** A path in one layer. */
+interface Site extends LayerKey {
+  /** What the keys of its members begin with. */
+  readonly directory: string;
+  readonly value: StoredValue | undefined;
+  /** Undefined if the site was looked up by name, so that the keys below it are not known yet. */
+  readonly subtree?: DocumentNode;
+  lookedUp?: Map<string, Site>;
+}
+
+/** One path in all layers. */
+export class Place {
+  /** The value of the last layer that has one. */
+  readonly value: StoredValue | undefined;
+  readonly #sites: readonly Site[];
+  readonly #valueIndex: number;
+  #exactLayers: Place | undefined;
+
+  static rootOf(layers: readonly TypedLayer[]): Place {
+    return new Place(
+      layers.map(layer => ({
+        layer,
+        key: rootKeyOf(layer.prefix),
+        directory: layer.prefix,
+        value: undefined,
+      })),
+    );
+  }
+
+  private constructor(sites: readonly Site[]) {
+    this.#sites = sites.some(({ value }) => isBlankName(value)) ? withoutBlanksOverObjects(sites) : sites;
+    this.#valueIndex = this.#sites.findLastIndex(({ value }) => value !== undefined);
+    this.value = this.#sites[this.#valueIndex]?.value;
+  }
+
+  /** The layers after that of `value`, whose members apply over it. */
+  get above(): Place {
+    return this.value === undefined ? this : new Place(this.#sites.slice(this.#valueIndex + 1));
+  }
+
+  /** The layers before that of `value`. They apply if a reader rejects the value. */
+  get below(): Place {
+    return new Place(this.#sites.slice(0, Math.max(0, this.#valueIndex)));
+  }
+
+  /** The same layers, as if `value` had been removed. */
+  get withoutValue(): Place {
+    return new Place(
+      this.#sites.map((site, index) => (index === this.#valueIndex ? { ...site, value: undefined } : site)),
+    );
+  }
+
+  /** Only the layers up to the one with this index. */
+  upTo(index: number): Place {
+    return new Place(this.#sites.filter(({ layer }) => layer.index <= index));
+  }
+
+  /** Each layer on its own, lowest first. */
+  get eachLayer(): Place[] {
+    return this.#sites.map(site => new Place([site]));
+  }
+
+  /** Only the layers in which the object here is exact, because they or lower ones have its outline. */
+  get exactLayers(): Place {
+    this.#exactLayers ??= new Place(this.#sites.filter(({ layer, directory }) => layer.isExact(directory)));
+    return this.#exactLayers;
+  }
+
+  /** Whether an outline lists this path as null, even if keys have been added below it since. */
+  get isListedAsNull(): boolean {
+    return this.#sites.some(({ layer, key }) => layer.nodeAt(key).type === 'null');
+  }
+
+  /** The key of this path in a layer; undefined if the layer is not among those of this place. */
+  keyIn(index: number): LayerKey | undefined {
+    return this.#sites.find(({ layer }) => layer.index === index);
+  }
+
+  /** The last layer that has an object here, with its key. */
+  get lastObject(): LayerKey | undefined {
+    const last = this.#sites.findLast(site => subtreeOf(site).members !== undefined);
+    return last && { layer: last.layer, key: last.key };
+  }
+
+  /** Looks one name up, usually without scanning the layers. */
+  member(name: string): Place {
+    return new Place(this.#sites.map(site => lookUp(site, name)));
+  }
+
+  /**
+   * The members of all layers, in the order that their outlines record. Otherwise lower layers come first, each in the
+   * order of its keys, or with `sortsNames` in that of its names if it is exact.
+   */
+  *members(sortsNames = false): Generator<[name: string, place: Place], void> {
+    const sitesByName = new Map<string, Site[]>();
+    let order: string[] = [];
+    for (const site of this.#sites) {
+      const { layer, directory } = site;
+      const { members, outline } = subtreeOf(site);
+      if (members === undefined) continue;
+      const recorded = layer.orderOf(directory).filter(name => members.has(name));
+      if (recorded.some(name => sitesByName.has(name))) order = mergeOrders(order, recorded);
+      else for (const name of recorded) order.push(name);
+      for (const name of recorded) if (!sitesByName.has(name)) sitesByName.set(name, []);
+      const names = [...members.keys()];
+      if (sortsNames && outline !== undefined) names.sort(byCodePoint);
+      for (const name of names) {
+        const sites = sitesByName.get(name);
+        const member = siteOf(layer, members.get(name) as DocumentNode);
+        if (sites !== undefined) sites.push(member);
+        else {
+          sitesByName.set(name, [member]);
+          order.push(name);
+        }
+      }
+    }
+    for (const name of order) yield [name, new Place(sitesByName.get(name) as Site[])];
+  }
+}
+
+function siteOf(layer: TypedLayer, subtree: DocumentNode): Site {
+  const { key } = subtree;
+  return { layer, key, directory: `${key}/`, subtree, value: storedValueOf(layer, subtree, key) };
+}
+
+/** A setting is merged once for each layer, so each site remembers its members. */
+function lookUp(parent: Site, name: string): Site {
+  parent.lookedUp ??= new Map();
+  const known = parent.lookedUp.get(name);
+  if (known !== undefined) return known;
+  const { layer, directory } = parent;
+  const key = layer.keyOf(directory, name);
+  const node = layer.mayHaveValueAt(key) ? layer.nodeAt(key) : undefined;
+  // Only a scan shows whether a key below the null has replaced it.
+  const value = node && storedValueOf(layer, node.isKeylessNull ? layer.subtreeAt(key) : node, key);
+  const site = { layer, key, directory: `${key}/`, value };
+  parent.lookedUp.set(name, site);
+  return site;
+}
+
+/** Whether a value is the null of a YAML name without a value. */
+export function isBlankName(value: StoredValue | undefined): boolean {
+  return value !== undefined && value.text === undefined && value.node.isBlank;
+}
+
+function withoutBlanksOverObjects(sites: readonly Site[]): Site[] {
+  const holdsObject = (site: Site | undefined): boolean => {
+    if (site?.value === undefined) return site !== undefined;
+    const { text = '', node } = site.value;
+    return node.type === 'object' || (node.type !== 'string' && isJsonObject(text));
+  };
+  const hasData = (site: Site): boolean =>
+    site.value === undefined ? subtreeOf(site).members !== undefined : !isBlankName(site.value);
+  return sites.map((site, index) =>
+    isBlankName(site.value) && holdsObject(sites.slice(0, index).findLast(hasData))
+      ? { ...site, value: undefined }
+      : site,
+  );
+}
+
+function subtreeOf({ layer, key, subtree }: Site): DocumentNode {
+  return subtree ?? layer.subtreeAt(key);
+}
+
+function storedValueOf(layer: TypedLayer, node: DocumentNode, key: string): StoredValue | undefined {
+  return node.text !== undefined || node.isKeylessNull ? { layer, key, text: node.text, node } : undefined;
+}

@@ -1,0 +1,43 @@
+import type { Entry } from '../../src/raft/log.ts';
+import { parseJson } from '../../src/wire/json.ts';
+import { decodeUtf8 } from '../memory/off-heap-text.ts';
+import { PREFIX_LENGTH } from './checksum.ts';
+
+/** Caches the last decoded entry, since applying an entry reads its command several times. */
+let lastDecoded: { readonly entry: EncodedEntry; readonly command: unknown } | undefined;
+
+/**
+ * An entry that keeps its record outside the JavaScript heap, and decodes its command on demand. At startup a node loads
+ * its whole log since the last snapshot, which can take far more memory than the running node needed.
+ */
+export class EncodedEntry implements Entry {
+  readonly index: number;
+  readonly term: number;
+  readonly size: number;
+  /** Small records share the memory of Node's buffer pool. A `Buffer` for each would take more heap than this object. */
+  readonly #memory: ArrayBufferLike;
+  readonly #offset: number;
+  line: string | undefined = undefined;
+
+  /** `record` includes its newline, and its checksum must have been verified. */
+  constructor({ index, term }: Entry, record: Uint8Array) {
+    const { buffer, byteOffset, length } = record;
+    this.index = index;
+    this.term = term;
+    this.size = length - 1;
+    this.#memory = buffer;
+    this.#offset = byteOffset;
+  }
+
+  get bytes(): Buffer {
+    return Buffer.from(this.#memory, this.#offset, this.size + 1);
+  }
+
+  get command(): unknown {
+    if (lastDecoded?.entry !== this) {
+      const [, , command] = parseJson(decodeUtf8(this.bytes, PREFIX_LENGTH, this.size)) as unknown[];
+      lastDecoded = { entry: this, command };
+    }
+    return lastDecoded.command;
+  }
+}

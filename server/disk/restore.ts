@@ -1,0 +1,151 @@
+import { createHash } from 'node:crypto';
+import { existsSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { initialConfiguration } from '../../src/raft/configuration.ts';
+import type { NodeAddress } from '../../src/wire/address.ts';
+import type { SnapshotHeader } from '../ports/storage.ts';
+import { serializeStore } from '../state/image.ts';
+import { rebaseForNewCluster } from '../state/new-cluster.ts';
+import type { Store } from '../state/store.ts';
+import { loadBackup } from './backup-file.ts';
+import { DataDirectory, deriveClusterId, lockDirectory, RESTORE_STAGING_DIR } from './data-directory.ts';
+import { DataDirectoryError } from './disk-errors.ts';
+import { chownRecursive, REAL_FILE_SYSTEM, writeFileAtomically } from './file-system.ts';
+import { encodeRecord } from './record.ts';
+import { segmentPath } from './segmented-log.ts';
+import { snapshotPath } from './snapshot-files.ts';
+import { SnapshotSource } from './snapshot-format.ts';
+
+const WRITE_BLOCK_BYTES = 262_144;
+
+interface RestoreOptions {
+  /** The path of the backup, or `-` for standard input. It may be compressed with gzip. */
+  readonly backup: string;
+  readonly data: string;
+  readonly id: string;
+  /** The members of the new cluster, all of which restore from the same file and list. */
+  readonly nodes: readonly NodeAddress[];
+  /** A revision of the cluster that is replaced (see `rebaseForNewCluster`). */
+  readonly aboveRev?: number | undefined;
+}
+
+/** The id of the new cluster, and its state. */
+interface RestoreResult {
+  readonly cluster: string;
+  readonly rev: number;
+  readonly keys: number;
+  readonly hash: string;
+}
+
+/**
+ * Creates the data directory of one member of a new cluster from a backup: a snapshot and an empty log. Revisions
+ * continue far above those of the backup (see `rebaseForNewCluster`). The state and the cluster id depend only on
+ * the backup, the node list and `aboveRev`, so all members compute the same values. The id differs from the old
+ * cluster's, so nodes of the old cluster are rejected.
+ */
+export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOptions): Promise<RestoreResult> {
+  const target = new DataDirectory(REAL_FILE_SYSTEM, resolve(data));
+  const staging = new DataDirectory(REAL_FILE_SYSTEM, join(target.path, RESTORE_STAGING_DIR));
+  assertNoData(data, target, staging);
+  const loaded = await loadBackup(backup, 'Nothing was written; use another backup.');
+  const { state } = loaded;
+  rebaseForNewCluster(state, loaded.head.configuration.origin, aboveRev);
+  const nodeListId = deriveClusterId(nodes);
+  // Another `aboveRev` restores to a different revision, and an earlier version to a state that is not unstarted.
+  // Including both in the id ensures that such a member is rejected by the others.
+  const idInput = `${loaded.hash} ${state.rev} unstarted ${nodeListId}`;
+  const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
+  const { ancestor, firstMissing } = findExistingAncestor(target.path);
+  const owner = statSync(ancestor);
+  REAL_FILE_SYSTEM.makeDirectory(target.path);
+  const lock = await lockDirectory(target.path, () => {});
+  try {
+    assertNoData(data, target, staging); // a node may have started there while the backup was read
+    target.changeOwner(owner); // covers the lock file that was just created
+    removeInterruptedRestore(target, staging);
+    const { index, term } = loaded.head;
+    const position = { index, term };
+    const header = { ...position, configuration: initialConfiguration(nodes), base: position };
+    seedDirectory(staging, header, state);
+    staging.writeIdentity({ node: id, cluster, list: nodeListId, level: state.level });
+    chownRecursive(owner, firstMissing ?? staging.path);
+    // Move the files one by one, since the directory may be a mount point, which cannot be replaced.
+    for (const part of RESTORED_PATHS) {
+      REAL_FILE_SYSTEM.rename(staging[part], target[part]);
+      target.syncDirectory(target.path);
+    }
+    rmSync(staging.path, { recursive: true, maxRetries: 5 });
+  } finally {
+    lock.release();
+  }
+  return { cluster, rev: state.rev, keys: state.size, hash: state.hash };
+}
+
+function assertNoData(path: string, target: DataDirectory, staging: DataDirectory): void {
+  if (!existsSync(path)) return;
+  const leftovers = hasUnusedRestore(target, staging)
+    ? RESTORED_PATHS.map(part => basename(target[part]))
+    : [];
+  if (readdirSync(path).every(name => IGNORED_NAMES.includes(name) || leftovers.includes(name))) return;
+  throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and choose a new directory`, path);
+}
+
+/**
+ * Whether the files in `target` come from an interrupted restore, and no node has run on them. A node does not start
+ * without `node.json`, and adds its `instance` to that file at its first start.
+ */
+function hasUnusedRestore(target: DataDirectory, staging: DataDirectory): boolean {
+  if (!existsSync(target.node)) return existsSync(staging.node);
+  return existsSync(staging.path) && target.readIdentity()?.instance === undefined;
+}
+
+/** Removes the staged `node.json` last, so that an interrupted cleanup can be repeated. */
+function removeInterruptedRestore(target: DataDirectory, staging: DataDirectory): void {
+  if (existsSync(target.node)) {
+    REAL_FILE_SYSTEM.rename(target.node, staging.node);
+    target.syncDirectory(staging.path);
+    target.syncDirectory(target.path);
+  }
+  const options = { recursive: true, force: true, maxRetries: 5 };
+  for (const part of RESTORED_PATHS) rmSync(target[part], options);
+  target.syncDirectory(target.path);
+  rmSync(staging.path, options);
+}
+
+/** Moved from the staging directory in this order. `node.json` comes last, because it lets a node start. */
+const RESTORED_PATHS = ['vote', 'log', 'snapshots', 'node'] as const;
+
+/** What a directory may contain and still count as empty: traces of an interrupted restore, and ext4's `lost+found`. */
+const IGNORED_NAMES = [RESTORE_STAGING_DIR, 'lock', 'lost+found'];
+
+/**
+ * The nearest existing directory at or above `data`, whose owner the new data directory inherits, and the topmost
+ * directory that has to be created, if any.
+ */
+function findExistingAncestor(data: string): { ancestor: string; firstMissing: string | undefined } {
+  let firstMissing: string | undefined;
+  let ancestor = data;
+  while (!existsSync(ancestor)) {
+    firstMissing = ancestor;
+    ancestor = dirname(ancestor);
+  }
+  return { ancestor, firstMissing };
+}
+
+/**
+ * Seeds a data directory with a state, as a snapshot followed by an empty log. If the directory already has a log,
+ * the new segment comes last and supersedes it.
+ */
+export function seedDirectory(directory: DataDirectory, header: SnapshotHeader, state: Store): void {
+  REAL_FILE_SYSTEM.makeDirectory(directory.snapshots);
+  const source = new SnapshotSource(header, serializeStore(state, true));
+  writeFileAtomically(REAL_FILE_SYSTEM, snapshotPath(directory.snapshots, header), blocksOf(source));
+  writeFileAtomically(REAL_FILE_SYSTEM, directory.vote, [
+    `${encodeRecord({ term: header.term, vote: null })}\n`,
+  ]);
+  directory.create(segmentPath(directory.log, header.index + 1));
+}
+
+function* blocksOf(source: SnapshotSource): Generator<Buffer> {
+  while (source.hash === undefined) yield source.readBytes(bytes => bytes >= WRITE_BLOCK_BYTES);
+}

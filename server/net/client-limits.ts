@@ -1,0 +1,108 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import { type Failure, failure } from '../../src/wire/errors.ts';
+import { type Notice, notice } from '../../src/wire/notice.ts';
+import type { ClientConnection } from './client-connection.ts';
+
+/** How long a client has to close its side after the last reply. */
+export const LINGER_MS = 2_000;
+
+/**
+ * The TCP accept backlog. With the Node.js default of 511, an excess client waits a second before it retransmits its
+ * SYN. The kernel caps this value at `net.core.somaxconn`.
+ */
+export const LISTEN_BACKLOG = 65_535;
+
+/** How many connections a node temporarily accepts beyond its client limit. */
+export const MAX_OVERFLOW_CONNECTIONS = 16;
+/** An overflow connection is rejected after the grace period, and destroyed after the timeout. */
+const OVERFLOW_GRACE_MS = 1_000;
+const OVERFLOW_TIMEOUT_MS = 3_000;
+
+export const TOO_MANY_REQUESTS = failure('BUSY', 'too many requests in flight; try again later');
+
+/** How long the limit is reported after a connection has exceeded it, since rejected clients leave and come back. */
+const LIMIT_NOTICE_MS = 10_000;
+
+/** What can bound the number of connections, and how to allow more. */
+const LIMIT_REMEDIES = {
+  descriptors: 'raise the open file limit (ulimit -n)',
+  tls: 'give the node a larger heap (--max-old-space-size)',
+  heap: 'give the node a larger heap (--max-old-space-size)',
+  maximum: 'spread the clients over more nodes',
+} as const;
+
+export interface ConnectionLimit {
+  readonly connections: number;
+  readonly boundBy: keyof typeof LIMIT_REMEDIES;
+}
+
+/** Clients recognise this failure by its field `connections`. */
+function overflowFailure({ connections, boundBy }: ConnectionLimit): Failure {
+  const cause = boundBy === 'heap' ? `for the heap (${connections} are open)` : `(limit ${connections})`;
+  const hint = `use another node, close unused connections, or ${LIMIT_REMEDIES[boundBy]}`;
+  return failure('BUSY', `too many connections ${cause}, closing this one: ${hint}`, { connections });
+}
+
+function limitNotice(node: string, { connections, boundBy }: ConnectionLimit): Notice {
+  // The number that fits in the heap varies, and each new message would be logged.
+  const cause =
+    boundBy === 'heap'
+      ? 'has no heap for more connections'
+      : `has reached its connection limit of ${connections}`;
+  const hint = `close unused connections, or ${LIMIT_REMEDIES[boundBy]}`;
+  return notice('connection-limit', `${node} ${cause}, and rejects new clients: ${hint}`);
+}
+
+/**
+ * Connections beyond the client limit. They are accepted because they may come from a peer, or from an operator who
+ * needs the status. A client is rejected when it sends a request outside `ALWAYS_SERVED_OPS`, or stays too long. When
+ * these slots are full, a new connection replaces the oldest, so that idle clients cannot occupy them.
+ */
+export class OverflowConnections {
+  #connections: ClientConnection[] = [];
+  #lastOverflow: { readonly at: number; readonly limit: ConnectionLimit } | undefined;
+
+  get isEmpty(): boolean {
+    return this.#connections.length === 0;
+  }
+
+  noticesOf(node: string, now: number): readonly Notice[] {
+    const last = this.#lastOverflow;
+    return last !== undefined && now - last.at < LIMIT_NOTICE_MS ? [limitNotice(node, last.limit)] : [];
+  }
+
+  add(connection: ClientConnection, limit: ConnectionLimit): void {
+    const now = connection.clock.now();
+    this.#lastOverflow = { at: now, limit };
+    connection.overflow = { since: now, rejection: overflowFailure(limit) };
+    const others = this.#connections.filter(({ overflow, socket }) => overflow && !socket.destroyed);
+    const [oldest] = others;
+    if (oldest !== undefined && others.length >= MAX_OVERFLOW_CONNECTIONS) reject(oldest, true);
+    this.#connections = [...others, connection];
+  }
+
+  /** Rejects connections that stay too long. Once the node is below its limit, all of them become regular clients. */
+  sweep(now: number, isBelowLimit: boolean): void {
+    if (isBelowLimit) for (const connection of this.#connections.splice(0)) connection.overflow = undefined;
+    for (const connection of this.#connections) {
+      const waitedMs = now - (connection.overflow?.since ?? now);
+      if (waitedMs > OVERFLOW_GRACE_MS) reject(connection, waitedMs > OVERFLOW_TIMEOUT_MS);
+    }
+  }
+}
+
+function reject({ handler, overflow, socket }: ClientConnection, closesNow: boolean): void {
+  if (overflow !== undefined) handler?.rejectOverLimit?.(overflow.rejection);
+  if (closesNow || handler?.rejectOverLimit === undefined) socket.destroy();
+}
+
+/** How many more files this process may open; undefined without /proc. */
+export function availableDescriptors(): number | undefined {
+  try {
+    const limits = readFileSync('/proc/self/limits', 'utf8');
+    const softLimit = /^Max open files\s+(\d+)/m.exec(limits)?.[1];
+    return softLimit === undefined ? undefined : Number(softLimit) - readdirSync('/proc/self/fd').length;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,9 +1,0 @@
-import { ImageReader, serializeStore } from '../../../src/state/image.ts';
-import type { Store } from '../../../src/state/store.ts';
-
-/** The store that a node loads from a snapshot of this one. */
-export function reload(store: Store): Store {
-  const reader = new ImageReader();
-  for (const record of serializeStore(store)) reader.addRecord(JSON.parse(JSON.stringify(record)));
-  return reader.finish();
-}
