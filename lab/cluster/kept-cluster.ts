@@ -6,6 +6,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOptionalFile } from '../../cli/program/optional-file.ts';
 import { parseJson } from '../../src/wire/json.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 
 const RECORD_NAME = '.lab.json';
 
@@ -20,9 +21,24 @@ export interface KeptCluster {
 /** The cluster in a data directory cannot start as it was asked to. */
 export class ResumeError extends Error {}
 
-/** One node may have lost its directory. */
-export function hasNodeData(data: string): boolean {
-  return existsSync(join(data, 'n1')) || existsSync(join(data, 'n2'));
+/** Whether a node has a directory, or this file in it. One node may have lost its directory. */
+export function hasNodeData(data: string, file = ''): boolean {
+  return existsSync(join(data, 'n1', file)) || existsSync(join(data, 'n2', file));
+}
+
+/** Throws if the directory has only the other server's files. This one would ignore them, and start empty. */
+export function checkServerOfData(data: string, stage: number, isProduction: boolean): void {
+  const hasProductionData = hasNodeData(data, 'node.json');
+  const hasSmallServerData = hasNodeData(data, 'log.ndjson');
+  const flag = `--data ${quoteForShell(data)}`;
+  if (isProduction && hasSmallServerData && !hasProductionData)
+    throw new ResumeError(
+      `${data} has the data of small servers: open it with npm start ${stage} -- ${flag}`,
+    );
+  if (!isProduction && hasProductionData && !hasSmallServerData)
+    throw new ResumeError(
+      `${data} has the data of production nodes: open it with npx raftline lab ${stage} ${flag}`,
+    );
 }
 
 /** Undefined if the directory has no nodes, or is from 0.11.0 or earlier. */

@@ -20,6 +20,7 @@ import { Cluster, type ClusterOptions } from './cluster.ts';
 import { COMMANDS, type LabNode } from './commands.ts';
 import {
   checkResumable,
+  checkServerOfData,
   findAddedNodes,
   hasNodeData,
   ResumeError,
@@ -103,6 +104,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     },
   };
   try {
+    if (keptData !== undefined) checkServerOfData(keptData, stage.number, kind.isProduction);
     if (isFixed) checkResumable(kept, String(data), given);
     if (settings.isSecure)
       certificates = new LabCertificates(Array.from({ length: nodes }, (_, index) => `n${index + 1}`));
