@@ -1,5 +1,4 @@
 import { DEFAULT_ADDRESS } from '../../cli/program/command-spec.ts';
-import { STAGES } from '../../server/stages/stages.ts';
 import { isClone } from './clone.ts';
 import type { Cluster } from './cluster.ts';
 import { formatTable } from './commands.ts';
@@ -43,12 +42,8 @@ export function formatBanner(
   const rows = nodes.map(node => [node.id, node.address, String(node.pid)]);
   const etcd = nodes.flatMap(({ etcdAddress = [] }) => etcdAddress).join(',');
   const ports = `the ${firstPort === DEFAULT_FIRST_PORT ? 'default ' : ''}ports from ${firstPort}`;
-  // Whoever chooses an earlier stage is reading its lesson, and may expect to run the lesson's code.
-  const isLesson = isInteractive && isClone() && stage.number < STAGES.length - 1;
   return [
-    ...(isProduction && isLesson
-      ? [`to run the lesson's small server instead: npm run cluster ${stage.number}`]
-      : []),
+    ...(isProduction ? [] : [`to run the production node at this stage: npx raftline lab ${stage.number}`]),
     ...(addresses.includes(`127.0.0.1:${firstPort}`)
       ? []
       : [`${ports} are in use, so the nodes use other ports`]),

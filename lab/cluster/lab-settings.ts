@@ -6,7 +6,7 @@ export const DEFAULT_FIRST_PORT = 7_001;
 export const MAX_NODES = 25;
 const MAX_PORT = 65_535;
 
-/** The command line of `npm start` and of `npm run cluster`. */
+/** The command line of `raftline lab` and of `npm start STAGE`. */
 export interface LabSettings {
   readonly stage: Stage;
   readonly nodes: number;

@@ -46,7 +46,7 @@ const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 /** The small servers n1 to n9 have consecutive ports, even those that are started later. */
 const SMALL_SERVER_PORTS = 9;
 
-/** The server that a lab runs: the production server for `npm start`, and a small one for `npm run cluster`. */
+/** The server that a lab runs: the production server for `raftline lab`, and a small one for `npm start STAGE`. */
 export interface LabKind {
   readonly servers: ServersConstructor;
   /** Only the production server has an etcd port and a console, and only a small server's output is always shown. */

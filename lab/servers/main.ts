@@ -1,4 +1,4 @@
-/** `npm run cluster STAGE`: the lab of `npm start`, with the stage's server.ts in place of the production server. */
+/** `npm start STAGE`: the lab of `raftline lab`, with the stage's server.ts in place of the production server. */
 import minimist from 'minimist';
 import { checkSettings, DEFAULT_FIRST_PORT, type LabSettings, MAX_NODES } from '../cluster/lab-settings.ts';
 import { type LabKind, runLab } from '../cluster/run-lab.ts';
@@ -7,10 +7,10 @@ import { SmallServers } from './small-servers.ts';
 
 const DEFAULT_SIZE = 3;
 
-const USAGE = `usage: npm run cluster STAGE [-- --nodes N --port PORT --data DIR]
+const USAGE = `usage: npm start STAGE [-- --nodes N --port PORT --data DIR]
 
 Runs the small server of a stage from 0 to 8 on this machine, with a prompt for requests and faults, and a web page.
-npm start runs the production server in the same lab.
+npx raftline lab STAGE runs the production server in the same lab, as does npm start without a stage.
   --nodes N     the number of nodes, from 1 to ${MAX_NODES} (default: ${DEFAULT_SIZE}, and 1 at stages 0 and 1)
   --port PORT   the first port to try (default: ${DEFAULT_FIRST_PORT})
   --data DIR    the data directory, from stage 4 on (default: a temporary directory, removed on exit)`;
@@ -36,7 +36,8 @@ function readSettings(): LabSettings {
     process.exit(0);
   }
   if (args.length !== 1) reject('name one stage from 0 to 8');
-  if (flags.secure) reject(`the small servers have no TLS or users: try npm start ${args[0]} -- --secure`);
+  if (flags.secure)
+    reject(`the small servers have no TLS or users: try npx raftline lab ${args[0]} --secure`);
   return checkSettings(args[0], flags, ({ hasPeers }) => (hasPeers ? DEFAULT_SIZE : 1));
 }
 

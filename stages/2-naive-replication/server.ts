@@ -1,7 +1,7 @@
 /**
  * A replicated key-value server, as most people would first write it: a fixed leader copies each write to the others.
  *
- *     npm run cluster 2
+ *     npm start 2
  *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -w 1 127.0.0.1 7001
  *
  * Clients are served by the code of stage 0. This stage adds the peers. README.md shows how the copies diverge.

@@ -1,7 +1,7 @@
 /**
  * The server of stage 2, with gRPC between its nodes. Only the transport differs: clients still use JSON lines.
  *
- *     npm run cluster 3
+ *     npm start 3
  *     diff stages/2-naive-replication/server.ts stages/3-protobuf/server.ts
  */
 import { Keyspace } from '../../src/kv/keyspace.ts';

@@ -1,7 +1,7 @@
 /**
  * A key-value server with a replicated log. A write is acknowledged once a majority has it on disk.
  *
- *     npm run cluster 4
+ *     npm start 4
  *
  * This stage adds the log file and the Ready loop. The first node in --nodes is always the leader.
  */

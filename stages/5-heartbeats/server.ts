@@ -1,7 +1,7 @@
 /**
  * A key-value server whose reads are never stale, and whose leader knows when it has lost its majority.
  *
- *     npm run cluster 5
+ *     npm start 5
  *
  * This stage adds the clock and linearizable reads. The first node in --nodes is still the leader.
  */

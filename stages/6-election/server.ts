@@ -1,7 +1,7 @@
 /**
  * A Raft server: any node can be elected, and the cluster works for as long as a majority does.
  *
- *     npm run cluster 6
+ *     npm start 6
  *
  * The host already persists votes and ticks the core, so elections need only random numbers from it. README.md follows a
  * `set` through this file, from the socket to three disks and back.

@@ -1,7 +1,7 @@
 /**
  * A Raft server whose log stays short.
  *
- *     npm run cluster 7
+ *     npm start 7
  *
  * This stage adds snapshots: a node starts from one, takes them as it goes, and sends one to a follower that is far behind.
  */

@@ -1,7 +1,7 @@
 /**
  * A complete Raft server: its members can be replaced while it runs.
  *
- *     npm run cluster 8
+ *     npm start 8
  *
  * This stage adds two requests, connects to nodes that join, and reports a crashed leader to the core. A new node gets
  * the founders of the cluster as --voters. It is not among them, so it waits to hear from the leader.

@@ -29,7 +29,7 @@ function readFirstScreen() {
 
 async function pasteBanner(lab: RunningLab): Promise<void> {
   const [, block = ''] = /^from another terminal, in the clone:\n((?: {2}.*\n)+)/m.exec(lab.output) ?? [];
-  // `npm run cluster` leaves the console to the launcher, unless an older npx has built it in silence.
+  // `npm start STAGE` leaves the console to the launcher, unless an older npx has built it in silence.
   const output = (await lab.runInShell(block)).replace('raftline: building the console\n', '');
   expect(output, block + output).to.match(
     /^\{"ok":true,.*\n\{"ok":true,.*"value":"pg".*\n(?:\{"ok":true.*\n)?pg\n$/,
@@ -75,7 +75,8 @@ long.describe('the first steps in a fresh clone', function () {
       npm_config_offline: 'true',
       npm_config_loglevel: 'error', // npm 12 announces each command that it runs
     };
-    return startLab(['--', ...flags], { program: command.split(' '), isTerminal: true, cwd, env });
+    const args = command.startsWith('npm ') ? ['--', ...flags] : flags;
+    return startLab(args, { program: command.split(' '), isTerminal: true, cwd, env });
   }
 
   describe('npm start', () => {
@@ -113,12 +114,9 @@ long.describe('the first steps in a fresh clone', function () {
       expect(await lab.quit()).to.equal(0);
     });
 
-    it("the lab of an earlier stage names the command that runs the lesson's server", async () => {
-      const production = await start('npm start 0');
-      const [command = ''] = /npm run cluster.*/.exec(production.output) ?? [];
-      expect(command).to.equal('npm run cluster 0');
-      const small = await start(command);
-      expect(small.output).to.include('stages/0-kv/server.ts').and.not.to.include('instead');
+    it('the value of a flag is not a stage', async () => {
+      const lab = await start('npm start', '--nodes', '1');
+      expect(lab.output).to.match(/stage 8 .* 1 node of the production server/);
     });
 
     for (const netcat of NETCATS)
@@ -137,16 +135,25 @@ long.describe('the first steps in a fresh clone', function () {
     });
   });
 
-  describe('npm run cluster', () => {
+  describe('npm start STAGE', () => {
     before(removeBuild);
 
     // A single server, gRPC on the clients' port, and the stages at which any node may lead.
     for (const stage of [0, 3, 6, 8])
       it(`the commands of the banner work at stage ${stage}`, async () => {
-        const lab = await start(`npm run cluster ${stage}`);
+        const lab = await start(`npm start ${stage}`);
+        expect(lab.output).to.include(`of the small server, stages/${stage}-`);
         await pasteBanner(lab);
         await pasteTelnetOfBanner(lab);
       });
+
+    it('npm run cluster is another name, and the banner names the command for the production node', async () => {
+      const small = await start('npm run cluster 0');
+      expect(small.output).to.include('stages/0-kv/server.ts');
+      const [command = ''] = /npx raftline lab \d/.exec(small.output) ?? [];
+      const production = await start(command);
+      expect(production.output).to.match(/stage 0 .* of the production server/);
+    });
   });
 
   describe('an edit while the lab runs', () => {
@@ -156,7 +163,7 @@ long.describe('the first steps in a fresh clone', function () {
     const saveWith = (line: string) => writeFileSync(join(cwd, CHAPTER), source + line);
     afterEach(() => saveWith(''));
 
-    for (const command of ['npm run cluster 4', 'npm start 4'])
+    for (const command of ['npm start 4', 'npx raftline lab 4'])
       it(`in ${command}, a node that starts runs the edit, and errors cite the source`, async () => {
         const lab = await start(command, '--nodes', '1');
         saveWith('const = 1;');

@@ -3,6 +3,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { parseArgs } from 'node:util';
 import { build, PRODUCT } from './build.mjs';
 import { compileModules } from './compile.mjs';
 import { CONSOLE_PAGE } from './console.mjs';
@@ -125,8 +126,9 @@ async function client(flags) {
 }
 
 const usage = `usage: node tools/build/raftline.mjs COMMAND
-  start [STAGE] [FLAGS]     a cluster of real nodes on this machine, with a prompt (raftline lab)
-  cluster STAGE [FLAGS]     a cluster of a stage's small servers; see cluster --help
+  start [FLAGS]             a cluster of production nodes on this machine, with a prompt (raftline lab)
+  start STAGE [FLAGS]       the same with a stage's small servers; see start 0 --help
+  cluster STAGE [FLAGS]     another name for start STAGE
   test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
   test PATH…                a directory below test/, or a file with its long tests: test server/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
@@ -188,10 +190,20 @@ async function prepare() {
   await build(process.env.npm_command === 'exec' ? PRODUCT : PACKAGE);
 }
 
+const runSmallServers = () => runProgram('lab/servers/main.js', ['modules', 'program', 'page']);
+
+/** With a stage, `npm start` runs the small server of that lesson. The 3 in `--nodes 3` is no stage. */
+function start() {
+  const withValue = /** @type {const} */ ({ type: 'string' });
+  const options = { nodes: withValue, port: withValue, data: withValue };
+  const { positionals } = parseArgs({ args: rest, options, strict: false });
+  return positionals.length > 0 ? runSmallServers() : runProgram('raftline.cjs', PRODUCT, ['lab', ...rest]);
+}
+
 /** @type {Record<string, () => Promise<void>>} */
 const commands = {
-  start: () => runProgram('raftline.cjs', PRODUCT, ['lab', ...rest]),
-  cluster: () => runProgram('lab/servers/main.js', ['modules', 'program', 'page']),
+  start,
+  cluster: runSmallServers,
   test: runTests,
   check,
   bench: () => runProgram('tools/bench/bench.js', TOOLS),

@@ -395,7 +395,10 @@ describe('raftline lab', () => {
 
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
       long.it(`no process remains when npm gets ${signal}`, async () => {
-        const npm = spawn('npm', ['start', '--', '0'], { cwd: root, stdio: ['ignore', 'pipe', 'ignore'] });
+        const npm = spawn('npm', ['start', '--', '--nodes', '1'], {
+          cwd: root,
+          stdio: ['ignore', 'pipe', 'ignore'],
+        });
         let output = '';
         npm.stdout.on('data', chunk => {
           output += chunk;

@@ -16,7 +16,7 @@ const DIST = fileURLToPath(new URL('../../../', import.meta.url));
 const run = (args: readonly string[], input = '') =>
   spawnSync(process.execPath, args, { input, encoding: 'utf8', timeout: 50_000 });
 
-long.describe('npm run cluster', () => {
+long.describe('npm start STAGE', () => {
   const startLab = RunningLab.forEachTest();
   const pidsOf = ({ output }: RunningLab) =>
     Array.from(output.matchAll(/^n\d +\S+ +(\d+)$/gm), ([, pid]) => Number(pid));
@@ -80,7 +80,7 @@ long.describe('npm run cluster', () => {
     expect(piped.stderr).to.include('loses its quotes');
   });
 
-  it('npm start narrates at a terminal too, and takes start and leader', async function () {
+  it('raftline lab narrates at a terminal too, and takes start and leader', async function () {
     if (!hasTerminal()) skip(this, NO_TERMINAL);
     const lab = await startLab(['4', '--nodes', '2'], {
       isTerminal: true,
@@ -145,7 +145,7 @@ long.describe('npm run cluster', () => {
     for (const [args, message] of [
       [[MAIN, '9'], 'unknown stage 9'],
       [[MAIN], 'name one stage from 0 to 8'],
-      [[MAIN, '6', '--secure'], 'the small servers have no TLS'],
+      [[MAIN, '6', '--secure'], 'the small servers have no TLS or users: try npx raftline lab 6 --secure'],
       [[MAIN, '6', '--port', '70000'], 'a port is from 1 to 65535'],
       [[MAIN, '6', '--nodes', 'many'], '--nodes many: a lab has 1 to 25 nodes'],
       [[serverOf(6), '--id', 'n1', ...nodes], '--data needs one value'],

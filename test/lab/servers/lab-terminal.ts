@@ -19,7 +19,7 @@ interface LabOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Whether the lab runs at a terminal, and not between pipes. */
   readonly isTerminal?: boolean;
-  /** The command and its first arguments; by default the program of `npm run cluster`. */
+  /** The command and its first arguments; by default the program of `npm start STAGE`. */
   readonly program?: readonly string[];
   /** The clone in which the lab and the second terminal run. */
   readonly cwd?: string;

@@ -101,7 +101,7 @@ describe('the lessons', () => {
     expect(LESSONS).to.have.length(9);
     for (const lesson of LESSONS) {
       const [first, ...others] = stepsOf(lesson).map(({ command }) => command);
-      expect(first).to.match(new RegExp(`npm run cluster ${lesson[0]}$`));
+      expect(first).to.match(new RegExp(`npm start ${lesson[0]}$`));
       expect(others.join('\n'), lesson).not.to.match(/\bnpm\b|\braftline (?:serve|lab)\b/);
     }
   });
