@@ -109,7 +109,7 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   raftline export /app/ --at 18:00 --format yaml > values.yaml
   raftline export /app/ --from yesterday.ndjson.gz | raftline import
   raftline export | jq -r .key
-  raftline export /app/ --to config/ --prune && git -C config/ commit -a -m 'as it is now'`,
+  raftline export /app/ --to settings/ --prune && git -C settings/ commit -a -m 'as it is now'`,
   flags: EXPORT_FLAGS,
   arity: [0, 1],
   async perform(invocation, { client, signal }) {

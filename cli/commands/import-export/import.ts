@@ -125,7 +125,7 @@ status is 1 unless the diff still has that id. Only an import that fits in one r
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/
-  raftline import config/ --prefix /app/ --prune --dry-run     what this would change
+  raftline import settings/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
   etcdctl get --prefix / -w json | raftline import`,
   flags: IMPORT_FLAGS,
