@@ -23,7 +23,7 @@ import type { Work } from './work.ts';
 
 /** Keeps a reply well below `LIMITS.line`. */
 const MAX_VIOLATIONS_PER_PAGE = 100;
-/** A page ends after this much work (see `schema/work.ts`), so that it does not time out. */
+/** A page ends after this much work (see `config/schema/work.ts`), so that it does not time out. */
 const MAX_WORK_PER_PAGE = 5_000_000;
 const WORK_PER_KEY = 100;
 

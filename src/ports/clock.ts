@@ -1,6 +1,6 @@
 import { onAbort } from './abort.ts';
 
-/** The time that long work may take before it has to yield to the event loop (see `replica/scheduler.ts`). */
+/** The time that long work may take before it has to yield to the event loop (see `server/replica/scheduler.ts`). */
 export interface TimeSlice {
   isOver(): boolean;
 }

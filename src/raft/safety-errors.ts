@@ -47,7 +47,7 @@ export function outvotedMessage(index: number): string {
   );
 }
 
-/** After applying the same entries, this node's state differs from that of its peers. See `replica/cluster/consistency.ts`. */
+/** After applying the same entries, this node's state differs from that of its peers. See `server/replica/cluster/consistency.ts`. */
 export class StateDivergedError extends Error {
   /** `isOutvoted`: a majority of the voters agrees on a different state. */
   constructor(id: string, index: number, isOutvoted: boolean) {

@@ -29,7 +29,7 @@ export const FEATURE_LEVEL = {
   fastHash: 6,
   /** Client sessions retain the code and details of an error, but not its message. */
   errorCodes: 7,
-  /** The work of a transaction is bounded (see `state/work.ts`). */
+  /** The work of a transaction is bounded (see `server/state/work.ts`). */
   boundedTransactions: 7,
   /** The large results that all client sessions retain together are bounded. */
   boundedSessionResults: 7,
@@ -51,14 +51,14 @@ export const FEATURE_LEVEL = {
   binaryKeys: 8,
   /** Prefixes can have policies. */
   policies: 8,
-  /** A new schema is any JSON Schema, and its rules that span keys are enforced (see `schema/legacy-schema.ts`). */
+  /** A new schema is any JSON Schema, and its rules that span keys are enforced (see `config/schema/legacy-schema.ts`). */
   standardSchemas: 9,
-  /** `keepVersions` skips a key that has had a lease in every version (see `state/kept-versions.ts`). */
+  /** `keepVersions` skips a key that has had a lease in every version (see `server/state/kept-versions.ts`). */
   unkeptLeasedKeys: 9,
-  /** One logged renewal of a lease can cover later ones (see `replica/leases/renewals.ts`). */
+  /** One logged renewal of a lease can cover later ones (see `server/replica/leases/renewals.ts`). */
   unloggedRenewals: 9,
   /** The closing of such a lease has no effect if the lease has changed since the leader decided on it. */
   conditionalClosing: 10,
-  /** The log entry of a write that violates a schema lacks its secrets (see `replica/writes/withheld-values.ts`). */
+  /** The log entry of a write that violates a schema lacks its secrets (see `server/replica/writes/withheld-values.ts`). */
   withheldValues: 10,
 } as const;

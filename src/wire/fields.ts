@@ -34,7 +34,7 @@ export type Fields = Readonly<Record<string, Field<unknown>>>;
 
 /** A field that may be written to the log. */
 export interface LoggedField<T> extends Field<T> {
-  /** The lowest feature level at which it may be written to the log (see `state/command-levels.ts`). */
+  /** The lowest feature level at which it may be written to the log (see `server/state/command-levels.ts`). */
   readonly level: number;
 }
 

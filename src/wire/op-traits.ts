@@ -64,7 +64,7 @@ interface ReadOp extends StoreTraits {
 
 /** An operation that may be written to the log: a write, or a read in a transaction. */
 export interface LoggedOp {
-  /** The lowest feature level at which it may be written to the log (see `state/command-levels.ts`). */
+  /** The lowest feature level at which it may be written to the log (see `server/state/command-levels.ts`). */
   readonly level: number;
   readonly required: LoggedFields;
   readonly optional: LoggedFields;

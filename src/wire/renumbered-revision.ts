@@ -1,6 +1,6 @@
 import { NEW_CLUSTER_OFFSET } from './limits.ts';
 
-/** The last twelve digits of a revision skip to the next multiple of this after a restore (see `state/new-cluster.ts`). */
+/** The last twelve digits of a revision skip to the next multiple of this after a restore (see `server/state/new-cluster.ts`). */
 export const REVISIONS_PER_GENERATION = 10_000_000_000;
 
 /** How many restores the data had been through when this revision was written. */
