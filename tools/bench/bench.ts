@@ -76,7 +76,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
-                   discovery, workloads, fleet, leases, leader-loss
+                   discovery, first-write, render, workloads, fleet, leases, leader-loss
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1), "fleet" (default 3) and "leader-loss"

@@ -2,7 +2,9 @@ import { mkdtempSync } from 'node:fs';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { measureConnections, measureHandover, measureLeases, possibleConnections } from './crowds.ts';
 import { measureDiscovery, OUTAGE_MS } from './discovery.ts';
+import { measureFirstWrite } from './first-write.ts';
 import { type Spread, spread } from './measure.ts';
+import { measureRender } from './render.ts';
 import { type Disruption, measureLimitedRestart, measureRestart } from './restart.ts';
 import { secureRaftline, startSecureCluster, USER_COUNT } from './secure-clusters.ts';
 import { measureSnapshots } from './snapshots.ts';
@@ -165,4 +167,37 @@ const discovery: Figure = {
   },
 };
 
-export const FIGURES: readonly Figure[] = [snapshots, crowds, restart, discovery];
+const firstWrite: Figure = {
+  name: 'first-write',
+  title: 'The first write of a new cluster',
+  about: 'Three nodes start at once on empty directories. The time includes the start of Node.js.',
+  estimateMs: isQuick => (isQuick ? 8_000 : 25_000),
+  async measure(directory, isQuick) {
+    const lines: FigureLine[] = [];
+    for (const flags of [[], ['--election-timeout', '10000']]) {
+      const values: number[] = [];
+      for (let round = 0; round < (isQuick ? 3 : 11); round += 1)
+        values.push(await measureFirstWrite(directory, flags));
+      const name = flags.join(' ') || 'default flags';
+      lines.push({ name, value: spread(values), unit: 's', digits: 2, goal: 'at most 0.8 s' });
+    }
+    return lines;
+  },
+};
+
+const RENDERED_VALUES = 40_000;
+
+const render: Figure = {
+  name: 'render',
+  title: 'Rendering a large document',
+  about:
+    `One node has imported a file of ${RENDERED_VALUES.toLocaleString('en')} values, which raftline renders in the same format. ` +
+    "If Mike Farah's yq is on PATH, it reads and prints that file.",
+  estimateMs: isQuick => (isQuick ? 20_000 : 40_000),
+  async measure(directory, isQuick) {
+    const times = await measureRender(directory, RENDERED_VALUES, isQuick ? 3 : 11);
+    return times.map(([name, value]) => ({ name, value, unit: 's', digits: 2 }));
+  },
+};
+
+export const FIGURES: readonly Figure[] = [snapshots, crowds, restart, discovery, firstWrite, render];
