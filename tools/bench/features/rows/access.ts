@@ -136,19 +136,22 @@ export const ACCESS_ROWS: readonly Row[] = [
     },
   },
   {
-    feature: 'set-role and remove-role',
+    feature: 'remove-role',
     via: 'lines',
     dimension: 'users',
     grows: 'unrelated',
     usualSize: 900,
     async setUp(fixture, size) {
       const store = await startWithAccounts(fixture, { users: size });
-      const requests = fixture.entries('', ACCOUNTS_PER_RUN).flatMap(([role]) => [
-        { op: 'set-role', role, read: ['/app/'] },
-        { op: 'set-user', user: 'app0', roles: [role] },
-        { op: 'remove-role', role },
-      ]);
-      return () => store.lines(requests);
+      const roles = fixture.entries('', ACCOUNTS_PER_RUN).map(([role]) => role);
+      return {
+        prepare: () =>
+          store.lines([
+            ...roles.map(role => ({ op: 'set-role', role, read: ['/app/'] })),
+            { op: 'set-user', user: 'app0', roles },
+          ]),
+        work: () => store.lines(roles.map(role => ({ op: 'remove-role', role }))),
+      };
     },
   },
   {
