@@ -57,7 +57,9 @@ export class Services {
 
   /** All registered instances, in the order of their ids. If there are none, `keepLast` lists the last ones. */
   list(): readonly Instance[] {
-    return this.#registered.length > 0 ? [...this.#registered] : (this.#last?.list() ?? []);
+    const instances = this.#registered.length > 0 ? this.#registered : (this.#last?.list() ?? []);
+    // The application may modify what it gets. Copying `meta` too would cost as much as parsing it.
+    return instances.map(instance => ({ ...instance }));
   }
 
   /** Calls the listener with the whole list after each change. Returns a function that removes the listener. */

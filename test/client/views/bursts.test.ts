@@ -1,11 +1,13 @@
 import { mock } from 'node:test';
 import { expect } from 'chai';
+import { Environment } from '../../../cli/commands/env/variables.ts';
 import { instanceOf } from '../../../client/coordination/instance.ts';
 import type { Entry } from '../../../client/results.ts';
 import { EntrySnapshots } from '../../../client/views/entry-snapshots.ts';
 import { SettingReader } from '../../../client/views/setting-reader.ts';
 import { Feed } from '../../../client/views/view-feed.ts';
 import { Random } from '../../../tools/shared/random.ts';
+import { advanceDuringChild, waitForFile } from '../../shared/child-time.ts';
 import { slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -58,6 +60,32 @@ describe(
         const expected = cache.entries().flatMap(each => instanceOf(prefix, each));
         expect(services.list(), `step ${step}`).to.deep.equal(expected);
       }
+    });
+
+    slow.it('an application that modifies an instance does not change the next list', async () => {
+      const client = cluster.client();
+      const instance = { id: 'a', address: 'host:80' };
+      await client.register('db', instance);
+      const services = client.services('db');
+      await services.ready;
+      for (const listed of services.list()) Object.assign(listed, { address: `http://${listed.address}` });
+      expect(services.list()).to.deep.equal([instance]);
+    });
+
+    slow.it('env --watch reads its keys once for the changes that arrive together', async () => {
+      const client = cluster.client();
+      const setAll = (prefix: string) => Promise.all(names.map(name => client.set(prefix + name, 'x')));
+      await Promise.all(['/base/', '/top/'].map(setAll));
+      const checks = mock.method(Environment.prototype, 'check').mock;
+      const started = cluster.path('started');
+      const command = ['sh', '-c', ': > "$1"; exec sleep 600', 'sh', started];
+      const program = cluster.launch('env', '/base/', '/top/', '--watch', '--', ...command);
+      await waitForFile(started);
+      checks.resetCalls();
+      await Promise.all([setAll('/base/'), advanceDuringChild(100)]);
+      const readings = checks.callCount();
+      await program.terminate();
+      expect(readings).to.be.within(1, COUNT / 3);
     });
 
     slow.it('a view publishes only the feed that has changed', async () => {
