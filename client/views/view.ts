@@ -85,6 +85,8 @@ export class View implements SyncableView {
   readonly #options: ViewOptions;
   readonly #secrets: ViewSecrets | undefined;
   readonly #feeds = new Map<string, Feed>();
+  /** The values of `#feeds`. A template may have thousands, and each revision visits them all several times. */
+  #feedList: readonly Feed[] = [];
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #inOwnerScope = captureScope();
   readonly #stopController = new AbortController();
@@ -166,7 +168,7 @@ export class View implements SyncableView {
   /** Why the view may not read at present. It keeps its entries, and keeps trying. */
   get denial(): Error | undefined {
     if (this.#stopController.signal.aborted) return undefined;
-    return [...this.#feeds.values()].find(({ denial }) => denial !== undefined)?.denial;
+    return this.#feedList.find(({ denial }) => denial !== undefined)?.denial;
   }
 
   /** Whether the view keeps its entries, because a required layer or all its keys are missing. It has said so. */
@@ -262,7 +264,7 @@ export class View implements SyncableView {
   checkpoint(): (notes?: ReaderNotes) => void {
     const [file, confirmation, content] = [this.cacheFile, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
-    const sections = content.sections ?? Array.from(this.#feeds.values(), feed => feed.snapshot());
+    const sections = content.sections ?? this.#feedList.map(feed => feed.snapshot());
     return (notes = content.notes) => {
       Object.assign(content, { sections, notes });
       file.save({ ...confirmation, sections, notes });
@@ -272,7 +274,7 @@ export class View implements SyncableView {
   async sync(limits: SyncLimits): Promise<void> {
     for (;;) {
       if (this.failure !== undefined) throw this.failure;
-      const [feed] = this.#feeds.values();
+      const [feed] = this.#feedList;
       if (feed === undefined || this.#stopController.signal.aborted) return;
       if (await this.#syncWaiters.wait(feed.target, limits)) return;
     }
@@ -285,7 +287,7 @@ export class View implements SyncableView {
     this.#syncWaiters.interrupt();
     this.#stopController.abort();
     this.#offlineStart.end();
-    for (const feed of this.#feeds.values()) feed.stop();
+    for (const feed of this.#feedList) feed.stop();
     this.cacheFile?.close();
     this.#wakeLoad();
   }
@@ -305,6 +307,7 @@ export class View implements SyncableView {
       this.#feeds.set(id, feed);
       feed.start();
     }
+    this.#feedList = [...this.#feeds.values()];
     this.#scheduleAdvance();
   }
 
@@ -312,7 +315,7 @@ export class View implements SyncableView {
     this.isCurrent = false;
     this.#dueRev = 0;
     this.#syncWaiters.interrupt();
-    for (const feed of this.#feeds.values()) feed.start();
+    for (const feed of this.#feedList) feed.start();
   }
 
   readonly #feedOwner: FeedOwner = {
@@ -346,7 +349,7 @@ export class View implements SyncableView {
 
   #advance(): void {
     this.#denialWarning.update(this.denial);
-    const feeds = [...this.#feeds.values()];
+    const feeds = this.#feedList;
     const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
     for (const feed of feeds) feed.stageUpTo(reachedRev);
     this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
@@ -379,7 +382,7 @@ export class View implements SyncableView {
 
   /** `cluster` is where the staged entries come from. */
   #updateHold(cluster: string): void {
-    this.#hold.update([...this.#feeds.values()], cluster !== (this.#confirmation?.cluster ?? cluster));
+    this.#hold.update(this.#feedList, cluster !== (this.#confirmation?.cluster ?? cluster));
     if (!this.#isHeldAtStart) return;
     this.#offlineStart.end();
     this.#wakeLoad();
@@ -387,7 +390,7 @@ export class View implements SyncableView {
 
   /** Rereads all feeds without a watch if any is behind, since reads sent together usually see the same revision. */
   #rereadUnwatchedBefore(rev: number): void {
-    const unwatched = [...this.#feeds.values()].filter(({ refusal }) => refusal !== undefined);
+    const unwatched = this.#feedList.filter(({ refusal }) => refusal !== undefined);
     const refusal = unwatched.find(feed => feed.rev < rev)?.refusal;
     if (refusal === undefined || !unwatched.every(({ isRead }) => isRead)) return;
     this.#rereads += 1;
@@ -402,13 +405,13 @@ export class View implements SyncableView {
     this.#isProgressScheduled = true;
     this.#context.clock.soon(() => {
       this.#isProgressScheduled = false;
-      for (const feed of this.#feeds.values())
+      for (const feed of this.#feedList)
         if (feed.isIdleBefore(this.#wantedRev)) feed.requestProgress(this.#wantedRev);
     });
   }
 
   #publish(rev: number): void {
-    const changedFeeds = [...this.#feeds.values()].filter(feed => feed.hasStagedChanges);
+    const changedFeeds = this.#feedList.filter(feed => feed.hasStagedChanges);
     const changes = changedFeeds.flatMap(feed => feed.publish(rev));
     this.rev = rev;
     this.#content = {};
