@@ -30,7 +30,7 @@ import {
   time,
   writeMessage,
 } from './fields.ts';
-import { type KeyOp, keyOps, operationsOf, SINGLE_OPS, txnConditions } from './key-ops.ts';
+import { type KeyOp, keyOps, SINGLE_OPS, txnConditions } from './key-ops.ts';
 import type { KeyOpRow, Op, OpKind } from './op-traits.ts';
 import { POLICY_OPS } from './policy-ops.ts';
 import type { RequestId } from './reply.ts';
@@ -598,9 +598,9 @@ export function isKeyWrite(request: Request): request is KeyWrite {
 }
 
 /** Whether a write may add data. A transaction does if any of its operations does. */
-export function addsData(request: WriteRequest): boolean {
+export function addsData(request: WriteRequest | KeyOp): boolean {
   if (request.op !== 'txn') return OPS[request.op].retains === 'data';
-  return operationsOf(request).some(({ op }) => op !== 'txn' && OPS[op].retains === 'data');
+  return request.then.some(addsData) || (request.else ?? []).some(addsData);
 }
 
 /** False for a transaction, whose operations decide. */

@@ -5,7 +5,7 @@
 import { rangeOf } from '../../../src/kv/key-range.ts';
 import type { Entry } from '../../../src/raft/log.ts';
 import type { LeaseId } from '../../../src/wire/fields.ts';
-import { type KeyOp, operationsOf } from '../../../src/wire/key-ops.ts';
+import { type KeyOp, operationsOf, type TxnBranches } from '../../../src/wire/key-ops.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { addsData, OPS, type WriteRequest } from '../../../src/wire/ops.ts';
 import { OBJECT_BYTES, valueBytes } from '../../memory/sizes.ts';
@@ -17,6 +17,30 @@ import type { Store } from '../../state/store.ts';
 const MAX_ITEM_BYTES = 800;
 /** The objects of a result whose JSON fits on a line. A list of the shortest key names takes the most. */
 const MAX_RESULT_BYTES = 3 * LIMITS.line;
+
+/** What the estimates need of a transaction. It does not depend on the state. */
+interface TxnSummary {
+  readonly operationCount: number;
+  /** The operations that may return a list of keys, or remove a range. */
+  readonly variableOps: readonly KeyOp[];
+}
+
+/** The leader estimates a write again after each time slice of its validation, and a large one takes hundreds. */
+const largeTxnSummaries = new WeakMap<TxnBranches, TxnSummary>();
+
+function summaryOf(txn: TxnBranches): TxnSummary {
+  const known = largeTxnSummaries.get(txn);
+  if (known !== undefined) return known;
+  const ops = operationsOf(txn);
+  const summary = { operationCount: ops.length, variableOps: ops.filter(hasVariableCost) };
+  if (ops.length > LIMITS.operations) largeTxnSummaries.set(txn, summary);
+  return summary;
+}
+
+function hasVariableCost(op: KeyOp): boolean {
+  if (op.op === 'remove') return Boolean(op.prev) || isRangeRemoval(op);
+  return op.op !== 'get' && op.op !== 'set' && op.op !== 'add' && op.op !== 'txn';
+}
 
 /** The write in a log entry; undefined if it has none, or one that only a later version knows. */
 export function writeOf({ command }: Entry): WriteRequest | undefined {
@@ -51,8 +75,9 @@ function resultBytesOf(request: WriteRequest, store: Store): number {
   if (request.op === 'remove')
     return retainedResult + Math.min(MAX_RESULT_BYTES, listBytesOf(request, store));
   if (request.op !== 'txn') return retainedResult;
-  let bytes = 0;
-  for (const op of operationsOf(request)) bytes += operationResult + listBytesOf(op, store);
+  const { operationCount, variableOps } = summaryOf(request);
+  let bytes = operationCount * operationResult;
+  for (const op of variableOps) bytes += listBytesOf(op, store);
   return retainedResult + Math.min(MAX_RESULT_BYTES, bytes);
 }
 
@@ -90,7 +115,7 @@ export function reserveBytesOf(request: WriteRequest, store: Store): number {
 export function scratchBytesOf(request: WriteRequest, store: Store): number {
   if (request.op !== 'txn' && request.op !== 'remove' && request.op !== 'revoke') return 0;
   let returnedKeys = 0;
-  for (const op of request.op === 'txn' ? operationsOf(request) : [request]) {
+  for (const op of request.op === 'txn' ? summaryOf(request).variableOps : [request]) {
     if (op.op === 'remove' && op.prev && isRangeRemoval(op)) returnedKeys += store.count(rangeOf(op));
     else if (op.op === 'range' && op.only !== 'count')
       returnedKeys += Math.min(op.limit ?? store.size, store.count(rangeOf(op)));
@@ -107,7 +132,7 @@ export function removalBytesOf(command: WriteRequest | Command, store: Store): n
 /** The most keys that a write or the expiry of leases removes. */
 export function removedKeysOf(command: WriteRequest | Command, store: Store): number {
   let keys = 0;
-  for (const op of command.op === 'txn' ? operationsOf(command) : [command]) {
+  for (const op of command.op === 'txn' ? summaryOf(command).variableOps : [command]) {
     if (op.op === 'remove' && isRangeRemoval(op)) keys += store.count(rangeOf(op));
     else if (op.op === 'revoke') keys += keysOfLease(op.lease, store);
     else if (op.op === 'time') keys += expiringKeysOf(op, store);
