@@ -61,11 +61,12 @@ function* keyViolations(policy: SchemaPolicy, change: KeyChange): Validation<Vio
   const violations: Violation[] = [];
   const checked = new TextIndex(THRESHOLDS.validationCacheCharacters);
   let visits = 0;
-  for (const key of affectedKeys(change)) {
+  for (const key of affectedKeys(policy, change)) {
     visits += 1;
     if (visits % THRESHOLDS.visitsPerStep === 0) yield 0;
+    if (!isInDocument(policy, key)) continue;
     const entry = change.after.get(key);
-    if (entry === undefined || !isInDocument(policy, key) || !checked.add(key)) continue;
+    if (entry === undefined || !checked.add(key)) continue;
     violations.push(...(yield* checkValue(policy, key, entry.value, outlines)));
     if (violations.length >= MAX_VIOLATIONS) break;
   }
@@ -73,12 +74,14 @@ function* keyViolations(policy: SchemaPolicy, change: KeyChange): Validation<Vio
 }
 
 /** The changed keys, and those that a changed outline gives another type or name. A key may occur twice. */
-function* affectedKeys({ before, after, keys }: KeyChange): Generator<string> {
+function* affectedKeys({ prefix }: SchemaPolicy, { before, after, keys }: KeyChange): Generator<string> {
   yield* keys;
   const [oldOutlines, newOutlines] = [outlinesOf(before), outlinesOf(after)];
   for (const changedKey of keys) {
     const directory = directoryOutlinedBy(changedKey);
     if (directory === undefined) continue;
+    // A write may change many documents, and only an outline in or above this one can describe its keys.
+    if (!directory.startsWith(prefix) && !prefix.startsWith(directory)) continue;
     for (const path of changedPaths(oldOutlines(directory), newOutlines(directory))) {
       yield directory + path;
       for (const [key] of after.entriesWithPrefix(`${directory}${path}/`)) yield key;
