@@ -35,7 +35,7 @@ interface StagedChanges {
 
 export interface FeedOwner {
   /** `rev`, `isCurrent`, `refusal` or `denial` may have changed. After an update, the feed waits for `resume`. */
-  onUpdate(): void;
+  onUpdate(feed: Feed): void;
   /** The store is at an earlier revision than the feed had reached. */
   onRewind(): void;
   /** Whether a feed that has been loaded keeps trying after this denial. */
@@ -159,14 +159,14 @@ export class Feed {
         this.isCurrent = isCurrent;
         if (requestProgress !== undefined) this.refusal = undefined;
         this.#requestProgress = requestProgress;
-        this.#owner.onUpdate();
+        this.#owner.onUpdate(this);
       },
       // A target that was never allowed would hold up the view for ever, even once its reader no longer wants it.
       outlastsDenial: denial => this.isLoaded && this.#owner.outlastsDenial(denial),
       onDenial: denial => {
         if (signal.aborted || denial === this.denial) return;
         this.denial = denial;
-        this.#owner.onUpdate();
+        this.#owner.onUpdate(this);
       },
       onRetry: error => {
         if (signal.aborted) return;
@@ -174,7 +174,7 @@ export class Feed {
         const isRefusal = this.isRead && (isQuotaExceeded(error) || error.code === 'BUSY');
         if (!isRefusal) return this.#owner.onRetry(error);
         this.refusal = error;
-        this.#owner.onUpdate();
+        this.#owner.onUpdate(this);
       },
     };
     const options = { initial: true, progress: true, signal };
@@ -184,7 +184,7 @@ export class Feed {
       this.#receive(update, lastPageRev);
       await new Promise<void>(resolve => {
         this.#resume = resolve;
-        this.#owner.onUpdate();
+        this.#owner.onUpdate(this);
       });
       if (signal.aborted) return;
     }

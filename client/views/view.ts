@@ -87,6 +87,8 @@ export class View implements SyncableView {
   readonly #feeds = new Map<string, Feed>();
   /** The values of `#feeds`. A template may have thousands, and each revision visits them all several times. */
   #feedList: readonly Feed[] = [];
+  /** The feeds with a `denial` or a `refusal`. Usually there are none. */
+  readonly #rejectedFeeds = new Set<Feed>();
   readonly #listeners = new Set<(changes: readonly CacheChange[]) => void>();
   readonly #inOwnerScope = captureScope();
   readonly #stopController = new AbortController();
@@ -168,7 +170,7 @@ export class View implements SyncableView {
   /** Why the view may not read at present. It keeps its entries, and keeps trying. */
   get denial(): Error | undefined {
     if (this.#stopController.signal.aborted) return undefined;
-    return this.#feedList.find(({ denial }) => denial !== undefined)?.denial;
+    return [...this.#rejectedFeeds].find(({ denial }) => denial !== undefined)?.denial;
   }
 
   /** Whether the view keeps its entries, because a required layer or all its keys are missing. It has said so. */
@@ -299,6 +301,7 @@ export class View implements SyncableView {
       if (targets.has(id)) continue;
       feed.stop();
       this.#feeds.delete(id);
+      this.#rejectedFeeds.delete(feed);
       this.#content = {};
     }
     for (const [id, target] of targets) {
@@ -319,7 +322,11 @@ export class View implements SyncableView {
   }
 
   readonly #feedOwner: FeedOwner = {
-    onUpdate: () => this.#scheduleAdvance(),
+    onUpdate: feed => {
+      if (feed.denial === undefined && feed.refusal === undefined) this.#rejectedFeeds.delete(feed);
+      else this.#rejectedFeeds.add(feed);
+      this.#scheduleAdvance();
+    },
     onRewind: () => this.#restart(),
     outlastsDenial: denial => !this.#options.endsForRestart || isPassingDenial(denial),
     onRetry: error => this.#offlineStart.handleFailedAttempt(error),
@@ -390,7 +397,7 @@ export class View implements SyncableView {
 
   /** Rereads all feeds without a watch if any is behind, since reads sent together usually see the same revision. */
   #rereadUnwatchedBefore(rev: number): void {
-    const unwatched = this.#feedList.filter(({ refusal }) => refusal !== undefined);
+    const unwatched = [...this.#rejectedFeeds].filter(({ refusal }) => refusal !== undefined);
     const refusal = unwatched.find(feed => feed.rev < rev)?.refusal;
     if (refusal === undefined || !unwatched.every(({ isRead }) => isRead)) return;
     this.#rereads += 1;

@@ -197,6 +197,18 @@ describe(
       expect(loaded.state).to.equal('resolved');
     });
 
+    it('a denial ends when the reader stops using the denied prefix', async () => {
+      const view = new View(context, { subject: 'test', onWarning: () => {} });
+      view.follow(['/a/', '/b/']);
+      await list(5, '/a/k', 'a5');
+      await list(5, '/b/k', 'b5');
+      for (const stream of context.streams) await stream.accept(5);
+      await streamOf('/b/').end('DENIED');
+      expect(view.denial).to.include({ code: 'DENIED' });
+      await view.load(entriesOf => entriesOf({ prefix: '/a/' }));
+      expect(view.denial).to.equal(undefined);
+    });
+
     it('a client that fails fast gives up if its first read gets BUSY, which is no refused watch', async () => {
       context.failFast = true;
       const view = new View(context, { subject: 'test' });
