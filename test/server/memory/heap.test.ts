@@ -4,7 +4,7 @@ import { long } from '../../shared/long.ts';
 
 const HEAP_MODULE = new URL('../../../server/memory/heap.js', import.meta.url);
 
-const ROOM_MODULE = new URL('room.js', HEAP_MODULE);
+const ROOM_MODULE = new URL('../../../src/ports/room.js', import.meta.url);
 
 const PRELUDE = `
   import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};
