@@ -11,7 +11,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     file: 'src/ports/resolver.js',
     find: 'promptAnswer(name) {',
     replace: 'promptAnswer(name) { return lookUpAll(this.#host.network, name);',
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 49, needsDefaultThresholds: true },
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 53, needsDefaultThresholds: true },
   },
   {
     name: 'availability: a node dials the address in its own log, however old that is',
@@ -30,14 +30,14 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     find: 'ATTEMPTS_PER_SINGLE_ADDRESS = 3',
     replace: 'ATTEMPTS_PER_SINGLE_ADDRESS = 1',
     morePatches: [{ file: ADDRESSES_FILE, find: '||= wasServing', replace: '= false' }],
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 21, needsDefaultThresholds: true },
+    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 84, needsDefaultThresholds: true },
   },
   {
     name: 'availability: a stopping node refuses the clients that it has released',
     file: 'server/net/frontend.js',
     find: 'const isOverLimit =',
     replace: 'if (this.isStopping) return void socket.destroy(); const isOverLimit =',
-    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 12 },
+    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 13 },
   },
   {
     name: 'availability: the back-off of elections outlasts a repair',
@@ -47,7 +47,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     morePatches: [
       { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
     ],
-    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 370, needsDefaultThresholds: true },
+    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 455, needsDefaultThresholds: true },
   },
   {
     name: 'availability: heartbeats keep a leader that cannot commit',

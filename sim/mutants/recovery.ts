@@ -15,7 +15,7 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: 'client/coordination/lock.js',
     find: 'wait, () => queue.hasEnqueued',
     replace: 'wait, () => false',
-    caughtBy: { run: 'recovery', property: LASTING_CAMPAIGN, fromSeed: 25 },
+    caughtBy: { run: 'recovery', property: LASTING_CAMPAIGN, fromSeed: 77 },
   },
   {
     name: 'recovery: a lost lock is left to expire',

@@ -17,7 +17,7 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: 'client/views/watch.js',
     find: 'isBehind = push.behind === true;',
     replace: 'isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 14 },
+    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 19 },
   },
   {
     name: 'timeliness: a client stays with a node that is behind, as long as that knows a leader',
