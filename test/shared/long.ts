@@ -37,6 +37,16 @@ export const full = {
   },
 };
 
+/**
+ * The cases of a large matrix that this run checks: all of them with `--full`, and otherwise `count` of them, spread
+ * evenly from the first to the last. The choice is fixed, so a commit that has passed keeps passing.
+ */
+export function sample<T>(cases: readonly T[], count: number): readonly T[] {
+  if (RUNS_FULL_TESTS || count >= cases.length) return cases;
+  const step = (cases.length - 1) / Math.max(count - 1, 1);
+  return Array.from({ length: count }, (_, index) => cases[Math.round(index * step)] as T);
+}
+
 const RUNS_SLOW_TESTS = process.env.RAFTLINE_TEST !== 'quick';
 
 /**
