@@ -10,6 +10,7 @@ module.exports = {
   require: [
     join(__dirname, 'tools/build/mocha-setup.mjs'),
     join(__dirname, 'dist/test/shared/leak-check.js'),
+    join(__dirname, 'dist/test/shared/cpu-time.js'),
   ],
   reporter: join(__dirname, 'dist/test/shared/reporter.js'),
 };

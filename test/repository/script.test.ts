@@ -21,6 +21,7 @@ import { expect } from 'chai';
 import { eventually } from '../shared/cluster.ts';
 import { long, slow } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
+import { skipWithoutProc } from '../shared/skip.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 const BUILD_MESSAGE = /building the modules/;
@@ -412,8 +413,11 @@ long.describe('tools/build/raftline.mjs', function () {
     });
   }
 
-  /** The real modules need the client library and the lab. */
-  function writeTestStubs(): void {
+  /** Copies the reporter, with stubs for the modules that need the client library and the lab. */
+  function addReporter(): void {
+    const parts = ['reporter', 'long', 'skip', 'cpu-time'].map(name => `test/shared/${name}.ts`);
+    for (const file of ['.mocharc.cjs', 'cli/program/optional-file.ts', ...parts])
+      cpSync(join(root, file), join(project, file));
     write('test/shared/leak-check.ts', 'export {};\n');
     write(
       'test/shared/broken-rule.ts',
@@ -423,9 +427,7 @@ long.describe('tools/build/raftline.mjs', function () {
   }
 
   it('a test run reports each file and each failure, and its exit status shows the result', async () => {
-    const parts = ['reporter', 'long', 'skip'].map(name => `test/shared/${name}.ts`);
-    for (const file of ['.mocharc.cjs', ...parts]) cpSync(join(root, file), join(project, file));
-    writeTestStubs();
+    addReporter();
     write(
       'test/stages/2-two/good.test.ts',
       `import { skip } from '../../shared/skip.ts';
@@ -458,13 +460,30 @@ long.describe('tools/build/raftline.mjs', function () {
       .and.not.contain('1-one');
   });
 
+  it('a test run ends with its ten most expensive files, and counts their child processes', async function () {
+    skipWithoutProc(this);
+    addReporter();
+    for (let file = 0; file < 11; file += 1) write(`test/cheap/${file}.test.ts`, "it('passes', () => {});\n");
+    write(
+      'test/parent.test.ts',
+      `import { execFileSync } from 'node:child_process';
+      it('waits', () => void execFileSync(process.execPath, ['-e', 'while (process.cpuUsage().user < 1e6);']));\n`,
+    );
+    const script = new Script(project, ['test']);
+    expect(await script.exit, script.output).to.equal(0);
+    const [, list = ''] = script.output.split('The most expensive files');
+    const rows = [...list.matchAll(/^ +([\d.]+) s {2}(\S+)$/gm)];
+    expect(rows).to.have.length(10);
+    const [[, seconds, file] = []] = rows;
+    expect(file, 'the most expensive file').to.equal('parent');
+    expect(Number(seconds), 'its CPU time').to.be.at.least(1);
+  });
+
   describe('selecting tests', () => {
     const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
 
     beforeEach(() => {
-      for (const file of ['.mocharc.cjs', 'test/shared/reporter.ts', 'test/shared/long.ts'])
-        cpSync(join(root, file), join(project, file));
-      writeTestStubs();
+      addReporter();
       write('test/quick/a.test.ts', "const title: string = 'is quick';\nit(title, () => {});\n");
       write(
         'test/slow/b.test.ts',
@@ -564,7 +583,6 @@ long.describe('tools/build/raftline.mjs', function () {
     });
 
     it('a test fails if it is skipped for a required program, and only then', async () => {
-      cpSync(join(root, 'test/shared/skip.ts'), join(project, 'test/shared/skip.ts'));
       write(
         'test/needs.test.ts',
         `import { skip } from './shared/skip.ts';

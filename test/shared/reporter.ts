@@ -4,6 +4,7 @@ import { relative, sep } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
 import { breaksRule, describeBrokenRule, type Failure, mostBasicFirst } from './broken-rule.ts';
+import { cpuTimeIn } from './cpu-time.ts';
 import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
@@ -11,6 +12,10 @@ const EVENTS = Mocha.Runner.constants;
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 /** How many failures a run of a whole stage prints with their stack traces. */
 const MAX_DETAILED_FAILURES = 3;
+/** How many of its most expensive files a run lists at its end. */
+const EXPENSIVE_FILES = 10;
+
+const seconds = (milliseconds: number): string => `${Math.round(milliseconds / 1_000)} s`;
 
 /** The results of one test file so far. */
 class Tally {
@@ -20,18 +25,21 @@ class Tally {
   skipped = 0;
   /** Milliseconds that its tests and hooks took. */
   elapsedMs = 0;
+  /** Its CPU time, with that of its child processes. */
+  cpuMs = 0;
 
   constructor(file: string) {
     this.file = file;
   }
 
   get line(): string {
-    const { file, passed, failed, skipped, elapsedMs } = this;
+    const { file, passed, failed, skipped, elapsedMs, cpuMs } = this;
     const tests = passed + failed;
     if (tests === 0) return `  - ${file}: ${skipped} skipped`;
     const count = failed > 0 ? `${failed} of ${tests} failed` : `${tests} passed`;
     const skippedNote = skipped > 0 ? `, ${skipped} skipped` : '';
-    const time = elapsedMs < 1_000 ? '' : `, ${Math.round(elapsedMs / 1_000)} s`;
+    const cpuTime = RUNS_LONG_TESTS && cpuMs > 0 ? ` (CPU ${(cpuMs / 1_000).toFixed(1)} s)` : '';
+    const time = elapsedMs < 1_000 ? '' : `, ${seconds(elapsedMs)}${cpuTime}`;
     const mark = failed > 0 ? Base.color('fail', Base.symbols.err) : Base.color('checkmark', Base.symbols.ok);
     return `  ${mark} ${file}: ${count}${skippedNote}${Base.color('light', time)}`;
   }
@@ -44,6 +52,7 @@ class Tally {
  */
 class PerFileReporter extends Base {
   #tally: Tally | undefined;
+  readonly #finishedTallies: Tally[] = [];
   /** The number of skipped tests for each reason. */
   readonly #skipCounts = new Map<string, number>();
   /** The suites of the last title that was printed. */
@@ -80,13 +89,17 @@ class PerFileReporter extends Base {
     runner.on(EVENTS.EVENT_HOOK_END, hook => {
       // A hook without a file belongs to the current one.
       const tally = hook.file === undefined ? this.#tally : this.#tallyFor(hook);
-      if (tally !== undefined) tally.elapsedMs += hook.duration ?? 0;
+      if (tally === undefined) return;
+      tally.elapsedMs += hook.duration ?? 0;
+      // A serial run measures only the sum of its files.
+      if (options.parallel || names.length === 1) tally.cpuMs += cpuTimeIn(hook) ?? 0;
     });
     runner.on(EVENTS.EVENT_SUITE_END, (suite: Suite) => {
       if (suite.root) this.#flushTally();
     });
     runner.once(EVENTS.EVENT_RUN_END, () => {
       this.#flushTally();
+      if (!showsTitles) this.#printExpensiveFiles();
       this.#printSkipped();
       if (isOneStage && names.length > 1)
         this.failures = mostBasicFirst(failures)
@@ -114,6 +127,15 @@ class PerFileReporter extends Base {
     this.#printedSuites = suites;
   }
 
+  #printExpensiveFiles(): void {
+    const tallies = this.#finishedTallies.filter(({ cpuMs }) => cpuMs > 0).sort((a, b) => b.cpuMs - a.cpuMs);
+    if (tallies.length <= EXPENSIVE_FILES) return;
+    const totalMs = tallies.reduce((sum, { cpuMs }) => sum + cpuMs, 0);
+    print(`\n  The most expensive files, of ${seconds(totalMs)} of CPU time with child processes:`);
+    for (const { file, cpuMs } of tallies.slice(0, EXPENSIVE_FILES))
+      print(`    ${(cpuMs / 1_000).toFixed(1).padStart(6)} s  ${file}`);
+  }
+
   /** Prints each reason once. This replaces Mocha's count of "pending" tests, which suggests unfinished work. */
   #printSkipped(): void {
     if (this.#skipCounts.size > 0) print('\n  Skipped on this machine:');
@@ -131,7 +153,10 @@ class PerFileReporter extends Base {
   }
 
   #flushTally(): void {
-    if (this.#tally !== undefined) print(this.#tally.line);
+    if (this.#tally !== undefined) {
+      print(this.#tally.line);
+      this.#finishedTallies.push(this.#tally);
+    }
     this.#tally = undefined;
     this.#printedSuites = [];
   }
