@@ -51,7 +51,7 @@ export interface ClusterOptions extends ServerOptions, Pick<LabCluster, 'compile
  * A cluster of real node processes on this machine, with injectable network faults. When the process that started
  * the cluster exits, for whatever reason, the nodes exit too.
  *
- *     const cluster = await Cluster.start({ stage: 2, nodes: 3 });
+ *     const cluster = await Cluster.start({ stage: 2, nodes: 3, hasSwitchboard: true });
  *     await cluster.node('n2').kill();
  *     cluster.partition([['n1'], ['n3']]);
  *     await cluster.stop();
@@ -204,20 +204,20 @@ export class Cluster implements LabCluster {
       if (seen.has(id)) throw new Error(`${id} cannot be on two sides at once`);
       seen.add(id);
     }
-    this.#switchboard.partition(groups);
+    this.#requireSwitchboard().partition(groups);
   }
 
   /** Stops all bytes from one node to another. The other direction still works. */
   cut(from: string, to: string): void {
-    this.#switchboard.cut(this.node(from).id, this.node(to).id);
+    this.#requireSwitchboard().cut(this.node(from).id, this.node(to).id);
   }
 
   mend(from: string, to: string): void {
-    this.#switchboard.mend(this.node(from).id, this.node(to).id);
+    this.#requireSwitchboard().mend(this.node(from).id, this.node(to).id);
   }
 
   reset(a: string, b: string): void {
-    this.#switchboard.reset(this.node(a).id, this.node(b).id);
+    this.#requireSwitchboard().reset(this.node(a).id, this.node(b).id);
   }
 
   /** Heals all cuts, and delivers the buffered bytes. Delays remain in effect. */
@@ -227,12 +227,20 @@ export class Cluster implements LabCluster {
 
   /** Delays all messages to and from a node by this many milliseconds; 0 ends the delay. */
   delay(id: string, milliseconds: number): void {
-    this.#switchboard.delay(this.node(id).id, milliseconds);
+    this.#requireSwitchboard().delay(this.node(id).id, milliseconds);
   }
 
   /** Delays all messages from one node to another by this many milliseconds; 0 ends the delay. */
   delayLink(from: string, to: string, milliseconds: number): void {
-    this.#switchboard.delayLink(this.node(from).id, this.node(to).id, milliseconds);
+    this.#requireSwitchboard().delayLink(this.node(from).id, this.node(to).id, milliseconds);
+  }
+
+  /** Between nodes that connect directly, a network fault would silently have no effect. */
+  #requireSwitchboard(): Switchboard {
+    if (this.#options.hasSwitchboard) return this.#switchboard;
+    throw new Error(
+      'cannot cut or delay a link, because the nodes connect directly: start the cluster with hasSwitchboard',
+    );
   }
 
   get pace(): number {
@@ -243,8 +251,8 @@ export class Cluster implements LabCluster {
   set pace(pace: number) {
     if (this.#options.onReport === undefined)
       throw new Error('the nodes of this cluster cannot be slowed down');
+    this.#requireSwitchboard().pace = pace;
     this.#pace = pace;
-    this.#switchboard.pace = pace;
     this.#configureReporting();
   }
 

@@ -16,7 +16,7 @@ const REMOVE_TIMEOUT_MS = 10_000;
 /** How long the remaining nodes have to show a removal whose reply was lost. */
 const REMOVAL_CHECK_TIMEOUT_MS = 5_000;
 
-/** Nodes that run `raftline serve`. They use the switchboard as their proxy, and report their own state. */
+/** Nodes that run `raftline serve`. They report their own state, and can use the switchboard as their proxy. */
 export class ProductionServers implements Servers {
   readonly forwardsWrites = true;
   readonly #stage: Stage;
@@ -31,12 +31,12 @@ export class ProductionServers implements Servers {
 
   async createNode(member: NodeAddress, placement: Placement): Promise<NodeProcess> {
     const { id, address } = member;
-    const { data, flags = [], flagsOf, nodeFlags, isDirect, ...others } = this.#options;
+    const { data, flags = [], flagsOf, nodeFlags, hasSwitchboard, ...others } = this.#options;
     const { number, hasPeers } = this.#stage;
     const allFlags = ['--stage', String(number)];
     if (hasPeers) allFlags.push(...membershipFlags(id, placement));
     allFlags.push(...(await this.#etcdFlags(address, placement.sparePort)));
-    if (hasPeers && !isDirect) allFlags.push('--peer-proxy', this.#switchboard.proxyOf(id));
+    if (hasPeers && hasSwitchboard) allFlags.push('--peer-proxy', this.#switchboard.proxyOf(id));
     if (data !== undefined) allFlags.push('--data', join(data, id));
     allFlags.push(...flags, ...(flagsOf?.(id) ?? []));
     return new NodeProcess(member, { ...others, flags: allFlags, nodeFlags: nodeFlags?.(id) ?? [] });

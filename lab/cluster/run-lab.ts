@@ -86,6 +86,7 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     stage: stage.number,
     nodes,
     servers: kind.servers,
+    hasSwitchboard: true,
     flagsOf: id => certificates?.flagsOf(id) ?? [],
     firstPort,
     hasFixedPorts: isFixed,

@@ -11,8 +11,11 @@ export interface ServerOptions
   readonly data?: string;
   /** Whether each node opens an etcd port, if its stage supports one. With `firstPort`, those are etcd's usual ports. */
   readonly hasEtcd?: boolean;
-  /** Whether nodes dial each other without the switchboard, which is faster, but allows no network faults. */
-  readonly isDirect?: boolean;
+  /**
+   * Whether the nodes reach each other through the switchboard, which network faults and small servers need. It runs in
+   * this process, so no message passes while the process is blocked or waits for a CPU.
+   */
+  readonly hasSwitchboard?: boolean;
   readonly flags?: readonly string[];
   /** Further flags for one node, such as those that name its certificate. */
   readonly flagsOf?: (id: string) => readonly string[];

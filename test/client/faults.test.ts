@@ -64,20 +64,20 @@ for (const [fault, injectFault] of Object.entries(FAULTS))
 long.describe('the recipes over gRPC', function () {
   this.timeout(120_000).slow(60_000);
   const flags = ['--heartbeat', '100', '--election-timeout', '500'];
-  const processes = ProcessCluster.withoutReset({ transport: 'grpc', flags });
-  const fixture: Fixture = {
-    client: ids => processes.client(ids, { timeout: 60_000 }),
-    idsFromLeader: () => processes.idsFromLeader(),
-  };
-  // Only the faults that affect connections.
-  const faults: Readonly<Record<string, (leader: string) => unknown>> = {
-    'is killed': leader => processes.cluster.node(leader).kill(),
-    'is cut off': leader => processes.cluster.partition([[leader]]),
-  };
 
-  for (const [fault, injectFault] of Object.entries(faults))
+  // Only the faults that affect connections.
+  for (const fault of ['is killed', 'is cut off'])
     describe(`when the leader ${fault}`, () => {
-      declareRecipeTests(fixture, 20, injectFault);
+      const hasSwitchboard = fault === 'is cut off';
+      // Declared first, so that the clients close before the nodes stop.
       after(() => processes.reset());
+      const processes = ProcessCluster.withoutReset({ transport: 'grpc', flags, hasSwitchboard });
+      const fixture: Fixture = {
+        client: ids => processes.client(ids, { timeout: 60_000 }),
+        idsFromLeader: () => processes.idsFromLeader(),
+      };
+      declareRecipeTests(fixture, 20, leader =>
+        hasSwitchboard ? processes.cluster.partition([[leader]]) : processes.cluster.node(leader).kill(),
+      );
     });
 });

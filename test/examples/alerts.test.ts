@@ -315,7 +315,6 @@ long.describe('examples/alerts.yaml', function () {
       await world.disks.setFaults(second, { stalled: true });
       const bothStalled = await metricsWith(['raftline_stalled{kind="commit"} 1']);
       await Promise.all([first, second].map(id => world.disks.setFaults(id, {})));
-      // promtool blocks this process, which relays the nodes' messages. Running it earlier could cause an election.
       expectOnly(oneStalled, alerts);
       expectOnly(bothStalled, [...alerts, 'RaftlineCommitsStalled']);
     });

@@ -43,7 +43,7 @@ long.describe('the single-file clients under faults', function () {
       const { cert, key, ca } = certificates.files(id);
       return ['--tls-cert', cert, '--tls-key', key, '--tls-ca', ca, '--tls-optional'];
     };
-    cluster = await startCluster({ nodes: 3, hasFailover: true, isDirect: true, flagsOf });
+    cluster = await startCluster({ nodes: 3, hasFailover: true, flagsOf });
     await waitUntilReady(cluster);
   });
   afterEach(async () => {

@@ -93,7 +93,13 @@ for (const language of LANGUAGES) {
 
     it(`a watch of the client for ${language} leaves a node that is behind, and one that is frozen`, async () => {
       const data = mkdtempSync(join(directory, 'behind-'));
-      const world = await World.start({ stage: 8, nodes: 3, directory: data, verdicts: new Verdicts() });
+      const world = await World.start({
+        stage: 8,
+        nodes: 3,
+        directory: data,
+        verdicts: new Verdicts(),
+        hasSwitchboard: true,
+      });
       const [command = '', ...args] = program;
       const env = {
         ...PROGRAM_ENV,

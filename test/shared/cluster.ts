@@ -105,7 +105,7 @@ export async function waitUntilReady(cluster: Cluster): Promise<void> {
 /** Repairs links, delays, pauses and stopped nodes, so that the tests of a file can share a cluster. */
 export async function healCluster(cluster: Cluster): Promise<string> {
   cluster.heal();
-  for (const id of cluster.ids) cluster.delay(id, 0);
+  for (const [id] of cluster.delays) cluster.delay(id, 0);
   for (const node of cluster.nodes) if (node.state === 'paused') node.resume();
   await Promise.all(cluster.nodes.filter(({ state }) => state !== 'running').map(node => node.start()));
   return connectedLeader(cluster);

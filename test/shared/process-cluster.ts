@@ -11,7 +11,7 @@ import {
 } from './cluster.ts';
 
 export interface ProcessClusterOptions
-  extends Pick<StartClusterOptions, 'nodes' | 'flags' | 'hasEtcd' | 'hasFailover'> {
+  extends Pick<StartClusterOptions, 'nodes' | 'flags' | 'hasEtcd' | 'hasFailover' | 'hasSwitchboard'> {
   /** The transport of both peers and clients; `lines` by default. */
   readonly transport?: TransportName;
 }

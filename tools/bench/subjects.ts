@@ -100,9 +100,9 @@ export interface RunningNodes extends RunningSubject, AsyncDisposable {
   readonly etcdAddresses: readonly string[];
 }
 
-/** Starts nodes that dial each other directly, and waits for their leader. */
+/** Starts nodes, and waits for their leader. */
 export async function startNodes(options: ClusterOptions): Promise<RunningNodes> {
-  const cluster = await Cluster.start({ ...options, isDirect: true });
+  const cluster = await Cluster.start(options);
   const stop = () => cluster.stop();
   try {
     const { address } = await cluster.leader();

@@ -137,7 +137,7 @@ export function runFaults(
     const flags = [...flagsOf(options, durationMs), '--http', '127.0.0.1:0'];
     const schedule = drawSchedule({ seed, length: durationMs, ids, kinds });
     const { outcome, findings } = await runWithWorkload(
-      { stage, nodes, spares, directory, verdicts, smallDisk, heap, flags },
+      { stage, nodes, spares, directory, verdicts, smallDisk, heap, flags, hasSwitchboard: true },
       seed,
       (world, clients) => runFaultSchedule(world, clients, schedule, durationMs, print),
     );

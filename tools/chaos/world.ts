@@ -1,6 +1,6 @@
 import { appendFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { Cluster } from '../../lab/cluster/cluster.ts';
+import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { describeExit } from '../../lab/cluster/commands.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../lab/cluster/node-process.ts';
 import { poll } from '../../lab/cluster/poll.ts';
@@ -15,7 +15,7 @@ import type { Verdicts } from './verdicts.ts';
 const EXIT_TIMEOUT_MS = 15_000;
 const SETTLE_TIMEOUT_MS = 30_000;
 
-export interface WorldOptions {
+export interface WorldOptions extends Pick<ClusterOptions, 'hasSwitchboard'> {
   readonly stage: number;
   readonly nodes: number;
   /** The number of additional nodes, which start without a cluster and can be added to it. */
@@ -92,6 +92,7 @@ export class World {
       waiting: spares,
       data: directory,
       flags,
+      hasSwitchboard: options.hasSwitchboard === true,
       ...(program !== undefined && { program }),
       onEnd,
       onLine: ({ id }, line) =>

@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer, Server } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -5,7 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { connect } from '../../../client/client.ts';
 import { Cluster, type ClusterOptions } from '../../../lab/cluster/cluster.ts';
-import { type NodeProcess, requestOnce, StartFailure } from '../../../lab/cluster/node-process.ts';
+import { type NodeProcess, PROGRAM, requestOnce, StartFailure } from '../../../lab/cluster/node-process.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { isAlive } from '../../shared/program.ts';
@@ -71,6 +72,19 @@ describe('a test cluster of real processes', () => {
     expect(failure).to.be.instanceOf(StartFailure);
     expect((failure as StartFailure).message).to.contain('n1 exited with status 2 before it listened');
     expect((failure as StartFailure).message).to.contain('unknown transport');
+  });
+
+  long.it('a network fault is refused unless the cluster was started with a switchboard', async () => {
+    const cluster = await start({ stage: 2, nodes: 2 });
+    const faults = {
+      partition: () => cluster.partition([['n1']]),
+      cut: () => cluster.cut('n1', 'n2'),
+      reset: () => cluster.reset('n1', 'n2'),
+      delay: () => cluster.delay('n1', 10),
+      delayLink: () => cluster.delayLink('n1', 'n2', 10),
+    };
+    for (const [name, inject] of Object.entries(faults))
+      expect(inject, name).to.throw('the nodes connect directly: start the cluster with hasSwitchboard');
   });
 
   long.it('the ports of a node that is down are not used by other clusters', async () => {
@@ -158,7 +172,7 @@ describe('a test cluster of real processes', () => {
 
   describe('at stage 2', () => {
     long.it('a link can be cut in one direction', async () => {
-      const cluster = await start({ stage: 2, nodes: 3 });
+      const cluster = await start({ stage: 2, nodes: 3, hasSwitchboard: true });
       const [n1, n2, n3] = ['n1', 'n2', 'n3'].map(id => cluster.node(id)) as [
         NodeProcess,
         NodeProcess,
@@ -179,7 +193,7 @@ describe('a test cluster of real processes', () => {
     });
 
     long.it('an invalid partition is rejected, and cuts no link', async () => {
-      const cluster = await start({ stage: 2, nodes: 3 });
+      const cluster = await start({ stage: 2, nodes: 3, hasSwitchboard: true });
       expect(() => cluster.partition([['n1'], ['n4']])).to.throw('unknown node "n4"');
       expect(() => cluster.partition([['n1'], ['n1', 'n2']])).to.throw('n1 cannot be on two sides');
       expect(cluster.cuts).to.deep.equal([]);
@@ -218,8 +232,15 @@ describe('a test cluster of real processes', () => {
       expect(existsSync(join(data, 'n3', 'node.json'))).to.equal(true);
     });
 
-    long.it('the larger side of a partition elects another leader', async () => {
+    long.it('a cluster commits a write while the process that started it is blocked', async () => {
       const cluster = await start({ stage: 6, nodes: 3, data });
+      const args = ['set', '/a', '1', '--address', cluster.addresses.join(), '--timeout', '20s'];
+      const { status, stderr } = spawnSync(process.execPath, [PROGRAM, ...args], { encoding: 'utf8' });
+      expect(status, stderr).to.equal(0);
+    });
+
+    long.it('the larger side of a partition elects another leader', async () => {
+      const cluster = await start({ stage: 6, nodes: 3, data, hasSwitchboard: true });
       const leader = await cluster.leader();
       await commit(leader, 'before');
       const status = async (id: string) =>

@@ -35,7 +35,6 @@ full.describe('a crowd of streams on a small heap', function () {
     const nodeFlags = () => FLAGS_WITH_MARGIN;
     cluster = await startCluster({
       nodes,
-      isDirect: true,
       nodeFlags,
       flags: ['--etcd', '127.0.0.1:0', ...flags],
     });

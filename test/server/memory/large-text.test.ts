@@ -53,7 +53,7 @@ for (const transport of ['lines', 'grpc'])
       before(async () => {
         const nodeFlags = () => FLAGS_WITH_MARGIN;
         const flags = ['--etcd', '127.0.0.1:0', '--transport', transport];
-        cluster = await startCluster({ nodes: 3, isDirect: true, nodeFlags, flags });
+        cluster = await startCluster({ nodes: 3, nodeFlags, flags });
         await waitUntilReady(cluster);
         clients = cluster.nodes.map(({ etcdAddress = '' }) => new EtcdClient(etcdAddress));
         expect(await send('n1', { large: true, op: 'set', key: '/large', value: LARGE_VALUE })).to.include({

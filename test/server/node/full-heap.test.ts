@@ -55,7 +55,7 @@ async function start(
     nodeFlagsById.set(id, flagsOfNode);
     return flagsOfNode;
   };
-  cluster = await startCluster({ nodes, waiting: nodes - 1, isDirect: true, nodeFlags, flags });
+  cluster = await startCluster({ nodes, waiting: nodes - 1, nodeFlags, flags });
   await accept(set('/first', ''));
 }
 

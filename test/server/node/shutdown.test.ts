@@ -94,7 +94,7 @@ describe(
 );
 
 long.describe('SIGTERM for a cluster member', () => {
-  const fixture = ProcessCluster.withoutReset({});
+  const fixture = ProcessCluster.withoutReset({ hasSwitchboard: true });
 
   it('a follower and a leader complete their pending requests, and exit with status 0', async () => {
     const { cluster } = fixture;

@@ -4,7 +4,7 @@ import { naiveReplication } from '../../shared/naive-replication.ts';
 
 long.describe('naive replication over gRPC', () =>
   naiveReplication(async () => {
-    const cluster = await Cluster.start({ stage: 3, nodes: 5 });
+    const cluster = await Cluster.start({ stage: 3, nodes: 5, hasSwitchboard: true });
     return Object.assign(cluster, { resetConnections: cluster.reset, close: cluster.stop });
   }),
 );

@@ -96,7 +96,15 @@ long.describe('health checks on real processes', function () {
   full.it('a learner whose snapshot takes long to arrive does not count as stalled', async () => {
     const verdicts = new Verdicts();
     const flags = ['--http', '127.0.0.1:0', '--transport', 'grpc', '--tail-entries', '1'];
-    const world = await World.start({ stage, nodes: 3, spares: 1, directory, verdicts, flags });
+    const world = await World.start({
+      stage,
+      nodes: 3,
+      spares: 1,
+      directory,
+      verdicts,
+      flags,
+      hasSwitchboard: true,
+    });
     const service = new AvailabilityMonitor(() => world.founders.map(id => world.node(id).address));
     try {
       const leader = (await world.cluster.leader()).id;

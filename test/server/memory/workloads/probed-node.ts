@@ -42,7 +42,6 @@ export class ProbedNode {
     this.#cluster = await startCluster({
       nodes: 2,
       waiting: 1,
-      isDirect: true,
       flags: ['--etcd', '127.0.0.1:0', '--tail-entries', '1', '--catch-up-bytes', '1'],
       nodeFlags: () => [
         ...heapFlags,
