@@ -18,7 +18,8 @@ import { expectSharedRecords } from './shared-records.ts';
 
 const MANIFEST = 'name: shop\nlayers:\n  /app/: { file: app.yaml }\n';
 const RELEASES = [
-  { version: '0.14.0', commit: '833eea85', tier: long },
+  { version: '0.15.0', commit: '9784f8c7', tier: long },
+  { version: '0.14.0', commit: '833eea85', tier: full },
   { version: '0.13.0', commit: '6a1d4ee9', tier: full },
 ];
 const CURRENT: Build = { program: PROGRAM, connect };
