@@ -9,6 +9,8 @@ import { installPackages } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
 
 const run = promisify(execFile);
+/** The pages and the type declarations would take most of the time, and no test uses them. */
+const BUILD_SCRIPT = "import { build } from './tools/build/build.mjs'; await build(['modules', 'program']);";
 
 /** The program and the client library of one version. */
 export interface Build {
@@ -26,7 +28,7 @@ export async function buildRelease(test: Mocha.Context, commit: string, director
   await git('archive', '--output', archive, commit);
   await run('tar', ['-xf', archive], { cwd: directory });
   installPackages(test, directory, ['--ignore-scripts', '--include=dev']);
-  await run('npm', ['run', 'prepack'], { cwd: directory });
+  await run(process.execPath, ['--input-type=module', '--eval', BUILD_SCRIPT], { cwd: directory });
   const library = await import(pathToFileURL(join(directory, 'dist/client/client.js')).href);
   return { program: join(directory, 'dist/raftline.cjs'), connect: library.connect };
 }
