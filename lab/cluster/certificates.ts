@@ -1,7 +1,8 @@
-import { spawnSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { connect } from '../../client/client.ts';
 import { PROGRAM } from './node-process.ts';
 
@@ -14,21 +15,22 @@ export class LabCertificates {
   readonly #directory = mkdtempSync(join(tmpdir(), 'raftline-certs-'));
 
   /** Creates certificates for these nodes and one user. All clients in this process then use the user's certificate. */
-  constructor(ids: readonly string[]) {
-    this.#createCertificates(ids);
+  async install(ids: readonly string[]): Promise<void> {
+    await this.#createCertificates(ids);
     Object.assign(process.env, this.env);
   }
 
-  #createCertificates(ids: readonly string[]): void {
+  async #createCertificates(ids: readonly string[]): Promise<void> {
     const nodes = ids.map((id, index) => `${id}=127.0.0.1:${index + 1}`).join(',');
     const args = [PROGRAM, 'certs', this.#directory, '--nodes', nodes, '--days', '30'];
-    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-    if (status !== 0) throw new Error(`failed to create certificates: ${stderr.trim()}`);
+    await promisify(execFile)(process.execPath, args).catch(({ stderr, message }) => {
+      throw new Error(`failed to create certificates: ${stderr?.trim() || message}`);
+    });
   }
 
   /** The flags of `serve` for a node. Creates a certificate if the node is new. */
-  flagsOf(id: string): readonly string[] {
-    if (!existsSync(join(this.#directory, `${id}.crt`))) this.#createCertificates([id]);
+  async flagsOf(id: string): Promise<readonly string[]> {
+    if (!existsSync(join(this.#directory, `${id}.crt`))) await this.#createCertificates([id]);
     const [cert, key, ca] = [`${id}.crt`, `${id}.key`, 'ca.crt'].map(file => join(this.#directory, file));
     return [`--tls-cert=${cert}`, `--tls-key=${key}`, `--tls-ca=${ca}`, '--tls-client-auth'];
   }

@@ -38,7 +38,7 @@ export class ProductionServers implements Servers {
     allFlags.push(...(await this.#etcdFlags(address, placement.sparePort)));
     if (hasPeers && hasSwitchboard) allFlags.push('--peer-proxy', this.#switchboard.proxyOf(id));
     if (data !== undefined) allFlags.push('--data', join(data, id));
-    allFlags.push(...flags, ...(flagsOf?.(id) ?? []));
+    allFlags.push(...flags, ...((await flagsOf?.(id)) ?? []));
     return new NodeProcess(member, { ...others, flags: allFlags, nodeFlags: nodeFlags?.(id) ?? [] });
   }
 

@@ -107,8 +107,8 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
   try {
     if (keptData !== undefined) checkServerOfData(keptData, stage.number, kind.isProduction);
     if (isFixed) checkResumable(kept, String(data), given);
-    if (settings.isSecure)
-      certificates = new LabCertificates(Array.from({ length: nodes }, (_, index) => `n${index + 1}`));
+    if (settings.isSecure) certificates = new LabCertificates();
+    await certificates?.install(Array.from({ length: nodes }, (_, index) => `n${index + 1}`));
     const cluster = await Cluster.start(options);
     if (keptData !== undefined && kept === undefined) {
       const { port } = parseAddress(cluster.node('n1').address);

@@ -18,7 +18,7 @@ export interface ServerOptions
   readonly hasSwitchboard?: boolean;
   readonly flags?: readonly string[];
   /** Further flags for one node, such as those that name its certificate. */
-  readonly flagsOf?: (id: string) => readonly string[];
+  readonly flagsOf?: (id: string) => readonly string[] | Promise<readonly string[]>;
   /** Flags for Node.js in the process of a node. */
   readonly nodeFlags?: (id: string) => readonly string[];
 }

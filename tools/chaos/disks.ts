@@ -24,7 +24,7 @@ export class Disks {
     const disks = new Disks(directory);
     await once(disks.#controlServer.listen(disks.pathOf('control')), 'listening');
     if (CAN_MOUNT && smallDiskMib !== undefined)
-      disks.#smallDisks.set('n1', new SmallDisk(disks.pathOf('n1'), smallDiskMib));
+      disks.#smallDisks.set('n1', await SmallDisk.mount(disks.pathOf('n1'), smallDiskMib));
     return disks;
   }
 
@@ -69,13 +69,13 @@ export class Disks {
   }
 
   /** Fills the disk of a node. Resolves with a function that frees the space again. */
-  async fill(id: string): Promise<() => Promise<void> | void> {
+  async fill(id: string): Promise<() => Promise<void>> {
     const disk = this.#smallDisks.get(id);
     if (disk === undefined) {
       await this.setFaults(id, { full: true });
       return () => this.setFaults(id, {});
     }
-    disk.fill();
+    await disk.fill();
     return () => disk.empty();
   }
 
@@ -87,7 +87,7 @@ export class Disks {
       const path = this.pathOf(id);
       const copy = `${path}.copy`;
       if (keepData) cpSync(path, copy, { recursive: true, preserveTimestamps: true });
-      disk.unmount();
+      await disk.unmount();
       if (!keepData) continue;
       rmSync(path, { recursive: true });
       renameSync(copy, path);

@@ -31,7 +31,7 @@ export async function auditDurability(options: DurabilityOptions): Promise<void>
     await checkFailingSyncs(options, nodes);
   }
   await checkFailingSyncAtStart(options);
-  if (canTrace()) await checkTracedSyscalls(options, 3);
+  if (await canTrace()) await checkTracedSyscalls(options, 3);
   else
     options.note(
       'strace does not work here, so the order of writes, syncs and replies was only recorded inside the nodes',

@@ -1,9 +1,9 @@
-import { spawnSync } from 'node:child_process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { dial, LineConnection } from '../../lab/cluster/line-connection.ts';
 import { Rng } from '../../sim/core/rng.ts';
 import { mutatedLine } from '../shared/mutated-lines.ts';
 import { GARBLED, parseReply } from './node-connection.ts';
+import { runProgram } from './programs.ts';
 import type { Verdicts } from './verdicts.ts';
 import type { World } from './world.ts';
 
@@ -29,13 +29,17 @@ export interface HostileResult {
 /** Sends corrupt lines to all nodes. Every batch ends with a valid request, which must be answered. */
 export async function sendHostileLines(world: World, lines: number, seed: number): Promise<HostileResult> {
   const counts = new Map<string, number>();
-  const initialMemory = new Map(world.ids.map(id => [id, residentMebibytes(world.node(id).pid)]));
+  const initialMemory = await readResidentMebibytes(world);
   const growth = new Map<string, number>(world.ids.map(id => [id, 0]));
   let remaining = lines;
-  const memoryTimer = setInterval(() => {
-    for (const [id, before] of initialMemory)
-      growth.set(id, Math.max(growth.get(id) ?? 0, residentMebibytes(world.node(id).pid) - before));
-  }, MEMORY_POLL_INTERVAL_MS).unref();
+  const measureGrowth = async () => {
+    await pause(MEMORY_POLL_INTERVAL_MS);
+    for (const [id, mebibytes] of await readResidentMebibytes(world))
+      growth.set(id, Math.max(growth.get(id) ?? 0, mebibytes - (initialMemory.get(id) ?? 0)));
+  };
+  const watchMemory = async () => {
+    while (remaining > 0) await measureGrowth();
+  };
   const send = async (index: number) => {
     const rng = new Rng(seed + index);
     const address = world.cluster.addresses[index % world.ids.length] ?? '';
@@ -48,9 +52,8 @@ export async function sendHostileLines(world: World, lines: number, seed: number
     }
     await connection?.close();
   };
-  await Promise.all(Array.from({ length: CONNECTION_COUNT }, (_, index) => send(index)));
-  await pause(MEMORY_POLL_INTERVAL_MS);
-  clearInterval(memoryTimer);
+  await Promise.all([watchMemory(), ...Array.from({ length: CONNECTION_COUNT }, (_, index) => send(index))]);
+  await measureGrowth();
   for (const [id, mebibytes] of growth) {
     const message = `${id} has grown by ${mebibytes} MiB`;
     world.check(
@@ -108,9 +111,14 @@ async function sendBatch(
   if (!isAnswered) await connection.close();
 }
 
-/** The memory of a process in mebibytes; 0 if it has ended. */
-function residentMebibytes(pid: number | undefined): number {
-  if (pid === undefined) return 0;
-  const { stdout } = spawnSync('ps', ['-o', 'rss=', '-p', String(pid)], { encoding: 'utf8' });
-  return Math.round(Number(stdout) / 1_024);
+/** The memory of each node that runs, in mebibytes. */
+async function readResidentMebibytes({ cluster }: World): Promise<Map<string, number>> {
+  const idsByPid = new Map(cluster.nodes.flatMap(({ id, pid }) => (pid === undefined ? [] : [[pid, id]])));
+  const { stdout } = await runProgram('ps', ['-o', 'pid=', '-o', 'rss=', '-p', [...idsByPid.keys()].join()]);
+  return new Map(
+    Array.from(stdout.matchAll(/(\d+) +(\d+)/g), ([, pid, kibibytes]) => [
+      idsByPid.get(Number(pid)) ?? '',
+      Math.round(Number(kibibytes) / 1_024),
+    ]),
+  );
 }

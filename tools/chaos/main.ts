@@ -89,8 +89,8 @@ function parseFaultKinds(
 }
 
 /** Validates the flags of `--hosts`, and returns the function that runs it. */
-function planHostCheck(root: string | undefined, only: string | undefined) {
-  const missing = findMissingPrograms();
+async function planHostCheck(root: string | undefined, only: string | undefined) {
+  const missing = await findMissingPrograms();
   if (missing.length > 0) throw new Error(`--hosts needs ${missing.join(' and ')}`);
   const build = new Build(root);
   const allFaults = Object.keys(HOST_FAULTS) as HostFaultName[];
@@ -151,7 +151,7 @@ async function main(): Promise<number> {
   const durationMs = parseNumberFlag('minutes', flags.minutes, 2) * 60_000;
   const maxPoints = flags.most === undefined ? undefined : parseNumberFlag('most', flags.most, 0);
   if (flags.build !== undefined && !flags.hosts) throw new Error('--build requires --hosts');
-  const runHostCheck = flags.hosts ? planHostCheck(flags.build, flags.only) : undefined;
+  const runHostCheck = flags.hosts ? await planHostCheck(flags.build, flags.only) : undefined;
   const kinds = flags.hosts ? [] : parseFaultKinds(flags.only, plan);
   const status = await runWithMounts();
   if (status !== undefined) return status;

@@ -1,7 +1,8 @@
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
-import { closeSync, mkdirSync, openSync, rmSync, writeSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { mkdir, open, rm } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { join } from 'node:path';
+import { runProgram, succeeds } from './programs.ts';
 
 /** This variable is set in a process that has its own mount namespace, and so may mount disks. */
 const MOUNT_NAMESPACE_ENV = 'RAFTLINE_CHAOS_MOUNTS';
@@ -17,8 +18,8 @@ export const CAN_MOUNT = process.env[MOUNT_NAMESPACE_ENV] === '1';
  */
 export async function runWithMounts(): Promise<number | undefined> {
   if (CAN_MOUNT) return undefined;
-  const probe = spawnSync('unshare', [...UNSHARE_FLAGS, 'mount', '-t', 'tmpfs', 'none', '/mnt']);
-  if (probe.status !== 0) return undefined;
+  if (!(await succeeds('unshare', [...UNSHARE_FLAGS, 'mount', '-t', 'tmpfs', 'none', '/mnt'])))
+    return undefined;
   const args = [...UNSHARE_FLAGS, process.execPath, ...process.execArgv, ...process.argv.slice(1)];
   const child = spawn('unshare', args, {
     stdio: 'inherit',
@@ -40,32 +41,35 @@ export async function runWithMounts(): Promise<number | undefined> {
 export class SmallDisk {
   readonly #path: string;
 
-  constructor(path: string, mebibytes: number) {
+  private constructor(path: string) {
     this.#path = path;
-    mkdirSync(path, { recursive: true });
-    execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'none', path]);
   }
 
-  fill(): void {
-    const file = openSync(this.#fillerPath, 'w');
+  static async mount(path: string, mebibytes: number): Promise<SmallDisk> {
+    await mkdir(path, { recursive: true });
+    await runProgram('mount', ['-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'none', path]);
+    return new SmallDisk(path);
+  }
+
+  async fill(): Promise<void> {
+    await using file = await open(this.#fillerPath, 'w');
     // Write ever smaller chunks until not even one byte fits.
     for (let size = 1_048_576; size >= 1; size = Math.floor(size / 16)) {
       const chunk = Buffer.alloc(size);
       try {
-        for (;;) writeSync(file, chunk);
+        for (;;) await file.write(chunk);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
       }
     }
-    closeSync(file);
   }
 
-  empty(): void {
-    rmSync(this.#fillerPath, { force: true });
+  empty(): Promise<void> {
+    return rm(this.#fillerPath, { force: true });
   }
 
-  unmount(): void {
-    execFileSync('umount', ['--lazy', this.#path]);
+  async unmount(): Promise<void> {
+    await runProgram('umount', ['--lazy', this.#path]);
   }
 
   get #fillerPath(): string {

@@ -1,13 +1,13 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { TraceEvent } from './disk-faults.ts';
+import { succeeds } from './programs.ts';
 
 const SYSCALL_FILTER = 'trace=write,writev,pwrite64,pwritev,sendto,sendmsg,fdatasync,fsync';
 
-export function canTrace(): boolean {
-  const probe = spawnSync('strace', ['-f', '-e', 'trace=none', 'true']);
-  return probe.status === 0;
+export function canTrace(): Promise<boolean> {
+  return succeeds('strace', ['-f', '-e', 'trace=none', 'true']);
 }
 
 /** Records the system calls of a process with strace. */

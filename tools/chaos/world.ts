@@ -37,12 +37,13 @@ export interface WorldOptions extends Pick<ClusterOptions, 'hasSwitchboard'> {
 
 let nextProgramPath: string | undefined;
 
-/** Creates a temporary build of the next version, which is removed when this process exits. */
-function createNextProgram(): string {
+/** A temporary build of the next version, which is removed when this process exits. The first call blocks to create it. */
+export function prepareNextProgram(): string {
+  if (nextProgramPath !== undefined) return nextProgramPath;
   const root = join(DIST_DIR, 'next', `${process.pid}`);
   process.once('exit', () => rmSync(root, { recursive: true, force: true }));
-  const tree = makeVariant(root, NEXT_VERSION_PATCHES);
-  return join(tree, 'bin/raftline.js');
+  nextProgramPath = join(makeVariant(root, NEXT_VERSION_PATCHES), 'bin/raftline.js');
+  return nextProgramPath;
 }
 
 /** How the last process of a node ended, and what it printed. */
@@ -177,8 +178,7 @@ export class World {
 
   /** Restarts a node with the next version, unless another fault has reserved it. */
   async upgrade(target: Target): Promise<void> {
-    nextProgramPath ??= createNextProgram();
-    this.#nextProgram = nextProgramPath;
+    this.#nextProgram = prepareNextProgram();
     const [id] = this.reserve([target]);
     if (id === undefined) return;
     if (this.node(id).program === this.#nextProgram) {

@@ -28,7 +28,7 @@ long.describe('applications on a host with passing faults', function () {
   this.timeout(1_200_000);
 
   it('each application recovers from each fault, or exits for a reason that the manual gives', async function () {
-    const missing = findMissingPrograms();
+    const missing = await findMissingPrograms();
     if (missing.length > 0) skip(this, `needs ${missing.join(' and ')}`);
     const faults = RUNS_FULL_TESTS ? Object.keys(HOST_FAULTS) : FAULTS_OF_EACH_COMMIT;
     const directory = mkdtempSync(join(tmpdir(), 'raftline-hosts-'));

@@ -117,7 +117,7 @@ long.describe('chaos on real processes', function () {
   );
 
   full.it('the system call audit detects replies that are sent before their fsync', async function () {
-    if (!canTrace()) {
+    if (!(await canTrace())) {
       skip(this, 'strace cannot trace processes here');
     }
     const verdicts = new Verdicts();

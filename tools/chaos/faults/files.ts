@@ -1,4 +1,4 @@
-import { appendFileSync, copyFileSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFile, copyFile, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { encodeRecord } from '../../../server/disk/record.ts';
 import { Rng } from '../../../sim/core/rng.ts';
 import { lastSegment, lastSnapshot, voteFile } from '../node-files.ts';
@@ -25,9 +25,9 @@ export const fileFaults = {
       const path = lastSegment(world.disks.pathOf(id));
       // Use a record above the minimum length, or its bytes could complete an earlier torn record.
       const record = encodeRecord([1, 1, { op: 'set', key: '/torn', value: 'x'.repeat(rng.below(200)) }]);
-      const endsWithWholeRecord =
-        readFileSync(path, 'utf8').endsWith('\n') || readFileSync(path).length === 0;
-      if (endsWithWholeRecord) appendFileSync(path, record.slice(0, 1 + rng.below(record.length - 1)));
+      const bytes = await readFile(path);
+      const endsWithWholeRecord = bytes.length === 0 || bytes.subarray(-1).toString() === '\n';
+      if (endsWithWholeRecord) await appendFile(path, record.slice(0, 1 + rng.below(record.length - 1)));
       return async () => {
         await world.restartNodes([id]);
         world.check(
@@ -47,12 +47,12 @@ export const fileFaults = {
       const rng = new Rng(amount);
       const isVote = rng.chance(0.3);
       const path = (isVote ? voteFile : lastSegment)(world.disks.pathOf(id));
-      const bytes = readFileSync(path);
+      const bytes = await readFile(path);
       const intactCopy = `${path}.sound`;
       if (bytes.length > (isVote ? 0 : 1_000)) {
-        copyFileSync(path, intactCopy);
+        await copyFile(path, intactCopy);
         const offset = flipRandomBit(bytes, rng);
-        writeFileSync(path, bytes);
+        await writeFile(path, bytes);
         await world.checkStartFails(
           id,
           new RegExp(`${path} is corrupt at byte \\d+`),
@@ -60,10 +60,10 @@ export const fileFaults = {
         );
         world.check(
           'a corrupt file is left unchanged',
-          readFileSync(path).equals(bytes),
+          bytes.equals(await readFile(path)),
           `${id} has changed the corrupt ${path}`,
         );
-        renameSync(intactCopy, path);
+        await rename(intactCopy, path);
       }
       return () => world.restartNodes([id]);
     }),
@@ -77,19 +77,19 @@ export const fileFaults = {
       await world.node(id).kill();
       const path = lastSnapshot(world.disks.pathOf(id));
       if (path !== undefined) {
-        const bytes = readFileSync(path);
+        const bytes = await readFile(path);
         const intactCopy = `${path}.sound`;
-        copyFileSync(path, intactCopy);
+        await copyFile(path, intactCopy);
         flipRandomBit(bytes, new Rng(amount));
-        writeFileSync(path, bytes);
+        await writeFile(path, bytes);
         await world.checkReportsCorruptSnapshot(id, path);
         // If the older snapshot is already corrupt, the node cannot start without the newer snapshot.
         if (world.node(id).state === 'running') {
-          rmSync(intactCopy);
+          await rm(intactCopy);
           world.release(id);
           return () => {};
         }
-        renameSync(intactCopy, path);
+        await rename(intactCopy, path);
       }
       return () => world.restartNodes([id]);
     }),

@@ -1,4 +1,4 @@
-import { readdirSync, rmSync } from 'node:fs';
+import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Fault, inBackground, onOneNode, randomSubset } from './fault.ts';
 
@@ -33,7 +33,7 @@ export const memberFaults = {
       }
       await world.node(id).kill();
       const path = world.disks.pathOf(id);
-      for (const name of readdirSync(path)) rmSync(join(path, name), { recursive: true });
+      for (const name of await readdir(path)) await rm(join(path, name), { recursive: true });
       return () => world.restartNodes([id]);
     }),
   },

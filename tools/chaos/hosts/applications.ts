@@ -1,7 +1,7 @@
 /* Every way to use raftline: how it is started, and how the check can tell that it works. */
-import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
+import { runProgram } from '../programs.ts';
 import { type Build, compiledProgram, PROGRAM_SOURCES } from './build.ts';
 import type { Host } from './host.ts';
 import type { Instance, Launch } from './instance.ts';
@@ -62,10 +62,10 @@ const SERVER: Check = async instance => {
   return (await instance.askServer()) === undefined ? 'its server does not answer' : undefined;
 };
 
-export function listApplications(build: Build, store: Store, host: Host): Application[] {
+export async function listApplications(build: Build, store: Store, host: Host): Promise<Application[]> {
   return [
     ...libraryApplications(build, store),
-    ...otherLanguages(build, host),
+    ...(await otherLanguages(build, host)),
     ...commands(build, store, host),
   ];
 }
@@ -92,12 +92,12 @@ function libraryApplications({ library }: Build, { addresses, grpcAddresses }: S
   });
 }
 
-function otherLanguages(build: Build, host: Host): Application[] {
+async function otherLanguages(build: Build, host: Host): Promise<Application[]> {
   // `python3` may be a slow script that chooses a version.
-  const python = execFileSync('python3', ['-c', 'import sys; print(sys.executable)'], { encoding: 'utf8' });
+  const { stdout: python } = await runProgram('python3', ['-c', 'import sys; print(sys.executable)']);
   const programs = {
     python: [python.trim(), '-B', join(PROGRAM_SOURCES, 'application.py')],
-    go: [build.compileGoApplication(join(host.directory, 'go'))],
+    go: [await build.compileGoApplication(join(host.directory, 'go'))],
   };
   return Object.entries(programs).flatMap(([language, program]): Application[] => {
     const launch =

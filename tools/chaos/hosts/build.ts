@@ -1,9 +1,8 @@
-import { execFile, execFileSync, spawnSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import { PACKAGE } from '../../../src/wire/version.ts';
+import { runProgram, succeeds } from '../programs.ts';
 
 export const PROGRAM_SOURCES = join(PACKAGE.directory, 'tools/chaos/hosts/programs');
 
@@ -27,24 +26,25 @@ export class Build {
 
   /** Runs a command of `raftline`, and rejects if it fails. */
   async run(args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<void> {
-    await promisify(execFile)(process.execPath, [this.program, ...args], { env });
+    await runProgram(process.execPath, [this.program, ...args], { env });
   }
 
   /** Builds application.go in a module with a copy of the client, as a user would. Returns the executable. */
-  compileGoApplication(directory: string): string {
+  async compileGoApplication(directory: string): Promise<string> {
     mkdirSync(join(directory, 'raftline'), { recursive: true });
     copyFileSync(join(this.clients, 'raftline.go'), join(directory, 'raftline/raftline.go'));
     copyFileSync(join(PROGRAM_SOURCES, 'application.go'), join(directory, 'main.go'));
     writeFileSync(join(directory, 'go.mod'), 'module application\n\ngo 1.21\n');
     const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
-    execFileSync('go', ['build', '-o', 'application', '.'], { cwd: directory, env });
+    await runProgram('go', ['build', '-o', 'application', '.'], { cwd: directory, env });
     return join(directory, 'application');
   }
 }
 
 /** The programs that the check needs, and that are not installed. */
-export function findMissingPrograms(): string[] {
-  return ['python3', 'go', 'curl', 'prlimit', 'script'].filter(
-    name => spawnSync(name, ['--help']).error !== undefined,
-  );
+export async function findMissingPrograms(): Promise<string[]> {
+  const missing: string[] = [];
+  for (const name of ['python3', 'go', 'curl', 'prlimit', 'script'])
+    if (!(await succeeds('sh', ['-c', `command -v ${name}`]))) missing.push(name);
+  return missing;
 }

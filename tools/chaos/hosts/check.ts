@@ -55,14 +55,14 @@ async function withFleet(
   let fleet: Fleet | undefined;
   try {
     await store.start();
-    host = new Host(join(directory, login), store);
-    fleet = new Fleet(store, host, listApplications(build, store, host));
+    host = await Host.create(join(directory, login), store);
+    fleet = new Fleet(store, host, await listApplications(build, store, host));
     await startFleet(fleet);
     await action(fleet);
   } finally {
     await fleet?.stop();
     await store.stop();
-    host?.close();
+    await host?.close();
   }
 }
 

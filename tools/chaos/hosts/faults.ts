@@ -1,9 +1,9 @@
 /* The passing faults. Each function returns once its fault is repaired. */
-import { spawnSync } from 'node:child_process';
 import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { poll } from '../../../lab/cluster/poll.ts';
 import type { LogKind, LogReader } from '../../shared/log-reader.ts';
+import { runProgram, succeeds } from '../programs.ts';
 import { type ExitReason, serviceKeyOf } from './applications.ts';
 import type { Fleet } from './fleet.ts';
 import type { Disk } from './host.ts';
@@ -46,10 +46,10 @@ export const HOST_FAULTS = {
     description: 'the disk of the logs is full, while a health check fails and passes again',
     needsMounts: true,
     async apply(fleet) {
-      fleet.host.fill('log');
+      await fleet.host.fill('log');
       await interruptHealth(fleet);
       await changeAndWait(fleet);
-      fleet.host.empty('log');
+      await fleet.host.empty('log');
     },
   },
   'full-tmp': fullDisk('tmp', 'the temporary directory'),
@@ -59,9 +59,9 @@ export const HOST_FAULTS = {
     description: 'no application has a free file descriptor',
     keepsRegistration: true,
     async apply(fleet) {
-      const undoSteps = fleet.instances.map(({ pid }) => exhaustDescriptors(pid));
+      const undoSteps = await Promise.all(fleet.instances.map(({ pid }) => exhaustDescriptors(pid)));
       await changeAndWait(fleet);
-      for (const undo of undoSteps) undo();
+      await Promise.all(undoSteps.map(undo => undo()));
     },
   },
   suspension: {
@@ -300,9 +300,9 @@ function fullDisk(disk: Disk, subject: string): HostFault {
     needsMounts: true,
     keepsRegistration: true,
     async apply(fleet) {
-      fleet.host.fill(disk);
+      await fleet.host.fill(disk);
       await changeAndWait(fleet);
-      fleet.host.empty(disk);
+      await fleet.host.empty(disk);
     },
   };
 }
@@ -358,12 +358,10 @@ async function whileSuspended({ instances }: Fleet, action: () => Promise<void>)
 }
 
 /** Lowers the soft limit of a process to the three standard streams. Returns the function that undoes that. */
-function exhaustDescriptors(pid: number | undefined): () => void {
-  const prlimit = (...args: string[]) =>
-    spawnSync('prlimit', [`--pid=${pid}`, ...args], { encoding: 'utf8' });
-  const limit = prlimit('--nofile', '--output=SOFT', '--noheadings').stdout.trim();
-  const { status, stderr } = prlimit('--nofile=3:');
-  if (status !== 0) throw new Error(`cannot limit the descriptors of an application: ${stderr}`);
+async function exhaustDescriptors(pid: number | undefined): Promise<() => Promise<unknown>> {
+  const target = `--pid=${pid}`;
+  const { stdout } = await runProgram('prlimit', [target, '--nofile', '--output=SOFT', '--noheadings']);
+  await runProgram('prlimit', [target, '--nofile=3:']);
   // The process may have exited by then.
-  return () => prlimit(`--nofile=${limit}:`);
+  return () => succeeds('prlimit', [target, `--nofile=${stdout.trim()}:`]);
 }

@@ -27,7 +27,7 @@ export class Host {
   readonly #store: Store;
   readonly #disks = new Map<Disk, SmallDisk>();
 
-  constructor(directory: string, store: Store) {
+  private constructor(directory: string, store: Store) {
     this.directory = directory;
     this.serverFailureFile = join(directory, 'servers-fail');
     this.hookFailureFile = join(directory, 'hooks-fail');
@@ -36,15 +36,20 @@ export class Host {
     this.outputDirectory = this.pathOn('output', 'conf');
     this.serverProgram = join(directory, 'server');
     this.#store = store;
+  }
+
+  static async create(directory: string, store: Store): Promise<Host> {
+    const host = new Host(directory, store);
     for (const disk of DISKS) {
-      mkdirSync(this.pathOn(disk), { recursive: true });
-      if (CAN_MOUNT) this.#disks.set(disk, new SmallDisk(this.pathOn(disk), DISK_MEBIBYTES));
+      mkdirSync(host.pathOn(disk), { recursive: true });
+      if (CAN_MOUNT) host.#disks.set(disk, await SmallDisk.mount(host.pathOn(disk), DISK_MEBIBYTES));
     }
-    mkdirSync(this.outputDirectory);
-    this.installTemplate();
-    this.installServer();
+    mkdirSync(host.outputDirectory);
+    host.installTemplate();
+    host.installServer();
     writeFileSync(join(directory, 'password'), PASSWORD);
-    if (store.login === 'certificate') this.installCertificate(USER);
+    if (store.login === 'certificate') host.installCertificate(USER);
+    return host;
   }
 
   pathOn(disk: Disk, name = ''): string {
@@ -86,8 +91,8 @@ export class Host {
       copyFileSync(this.#store.tlsFile(`${user}.${extension}`), join(this.directory, `client.${extension}`));
   }
 
-  fill(disk: Disk): void {
-    this.#disks.get(disk)?.fill();
+  async fill(disk: Disk): Promise<void> {
+    await this.#disks.get(disk)?.fill();
     if (disk !== 'log' || !CAN_MOUNT) return;
     // On a full disk, a log can still grow to the end of its last page.
     for (const name of readdirSync(this.pathOn(disk))) {
@@ -99,17 +104,17 @@ export class Host {
     }
   }
 
-  empty(disk: Disk): void {
-    this.#disks.get(disk)?.empty();
+  async empty(disk: Disk): Promise<void> {
+    await this.#disks.get(disk)?.empty();
   }
 
   /** Unmounts the disks, and leaves their files in their place. */
-  close(): void {
+  async close(): Promise<void> {
     const copy = join(this.directory, 'copy');
     for (const [name, disk] of this.#disks) {
-      disk.empty();
+      await disk.empty();
       cpSync(this.pathOn(name), copy, { recursive: true });
-      disk.unmount();
+      await disk.unmount();
       cpSync(copy, this.pathOn(name), { recursive: true });
       rmSync(copy, { recursive: true });
     }
