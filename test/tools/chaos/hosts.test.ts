@@ -1,49 +1,9 @@
-import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { expect } from 'chai';
-import { findMissingPrograms } from '../../../tools/chaos/hosts/build.ts';
-import { HOST_FAULTS, type HostFaultName } from '../../../tools/chaos/hosts/faults.ts';
 import { long, RUNS_FULL_TESTS } from '../../shared/long.ts';
-import { skip } from '../../shared/skip.ts';
+import { FAULTS_OF_THE_HOST, itRecoversFrom } from './host-check.ts';
 
-const CHAOS = fileURLToPath(new URL('../../../tools/chaos/main.js', import.meta.url));
-const FAULTS_OF_EACH_COMMIT: readonly HostFaultName[] = [
-  'full-log',
-  'full-tmp',
-  'full-cache',
-  'restart',
-  'same-password',
-  'quota',
-  'watch-quota',
-  'restore',
-  'empty-cluster',
-  'stalled-log',
-  'other-cert',
-];
+/** One fault of a disk, one of the cluster and one of a log. Each starts fourteen more applications. */
+const FAULTS_OF_EACH_COMMIT = ['full-cache', 'restore', 'stalled-log'] as const;
 
-long.describe('applications on a host with passing faults', function () {
-  this.timeout(1_200_000);
-
-  it('each application recovers from each fault, or exits for a reason that the manual gives', async function () {
-    const missing = await findMissingPrograms();
-    if (missing.length > 0) skip(this, `needs ${missing.join(' and ')}`);
-    const faults = RUNS_FULL_TESTS ? Object.keys(HOST_FAULTS) : FAULTS_OF_EACH_COMMIT;
-    const directory = mkdtempSync(join(tmpdir(), 'raftline-hosts-'));
-    const json = join(directory, 'report.json');
-    // In a child process, since it needs its own mount namespace.
-    const args = [CHAOS, '--hosts', '--only', faults.join(), '--json', json];
-    const { status, output } = await new Promise<{ status: number | null; output: string }>(resolve => {
-      const child = execFile(process.execPath, args, { timeout: this.timeout() - 10_000 }, (_, out, err) =>
-        resolve({ status: child.exitCode, output: out + err }),
-      );
-    });
-    expect(status, output).to.equal(0);
-    const { applications, notes } = JSON.parse(readFileSync(json, 'utf8'));
-    rmSync(directory, { recursive: true });
-    if (notes.length > 0) process.stderr.write(`skipped in part: ${notes.join('; ')}\n`);
-    else expect(applications).to.have.all.keys(faults);
-  });
-});
+long.describe('applications on a host with passing faults', () =>
+  itRecoversFrom(RUNS_FULL_TESTS ? FAULTS_OF_THE_HOST : FAULTS_OF_EACH_COMMIT),
+);

@@ -71,11 +71,11 @@ long.describe('chaos on real processes', function () {
     rmSync(directory, { recursive: true });
   });
 
-  it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
+  full.it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
     expectNoViolation(await runCorruptLines(options(3), 6_000));
   });
 
-  it('replacing all nodes under client load violates no invariant', async () => {
+  full.it('replacing all nodes under client load violates no invariant', async () => {
     expectNoViolation(await runSuccessors(options(3), 2));
   });
 
