@@ -10,7 +10,7 @@ import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { encodeBinaryValue, MAX_BINARY_VALUE_BYTES } from '../../src/wire/binary-value.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { connectedLeader, eventually, startCluster } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { full, long } from '../shared/long.ts';
 import { PROGRAM } from '../shared/program.ts';
 import { collect } from '../shared/scripted-server.ts';
 import { skip } from '../shared/skip.ts';
@@ -223,7 +223,7 @@ describe('the migration guide for users of other stores', function () {
       expect(await run(get)).to.equal('pg\n');
     });
 
-  long.it(
+  full.it(
     'the commands for users of Redis work, and all keys can be moved there and back',
     async function () {
       const isInstalled = hasPrograms('redis-server', 'redis-cli', 'jq');

@@ -4,7 +4,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { long, RUNS_LONG_TESTS, slow } from '../shared/long.ts';
+import { long, RUNS_LONG_TESTS, sample, slow } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -122,18 +122,19 @@ describe('the examples', function () {
 
   long.it('the shell examples print what is expected', async function () {
     if (process.platform === 'win32') skip(this, 'does not run on Windows'); // they need a Unix shell
-    const files = Object.keys(SCRIPTS);
+    const scripts = sample(Object.entries(SCRIPTS), 6);
+    const files = scripts.map(([file]) => file);
     const results: Record<string, object> = {};
     const runNext = async () => {
       for (let file = files.pop(); file !== undefined; file = files.pop())
         results[file] = await outputOf(join(directory, file), []);
     };
     await Promise.all([runNext(), runNext(), runNext()]);
-    for (const [file, lines] of Object.entries(SCRIPTS))
+    for (const [file, lines] of scripts)
       expect(results[file], file).to.deep.equal({ status: 0, errors: '', lines });
   });
 
-  for (const [index, [file, lines]] of Object.entries(EXAMPLES).entries()) {
+  for (const [index, [file, lines]] of sample(Object.entries(EXAMPLES), 4).entries()) {
     slow.orLong(index !== 0)(`${file} prints what is expected, also when it is run again`, async () => {
       for (let n = 0; n < 2; n += 1) {
         const { lines: found, ...end } = await outputOf(process.execPath, [join(directory, file)]);

@@ -2,12 +2,16 @@ import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { parse } from 'yaml';
 import { splitWords } from '../../cli/program/split-words.ts';
-import { long } from '../shared/long.ts';
+import { long, RUNS_FULL_TESTS } from '../shared/long.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
 const guide = readFileSync(new URL('../../../docs/guides/safe-changes.md', import.meta.url), 'utf8');
 const reference = readFileSync(new URL('../../../docs/reference/documents.md', import.meta.url), 'utf8');
+
+/** The guide makes 100,000. Fewer are enough to outlast the history. */
+const UNRELATED_WRITES = RUNS_FULL_TESTS ? 100_000 : 12_000;
+const WRITER_COUNT = 200;
 
 function blocksOf(text: string): { language: string; content: string }[] {
   return [...text.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)].map(([, language = '', content = '']) => ({
@@ -42,21 +46,22 @@ long.describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 3 });
 
-    it('its commands print what it shows, with a rollback after 100,000 writes and a leader kill', async function () {
+    it('its commands print what it shows, with a rollback after many writes and a leader kill', async function () {
       this.timeout(600_000);
       const [before = '', after = ''] = guide.split('## Roll back');
       await follow(cluster, before);
       const client = cluster.client();
       await Promise.all(
-        Array.from({ length: 200 }, async (_, worker) => {
-          for (let count = 0; count < 500; count += 1) await client.set(`/traffic/${worker}`, String(count));
+        Array.from({ length: WRITER_COUNT }, async (_, worker) => {
+          for (let count = 0; count < UNRELATED_WRITES / WRITER_COUNT; count += 1)
+            await client.set(`/traffic/${worker}`, String(count));
         }),
       );
       expect((await client.history('/staging/pageSize')).events).to.deep.equal([]);
       await client.close();
       cluster.node(await cluster.leader()).kill();
       await cluster.leader();
-      await follow(cluster, after);
+      await follow(cluster, after.replace('revision 100010', `revision ${UNRELATED_WRITES + 10}`));
     });
   }),
 );

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { parse } from 'yaml';
 import { PACKAGE } from '../../../src/wire/version.ts';
 import { TestCertificates } from '../../shared/certificates.ts';
-import { long } from '../../shared/long.ts';
+import { long, RUNS_FULL_TESTS } from '../../shared/long.ts';
 import { PROGRAM, type RunResult } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -153,6 +153,8 @@ long.describe('the guide to configuration in git', function () {
       const db = { port: 5432, host: 'pg.production.internal', password: `${SECRET}-production` };
       expect(await production()).to.deep.equal({ pageSize: 20, db, mailToken: SECRET });
     });
+    // Each command is a process. A commit stops here, where the hook and both jobs have run.
+    if (!RUNS_FULL_TESTS) return;
     await follow('Try a change on a canary', async steps => {
       const line = steps.quote('pageSize');
       append('canary.yaml', line);

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { addEventsListener } from '../../../server/ports/events.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { Deployment, SECRET_FILE } from './deployment.ts';
 import { NODES, Runbook, readProjectFile } from './runbook.ts';
@@ -159,8 +159,9 @@ long.describe('the TLS steps of the security guide', function () {
     });
   }
 
-  it('a cluster without authentication moves to TLS', () =>
-    migrateToTls('nothing | TLS', '--insecure', () => site.expectCluster([1, 2, 3])));
+  full.it('a cluster without authentication moves to TLS', () =>
+    migrateToTls('nothing | TLS', '--insecure', () => site.expectCluster([1, 2, 3])),
+  );
 
   it('a cluster with a secret moves to TLS and then mTLS, and its scheduled backups follow', async () => {
     const n1 = site.machine(1);

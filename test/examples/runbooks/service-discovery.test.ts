@@ -14,7 +14,7 @@ import { parseAddress } from '../../../src/wire/address.ts';
 import { freeAddresses } from '../../../tools/shared/free-ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { LoadBalancer } from '../../shared/load-balancer.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { PROGRAM, ProgramRun } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -369,7 +369,7 @@ long.describe('the guide to service discovery', function () {
     expect(traffic.failures).to.deep.equal([]);
   });
 
-  it('loses no request in an outage of the cluster', async () => {
+  full.it('loses no request in an outage of the cluster', async () => {
     await cluster.stop('n1');
     await sleep(OUTAGE_MS);
     await cluster.node('n1').start();
