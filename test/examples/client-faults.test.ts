@@ -16,7 +16,7 @@ import { freePort } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { TestCertificates } from '../shared/certificates.ts';
 import { connectedLeader, eventually, healCluster, startCluster, waitUntilReady } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { full, long, sample } from '../shared/long.ts';
 import { type ReceivedRequest, rejection, reply, startScriptedServer } from '../shared/scripted-server.ts';
 import { skip } from '../shared/skip.ts';
 import { buildProgram, LANGUAGES, PROGRAMS } from './clients/programs.ts';
@@ -136,7 +136,7 @@ long.describe('the single-file clients under faults', function () {
         program = buildProgram(this, language, 'faults', directory);
       });
 
-      for (const transport of ['TCP', 'TLS'])
+      for (const transport of sample(['TLS', 'TCP'], 1))
         it(`a shared client for ${language} has a linearizable history over ${transport} when the leader is killed`, async () => {
           const prefix = `/${language}/${transport}/`;
           const run = scenario('history', {
@@ -308,11 +308,14 @@ long.describe('the single-file clients under faults', function () {
       });
 
       if (language === 'Go') {
-        it('a watch of the client for Go can start while another goroutine fails over, without a data race', async () => {
-          const { address } = await switchableAddress('nothing');
-          const said = await scenario('race', { ADDRESSES: address, TIMEOUT: '0.5' }).finish();
-          expect(said).to.deep.equal([['wrote', { code: 'TIMEOUT', definite: true }]]);
-        });
+        full.it(
+          'a watch of the client for Go can start while another goroutine fails over, without a data race',
+          async () => {
+            const { address } = await switchableAddress('nothing');
+            const said = await scenario('race', { ADDRESSES: address, TIMEOUT: '0.5' }).finish();
+            expect(said).to.deep.equal([['wrote', { code: 'TIMEOUT', definite: true }]]);
+          },
+        );
 
         for (const [phase, env] of [
           ['a reply', () => ({})],
@@ -359,7 +362,7 @@ long.describe('the single-file clients under faults', function () {
         expect(said.join(' ')).to.equal('child,2 parent,2');
       });
 
-      for (const worker of ['sync', 'gevent'])
+      for (const worker of sample(['sync', 'gevent'], 1))
         it(`the ${worker} workers of gunicorn --preload get their own replies over TLS, and lose no write`, async function () {
           if (spawnSync('gunicorn', ['--version']).status !== 0) skip(this, 'needs gunicorn');
           const address = `127.0.0.1:${await freePort()}`;

@@ -3,12 +3,14 @@ import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { RUNS_FULL_TESTS } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
 const CLIENTS = fileURLToPath(new URL('../../../../examples/clients/', import.meta.url));
 export const PROGRAMS = fileURLToPath(new URL('../../../../test/examples/clients/', import.meta.url));
 
 export const LANGUAGES = ['Python', 'Go'] as const;
+export type Language = (typeof LANGUAGES)[number];
 
 export const PROGRAM_ENV = {
   ...process.env,
@@ -32,17 +34,21 @@ func init() {
 /** Returns the command that runs a program of this directory. Skips the suite if the language is not installed. */
 export function buildProgram(
   context: Mocha.Context,
-  language: (typeof LANGUAGES)[number],
+  language: Language,
   name: string,
   directory: string,
 ): string[] {
   if (language === 'Python') {
-    if (spawnSync('python3', ['--version']).status !== 0) skip(context, 'needs python3');
-    return ['python3', join(PROGRAMS, `${name}.py`)];
+    // `python3` may be a slow script that chooses a version.
+    const python = spawnSync('python3', ['-c', 'import sys; print(sys.executable)'], { encoding: 'utf8' });
+    if (python.status !== 0) skip(context, 'needs python3');
+    return [python.stdout.trim(), join(PROGRAMS, `${name}.py`)];
   }
   const cgo = spawnSync('go', ['env', 'CGO_ENABLED'], { encoding: 'utf8' });
   if (cgo.status !== 0) skip(context, 'needs go');
-  if (cgo.stdout.trim() !== '1') skip(context, 'needs gcc, for the race detector');
+  // The race detector needs its own build of the standard library, which costs more than all tests of the client.
+  const race = RUNS_FULL_TESTS ? ['-race'] : [];
+  if (RUNS_FULL_TESTS && cgo.stdout.trim() !== '1') skip(context, 'needs gcc, for the race detector');
   // A module with a copy of the client, as a user would have it.
   mkdirSync(join(directory, 'raftline'), { recursive: true });
   copyFileSync(join(CLIENTS, 'raftline.go'), join(directory, 'raftline/raftline.go'));
@@ -50,7 +56,7 @@ export function buildProgram(
   copyFileSync(join(PROGRAMS, `${name}.go`), join(directory, 'main.go'));
   writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
   const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
-  const args = ['build', '-race', '-o', name, '.'];
+  const args = ['build', ...race, '-ldflags=-w', '-o', name, '.'];
   const build = spawnSync('go', args, { cwd: directory, env, encoding: 'utf8' });
   expect(build, build.stderr).to.include({ status: 0 });
   return [join(directory, name)];
