@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { RUNS_FULL_TESTS } from '../../shared/long.ts';
+import { isInstalled } from '../../shared/netcats.ts';
 import { skip } from '../../shared/skip.ts';
 
 const CLIENTS = fileURLToPath(new URL('../../../../examples/clients/', import.meta.url));
@@ -56,8 +57,10 @@ export function buildProgram(
   copyFileSync(join(PROGRAMS, `${name}.go`), join(directory, 'main.go'));
   writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
   const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
-  const args = ['build', ...race, '-ldflags=-w', '-o', name, '.'];
-  const build = spawnSync('go', args, { cwd: directory, env, encoding: 'utf8' });
+  // One build at a time. With an empty cache, each test file would otherwise compile the standard library.
+  const lock = isInstalled('flock') ? ['flock', PROGRAMS] : [];
+  const [command = '', ...args] = [...lock, 'go', 'build', ...race, '-ldflags=-w', '-o', name, '.'];
+  const build = spawnSync(command, args, { cwd: directory, env, encoding: 'utf8' });
   expect(build, build.stderr).to.include({ status: 0 });
   return [join(directory, name)];
 }

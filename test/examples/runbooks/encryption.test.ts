@@ -36,7 +36,6 @@ long.describe('the guide to encrypted values', function () {
     const cluster = await startCluster({ nodes: 3, data: join(directory, 'data') });
     const client = connect(cluster.addresses, { timeout: 60_000 });
     const messages: string[] = [];
-    // The cluster's proxies run in this process, so commands must not block it.
     const sh = async (line: string, expectedStatus = 0) => {
       const env = { ...process.env, HOME: directory, RAFTLINE_ADDRESS: cluster.addresses.join(','), PROGRAM };
       const script = `raftline() { node "$PROGRAM" "$@"; }; ${line}`;
