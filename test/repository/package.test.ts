@@ -30,6 +30,8 @@ import { installPackages, NPM_INSTALL_FLAGS, pack } from '../shared/npm.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
+import { Archives } from './archives.ts';
+import { testBundlers } from './bundlers.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 const INSTALLATION_GUIDE = readFileSync(join(root, 'docs/guides/installation.md'), 'utf8');
@@ -43,6 +45,9 @@ const EXAMPLE_DEPENDENCIES = [
   'valibot@1',
   'arktype@2',
 ];
+
+const archives = new Archives();
+after(() => archives.remove());
 
 function run(command: string, args: readonly string[], cwd: string) {
   return spawnSync(command, args, { cwd, encoding: 'utf8', timeout: 600_000 });
@@ -148,11 +153,8 @@ long.describe('the package', function () {
   before(function () {
     if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
     project = mkdtempSync(join(tmpdir(), 'raftline-package-'));
-    // The tests run from dist, so it is packed as it is, without a rebuild.
-    const tarball = pack(root, '--pack-destination', project);
-    files = tarball.files;
+    ({ path: archive, files } = archives.full());
     writeFileSync(join(project, 'package.json'), '{"name":"project","private":true,"type":"module"}');
-    archive = join(project, tarball.filename);
     installPackages(this, project, [archive]);
   });
 
@@ -492,7 +494,6 @@ describe('the client-only package', function () {
   this.timeout(180_000).slow(20_000);
   let directory: string;
   let script: {
-    packClient(root: string, to: string): string;
     commitClient(root: string, branch: string): string;
   };
 
@@ -517,10 +518,10 @@ describe('the client-only package', function () {
   const runProgram = (address: string) => run(process.execPath, ['use.js', address], directory);
 
   /** Installs the package without npm, which would contact a registry. Returns its directory. */
-  function installAlone(): string {
+  async function installAlone(): Promise<string> {
     const packageDirectory = join(directory, 'node_modules', 'raftline-client');
     mkdirSync(packageDirectory, { recursive: true });
-    const archive = script.packClient(root, directory);
+    const archive = await archives.client();
     expect(
       run('tar', ['-xzf', archive, '--strip-components=1', '-C', packageDirectory], directory).status,
     ).to.equal(0);
@@ -530,7 +531,7 @@ describe('the client-only package', function () {
   long.it(
     'the client package runs without any other package, and is smaller than 1.5 MB @newest',
     async () => {
-      const installed = installAlone();
+      const installed = await installAlone();
       const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
       expect(dependencies).to.deep.equal({});
       // As in npm's unpacked size, directories do not count. Their size depends on the file system.
@@ -560,7 +561,7 @@ describe('the client-only package', function () {
   long.it(
     'an installed application restarts during a total outage with its settings, and catches up',
     async () => {
-      installAlone();
+      await installAlone();
       writeFileSync(
         join(directory, 'shop.js'),
         `import { connect } from 'raftline-client';
@@ -610,22 +611,25 @@ describe('the client-only package', function () {
     },
   );
 
-  long.it('the declarations of the client package are complete, and leave out the internal types', () => {
-    expect(existsSync(join(installAlone(), 'dist/config/engine/read.d.ts'))).to.equal(false);
-    const files = ['use.mts', 'use.cts'];
-    for (const file of files)
-      writeFileSync(
-        join(directory, file),
-        `import { connect, type Entry } from 'raftline-client';
+  long.it(
+    'the declarations of the client package are complete, and leave out the internal types',
+    async () => {
+      expect(existsSync(join(await installAlone(), 'dist/config/engine/read.d.ts'))).to.equal(false);
+      const files = ['use.mts', 'use.cts'];
+      for (const file of files)
+        writeFileSync(
+          join(directory, file),
+          `import { connect, type Entry } from 'raftline-client';
         export const size: number = connect('localhost').settings('/app/', { size: 1 }).size;
         // @ts-expect-error: a key is a string
         export const wrong: Entry['key'] = 1;`,
-      );
-    const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
-    const args = [compiler, '--noEmit', '--strict', '--module', 'nodenext', ...files];
-    const { status, stdout } = run(process.execPath, args, directory);
-    expect(status, stdout).to.equal(0);
-  });
+        );
+      const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
+      const args = [compiler, '--noEmit', '--strict', '--module', 'nodenext', ...files];
+      const { status, stdout } = run(process.execPath, args, directory);
+      expect(status, stdout).to.equal(0);
+    },
+  );
 
   long.it('require() loads the client in environments without ES module support, such as Jest', async () => {
     const store = await startStore();
@@ -644,7 +648,7 @@ describe('the client-only package', function () {
   long.it(
     'a bundler can bundle an application and the client into one file, with or without gRPC',
     async () => {
-      installAlone();
+      await installAlone();
       const { build, stop } = await import('esbuild');
       const store = await startStore();
       try {
@@ -710,6 +714,11 @@ describe('the client-only package', function () {
       }
     },
   );
+});
+
+long.describe('an application on the packed packages', function () {
+  this.timeout(600_000).slow(30_000);
+  testBundlers(archives);
 });
 
 long.describe('an installation from a git repository', function () {

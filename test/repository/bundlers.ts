@@ -8,9 +8,9 @@ import { expect } from 'chai';
 import { generateKeyPair } from '../../client/age/age.ts';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
-import { long } from '../shared/long.ts';
-import { installPackages, pack } from '../shared/npm.ts';
+import { installPackages } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
+import type { Archives } from './archives.ts';
 
 const root = fileURLToPath(new URL('../../../', import.meta.url));
 const TOOLS = ['webpack@5.114.4', 'jest@30.5.2'];
@@ -70,8 +70,8 @@ const SERVICE = `
   serve().then(console.log);`;
 const SERVED = { missing: 'KEY_NOT_FOUND', apiKey: 'k', hasBeta: true, traced: ['set'] };
 
-long.describe('an application on the packed packages', function () {
-  this.timeout(600_000).slow(30_000);
+/** Declares the tests of an application on the packed packages. They are part of package.test.ts, which packs those. */
+export function testBundlers(archives: Archives): void {
   let directory: string;
   let store: Awaited<ReturnType<typeof startStore>>;
   let env: NodeJS.ProcessEnv;
@@ -110,18 +110,14 @@ long.describe('an application on the packed packages', function () {
     writeFileSync(join(directory, 'tools', 'package.json'), '{"private":true}');
     installPackages(this, join(directory, 'tools'), TOOLS);
 
-    const { packClient } = await import(
-      new URL('../../../tools/build/client-package.mjs', import.meta.url).href
-    );
-    const clientArchive: string = packClient(root, directory);
+    const clientArchive = await archives.client();
     createProject('alone', 'raftline-client', clientArchive, []);
     createProject('optional', 'raftline-client', clientArchive, OPTIONAL_PACKAGES);
     createProject('service', 'raftline-client', clientArchive, ['@openfeature']);
     writeFileSync(join(directory, 'service', 'service.mjs'), SERVICE);
     cpSync(join(root, 'examples', 'flag-provider.js'), join(directory, 'service', 'flag-provider.mjs'));
-    const { filename } = pack(root, '--pack-destination', directory);
     const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-    createProject('full', 'raftline', join(directory, filename), Object.keys(dependencies));
+    createProject('full', 'raftline', archives.full().path, Object.keys(dependencies));
 
     store = await startStore();
     const { secretKey, recipient } = await generateKeyPair();
@@ -216,4 +212,4 @@ long.describe('an application on the packed packages', function () {
       const output = await runNode(join(directory, project), toolPath('jest/bin/jest.js'), ...args);
       expect(JSON.parse(output)).to.deep.equal(expected);
     });
-});
+}
