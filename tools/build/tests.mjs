@@ -10,21 +10,31 @@ import { isWatchFlag, testOnEachChange } from './watch.mjs';
 
 export const MOCHA = at('node_modules', 'mocha', 'bin', 'mocha.js');
 
-/** The directories with the slowest tests. They run first, so that no slow test runs alone at the end. */
-const SLOW_TESTS = ['sim', 'tools', 'client', 'lab', 'server/node', 'cli', 'stages'];
+/**
+ * The order of the directories with long tests. The others follow, so that no long test runs alone at the end. Those that
+ * start many processes come first: a fork costs ten times as much in a worker that has once held large buffers.
+ */
+const FIRST_DIRECTORIES = [
+  ...['cli/commands/apply', 'tools', 'lab', 'repository', 'examples', 'released', 'cli'],
+  ...['server/memory', 'server/node', 'sim', 'client', 'stages'],
+];
 
 /** @param {string[]} specs */
-function slowestFirst(specs) {
+function inRunOrder(specs) {
   const rank = (/** @type {string} */ spec) => {
-    const index = SLOW_TESTS.findIndex(directory => spec.startsWith(`dist/test/${directory}/`));
-    return index === -1 ? SLOW_TESTS.length : index;
+    const index = FIRST_DIRECTORIES.findIndex(directory => spec.startsWith(`dist/test/${directory}/`));
+    return index === -1 ? FIRST_DIRECTORIES.length : index;
   };
   return specs.toSorted((a, b) => rank(a) - rank(b));
 }
 
+const runsLongTests = () => ['all', 'full'].includes(process.env.RAFTLINE_TEST ?? '');
+
 /** The number of test files that run in parallel. Most quick tests keep a core busy, but many long ones wait on real time. */
-const jobs = () =>
-  availableParallelism() + (['all', 'full'].includes(process.env.RAFTLINE_TEST ?? '') ? 2 : 1);
+const jobs = () => availableParallelism() + (runsLongTests() ? 4 : 1);
+
+/** A large young generation saves a quarter of the CPU time of simulated tests with Node.js 20. Mocha's workers inherit it. */
+const LONG_RUN_NODE_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
 
 /**
  * The paths below test/ that a selector may mean. A stage's number, its name or a word of that stands for its directory:
@@ -95,7 +105,7 @@ const NEEDED_BY = [
   ['program', /^dist\/test\/(examples|repository|tools|windows)\//],
   ['page', /^dist\/test\/(lab\/|cli\/program\/wrapped-commands|repository\/package|windows\/)/],
   ['console', /^dist\/test\/(cli\/(console\/|commands\/ui\/|program\/wrapped-commands)|repository\/package)/],
-  ['package', /^dist\/test\/(repository\/(package|bundlers)|tools\/docs)/],
+  ['package', /^dist\/test\/(repository\/package|tools\/docs)/],
 ];
 
 /**
@@ -138,7 +148,7 @@ export async function test(args) {
   const { selectors, flags } = splitArguments(args);
   const all = allSpecs();
   const specs =
-    selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : slowestFirst(all);
+    selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : inRunOrder(all);
   if (flags.some(isWatchFlag)) return testOnEachChange([at('tools/build/raftline.mjs'), 'test', ...args]);
   await buildForTests(specs);
   // test/shared/long.ts reads this variable, and then adds the long tests or omits the slow ones.
@@ -161,6 +171,6 @@ export async function test(args) {
  */
 function runMocha(specs, flags = []) {
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(jobs())] : [];
-  const mocha = [MOCHA, ...parallelFlags, ...specs, ...flags];
+  const mocha = [...(runsLongTests() ? LONG_RUN_NODE_FLAGS : []), MOCHA, ...parallelFlags, ...specs, ...flags];
   return run(process.execPath, mocha, { isGroup: true });
 }
