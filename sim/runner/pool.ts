@@ -14,20 +14,29 @@ export const SEED_WORKER_OPTIONS: WorkerOptions = { resourceLimits: { maxYoungGe
 /** A worker thread that runs one task after another. */
 export class TaskWorker {
   readonly #worker: Worker;
+  readonly #endController = new AbortController();
 
   /** `worker` is the thread's entry module. */
   constructor(worker: URL = WORKER_URL, options: WorkerOptions = {}) {
     this.#worker = new Worker(worker, options);
+    this.#worker.on('exit', () => this.#endController.abort(new Error('its thread has ended')));
   }
 
+  /** Rejects if the thread ends, so that its caller stops too. */
   async run(task: Task): Promise<TaskResult> {
-    const signal = AbortSignal.timeout(TASK_TIMEOUT_MS);
+    const { signal } = this.#endController;
+    const timer = setTimeout(
+      () => this.#endController.abort(new Error(`it has not ended within ${TASK_TIMEOUT_MS} ms`)),
+      TASK_TIMEOUT_MS,
+    );
     try {
       this.#worker.postMessage(task);
       return (await once(this.#worker, 'message', { signal }))[0];
     } catch (error) {
-      const cause = signal.reason ?? error;
+      const cause = (error as Error).name === 'AbortError' ? signal.reason : error;
       throw new Error(`${JSON.stringify(task)}: ${cause.message}`, { cause });
+    } finally {
+      clearTimeout(timer);
     }
   }
 

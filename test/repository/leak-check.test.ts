@@ -5,11 +5,11 @@ import { long, slow } from '../shared/long.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 /** The simulation comes first, since its time stands still while a child process lives. */
-const SAMPLES = ['misuses-simulation', 'leaves-resources', 'tidy'];
+const SAMPLES = ['misuses-simulation', 'leaves-resources', 'outlasts-timeout', 'tidy'];
 
 interface Report {
   readonly passes: readonly unknown[];
-  readonly failures: readonly { readonly err: { readonly message: string } }[];
+  readonly failures: readonly { readonly title: string; readonly err: { readonly message: string } }[];
 }
 
 /** Runs Mocha on the files in `leak-samples`, with the configuration of the project. */
@@ -55,6 +55,16 @@ for (const [mode, flags, declare] of [
       ]);
     });
 
+    it('the threads, process groups and servers of a test that has timed out are reported, and ended', () => {
+      expect(findingsOf('outlasts-timeout')).to.have.members([
+        'a real thread was left behind in startThread',
+        'a real child process was left behind in startGroup',
+        'a real server was left behind in startServer',
+      ]);
+      // The last hook of the sample waits for their ends.
+      expect(report.failures.map(({ title }) => title).join()).not.to.include('has ended');
+    });
+
     it('a file fails for real timers and sockets in a simulation, and for a simulation that it leaves running', () => {
       expect(findingsOf('misuses-simulation')).to.have.members([
         'a real timer was started during a simulation in startTimer',
@@ -64,9 +74,9 @@ for (const [mode, flags, declare] of [
       ]);
     });
 
-    it('a file passes with reserved ports, short timers, the timers of Node.js, and the leaks of another file', () => {
+    it('a file passes with reserved ports, short timers, a stopped thread, the timers of Node.js, and the leaks of another file', () => {
       expect(findingsOf('tidy')).to.deep.equal([]);
-      expect(report.failures).to.have.length(2);
+      expect(report.failures).to.have.length(4);
       expect(report.passes).to.have.length(4);
     });
   });

@@ -1,7 +1,7 @@
 /*
- * Mocha loads this before the tests (.mocharc.cjs). It fails a test file that leaves a real timer, a server, a child
- * process or a simulation behind, since those disturb the files that run next in the same process. It also fails a
- * file that uses a real timer or socket during a simulation, since simulated time races past it.
+ * Mocha loads this before the tests (.mocharc.cjs). It fails a test file that leaves a real timer, a server, a thread,
+ * a child process or a simulation behind, as after a timeout. It ends them too, since they would disturb the files that
+ * run next. It also fails a file that uses a real timer or socket during a simulation, since simulated time races past it.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { setRoom } from '../../src/ports/room.ts';
@@ -26,7 +26,8 @@ let isSimulating = (): boolean => false;
 const startedInSimulation: Origin[] = [];
 
 const tracker = new ResourceTracker(origin => {
-  if (origin.kind !== 'child process' && isSimulating()) startedInSimulation.push(origin);
+  const hasOwnEventLoop = origin.kind === 'child process' || origin.kind === 'thread';
+  if (!hasOwnEventLoop && isSimulating()) startedInSimulation.push(origin);
   return currentFile;
 });
 
@@ -58,7 +59,7 @@ async function check(isOwner: (file: string | undefined) => boolean): Promise<vo
     if (origin.frames.length > 0 && !FILE_SYSTEM_FRAME.test(origin.frames.join()))
       findings.push(describeOrigin(origin, 'was started during a simulation'));
   const origins = await leftBehind(isOwner);
-  tracker.forget(origins);
+  tracker.end(origins);
   findings.push(...origins.map(origin => describeOrigin(origin, 'was left behind')));
   if (findings.length === 0) return;
   throw new Error([`${currentFile}:`, ...new Set(findings), ADVICE].join('\n    '));

@@ -1,13 +1,16 @@
 /*
- * Records where this process creates real timers, servers, sockets and child processes. It wraps their constructors,
- * since Node.js does not list timers that are unref'd, and `async_hooks` would slow down every promise.
+ * Records where this process creates real timers, servers, sockets, threads and child processes. It wraps their
+ * constructors, since Node.js does not list timers that are unref'd, and `async_hooks` would slow down every
+ * promise.
  */
 import { ChildProcess } from 'node:child_process';
+import { subscribe } from 'node:diagnostics_channel';
 import { syncBuiltinESMExports } from 'node:module';
 import { Server, Socket } from 'node:net';
 import timers from 'node:timers';
 import timerPromises from 'node:timers/promises';
 import { inspect } from 'node:util';
+import { Worker } from 'node:worker_threads';
 
 const PROJECT_URL = new URL('../..', import.meta.url).href;
 /** Its servers reserve ports until the process exits. */
@@ -17,7 +20,7 @@ const MAX_FRAMES = 16;
 
 /** The creation of a resource. Its stack is formatted only on demand, since that is the expensive part. */
 export class Origin {
-  readonly kind: 'timer' | 'server' | 'socket' | 'child process';
+  readonly kind: 'timer' | 'server' | 'socket' | 'thread' | 'child process';
   readonly #error: Error;
 
   constructor(kind: Origin['kind']) {
@@ -35,16 +38,23 @@ export class Origin {
       .filter(line => /:\d+:\d+\)?$/.test(line) && !line.includes(import.meta.url));
     const isOurs = (frame = '') => frame.includes(PROJECT_URL);
     if (this.kind === 'timer' && !isOurs(all[0])) return [];
+    if (this.kind === 'thread' && !isOurs(all.find(frame => !/[ (]node:/.test(frame)))) return [];
     if (all.some(frame => frame.includes(PORT_RESERVATIONS_URL))) return [];
     return all.filter(frame => isOurs(frame)).map(frame => frame.trim());
   }
+}
+
+interface Lifetime {
+  isOpen(): boolean;
+  /** Missing if the resource cannot be ended. */
+  end?(): void;
 }
 
 /** Keeps the resources that are open, each with the owner that `onCreate` has named. */
 export class ResourceTracker<Owner> {
   // Weak, so that tracking does not show in tests of the heap. Node.js holds every resource that is still open.
   #references: WeakRef<object>[] = [];
-  readonly #records = new WeakMap<object, { origin: Origin; owner: Owner; isOpen(): boolean }>();
+  readonly #records = new WeakMap<object, Lifetime & { origin: Origin; owner: Owner }>();
   readonly #onCreate: (origin: Origin) => Owner;
   #pruneAtSize = MIN_PRUNED_SIZE;
 
@@ -52,26 +62,37 @@ export class ResourceTracker<Owner> {
   constructor(onCreate: (origin: Origin) => Owner) {
     this.#onCreate = onCreate;
     for (const name of ['setTimeout', 'setInterval'] as const) {
-      observe<unknown, { _destroyed?: boolean }>(timers, name, (_, timer) =>
-        this.#add('timer', timer, () => !timer._destroyed),
+      observe<unknown, NodeJS.Timeout & { _destroyed?: boolean }>(timers, name, (_, timer) =>
+        this.#add('timer', timer, { isOpen: () => !timer._destroyed, end: () => timers.clearTimeout(timer) }),
       );
       Object.assign(globalThis, { [name]: timers[name] });
     }
     observe<unknown, Promise<unknown>>(timerPromises, 'setTimeout', (_, promise) =>
       // A handler would hide an unhandled rejection, so the state of the promise is inspected instead.
-      this.#add('timer', promise, () => /^Promise \{\s+<pending>/.test(inspect(promise, { depth: 0 }))),
+      this.#add('timer', promise, {
+        isOpen: () => /^Promise \{\s+<pending>/.test(inspect(promise, { depth: 0 })),
+      }),
     );
     observe<Server>(Server.prototype, 'listen', server =>
-      this.#add('server', server, () => server.listening),
+      this.#add('server', server, { isOpen: () => server.listening, end: () => server.close() }),
     );
     observe<ChildProcess>(ChildProcess.prototype, 'spawn', child =>
       // A child that has been sent a signal counts as ended, since its exit may have to wait for a CPU.
-      this.#add(
-        'child process',
-        child,
-        () => !child.killed && child.exitCode === null && child.signalCode === null,
-      ),
+      this.#add('child process', child, {
+        isOpen: () => !child.killed && child.exitCode === null && child.signalCode === null,
+        end: () => killWithGroup(child),
+      }),
     );
+    // So does a thread that has been told to stop.
+    const terminated = new WeakSet<Worker>();
+    observe<Worker>(Worker.prototype, 'terminate', worker => terminated.add(worker));
+    subscribe('worker_threads', message => {
+      const { worker } = message as { worker: Worker };
+      this.#add('thread', worker, {
+        isOpen: () => !terminated.has(worker) && worker.threadId !== -1,
+        end: () => worker.terminate(),
+      });
+    });
     // These cannot be left behind: a socket ends with its server, and such a signal cannot be cancelled.
     observe(Socket.prototype, 'connect', () => onCreate(new Origin('socket')));
     observe(globalThis, 'fetch', () => onCreate(new Origin('socket')));
@@ -89,11 +110,14 @@ export class ResourceTracker<Owner> {
     });
   }
 
-  forget(origins: readonly Origin[]): void {
-    this.#references = this.#references.filter(reference => {
+  /** Ends the resources with these origins, and forgets them. */
+  end(origins: readonly Origin[]): void {
+    for (const reference of this.#references.splice(0)) {
       const record = this.#openRecord(reference);
-      return record !== undefined && !origins.includes(record.origin);
-    });
+      if (record === undefined) continue;
+      if (origins.includes(record.origin)) record.end?.();
+      else this.#references.push(reference);
+    }
   }
 
   #openRecord(reference: WeakRef<object>) {
@@ -102,9 +126,9 @@ export class ResourceTracker<Owner> {
     return record?.isOpen() ? record : undefined;
   }
 
-  #add(kind: Origin['kind'], resource: object, isOpen: () => boolean): void {
+  #add(kind: Origin['kind'], resource: object, lifetime: Lifetime): void {
     const origin = new Origin(kind);
-    this.#records.set(resource, { origin, owner: this.#onCreate(origin), isOpen });
+    this.#records.set(resource, { origin, owner: this.#onCreate(origin), ...lifetime });
     this.#references.push(new WeakRef(resource));
 
     if (this.#references.length < this.#pruneAtSize) return;
@@ -115,6 +139,16 @@ export class ResourceTracker<Owner> {
     });
     this.#pruneAtSize = Math.max(MIN_PRUNED_SIZE, 2 * this.#references.length);
   }
+}
+
+/** A detached child leads a process group, which has its id. Its own children are in that group. */
+function killWithGroup(child: ChildProcess): void {
+  try {
+    if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL');
+  } catch {
+    // There is no such group.
+  }
+  child.kill('SIGKILL');
 }
 
 /** Calls `onCall` after each call of a method. The proxy keeps its properties, such as `util.promisify.custom`. */

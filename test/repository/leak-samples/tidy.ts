@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import { Worker } from 'node:worker_threads';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 
 describe('a suite', () => {
@@ -11,5 +12,6 @@ describe('a suite', () => {
     server.close().closeAllConnections();
     clearInterval(setInterval(() => {}, 5));
     setTimeout(() => {}, 50);
+    void new Worker('setInterval(() => {}, 1_000)', { eval: true, execArgv: [] }).terminate();
   });
 });
