@@ -16,8 +16,9 @@ import { MUTANTS } from './mutants/mutants.ts';
 import { testMutants } from './mutants/mutation-testing.ts';
 import { describeCoverage, measureCoverage } from './runner/coverage.ts';
 import { CORES, runSeeds } from './runner/pool.ts';
+import { playAnyScenario, SCENARIO_NAMES } from './runner/scenarios.ts';
 import { describeFinding, replayUrl, Summary, taskName } from './runner/summary.ts';
-import { playScenario, SCENARIOS } from './scenarios/scenarios.ts';
+import { SCENARIOS } from './scenarios/scenarios.ts';
 import { simulate } from './world/simulate.ts';
 
 const USAGE = `usage: npm run sim -- [FLAGS]
@@ -95,8 +96,10 @@ function report(label: string, violation: Violation | undefined): number {
   return violation === undefined ? 0 : 1;
 }
 
-function runScenarios(): number {
-  return Math.max(...SCENARIOS.map(({ name }) => report(name, playScenario(name))));
+async function runScenarios(): Promise<number> {
+  let status = 0;
+  for (const name of SCENARIO_NAMES) status = Math.max(status, report(name, await playAnyScenario(name)));
+  return status;
 }
 
 async function runMutants(nameFilter: string): Promise<number> {
@@ -171,10 +174,11 @@ async function main(): Promise<number> {
   if (flags.planted || flags.plant !== undefined) return runMutants(flags.plant ?? '');
   if (flags.scenarios) return runScenarios();
   if (flags.scenario !== undefined) {
-    if (!SCENARIOS.some(({ name }) => name === flags.scenario))
+    if (!SCENARIO_NAMES.includes(flags.scenario))
       throw new UsageError(`no scenario is named "${flags.scenario}"; --scenarios lists them`);
-    const status = report(flags.scenario, playScenario(flags.scenario, trace));
-    print(`see it: npm run site -- --serve, then ${replayUrl(flags.scenario)}`);
+    const status = report(flags.scenario, await playAnyScenario(flags.scenario, trace));
+    if (SCENARIOS.some(({ name }) => name === flags.scenario))
+      print(`see it: npm run site -- --serve, then ${replayUrl(flags.scenario)}`);
     return status;
   }
   const seed = parseInteger('seed', flags.seed);

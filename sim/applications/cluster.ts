@@ -66,7 +66,7 @@ export class Cluster {
   #checkOf(fault: NodeFault, machine: Machine): (() => Promise<void>) | undefined {
     if (this.#isChangingMembers || this.#machines.some(({ isFaulty }) => isFaulty)) return undefined;
     const { options, term } = machine;
-    if (fault === 'dropped packets') return () => this.#checkLargeWrite();
+    if (fault === 'dropped packets') return () => this.checkLargeWrite();
     // With priorities, a leader also hands over on purpose.
     if (this.#run.priorities !== undefined) return undefined;
     if (fault !== 'slow link' || this.#hasBeenDisturbed || !machine.isLeader) return undefined;
@@ -78,7 +78,7 @@ export class Cluster {
   }
 
   /** A large write cannot cross the impaired links, so the client tries one node after another. */
-  async #checkLargeWrite(): Promise<void> {
+  async checkLargeWrite(): Promise<void> {
     const run = this.#run;
     const members = run.rng.shuffled(this.members);
     let error: Error | undefined;

@@ -41,14 +41,15 @@ export class Run {
   isHealthy = true;
   readonly #trace: ((line: string) => void) | undefined;
 
-  constructor(seed: number, trace: ((line: string) => void) | undefined) {
+  /** A scenario has the settings of a user, and leaves only the timing and the minor choices to its seed. */
+  constructor(seed: number, trace: ((line: string) => void) | undefined, isScenario = false) {
     this.seed = seed;
     this.simulation = new Simulation(seed);
     this.rng = this.simulation.rng.fork();
     const choices = this.rng.fork();
-    this.tuning = chooseTuning(choices);
-    this.startsFromBackup = choices.chance(0.25);
-    this.priorities = choosePriorities(seed);
+    this.tuning = isScenario ? { thresholds: {}, preemption: undefined } : chooseTuning(choices);
+    this.startsFromBackup = !isScenario && choices.chance(0.25);
+    this.priorities = isScenario ? undefined : choosePriorities(seed);
     this.#trace = trace;
   }
 

@@ -64,7 +64,7 @@ export function simulateApplications(
   seed: number,
   { duration = DEFAULT_FAULT_DURATION_MS, trace }: ApplicationsOptions = {},
 ): Promise<ApplicationsResult> {
-  return simulateRun(seed, trace, run => new Deployment(run).play(duration));
+  return simulateRun(new Run(seed, trace), run => new Deployment(run).play(duration));
 }
 
 /** Runs the recovery check of a seed, on a cluster of its own. It cannot overlap another run either. */
@@ -72,15 +72,10 @@ export function simulateRecovery(
   seed: number,
   { trace }: Pick<ApplicationsOptions, 'trace'> = {},
 ): Promise<ApplicationsResult> {
-  return simulateRun(seed, trace, checkRecovery);
+  return simulateRun(new Run(seed, trace), checkRecovery);
 }
 
-async function simulateRun(
-  seed: number,
-  trace: ApplicationsOptions['trace'],
-  play: (run: Run) => Promise<void>,
-): Promise<ApplicationsResult> {
-  const run = new Run(seed, trace);
+export async function simulateRun(run: Run, play: (run: Run) => Promise<void>): Promise<ApplicationsResult> {
   const { emitWarning } = process;
   // The library rightly warns of long outages.
   process.emitWarning = warning => run.trace(`warning: ${warning}`);

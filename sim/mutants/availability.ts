@@ -1,4 +1,3 @@
-import { AVAILABILITY } from '../checks/availability.ts';
 import type { Mutant } from './mutant.ts';
 
 const ADDRESSES_FILE = 'client/connection/addresses.js';
@@ -11,18 +10,14 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     file: 'src/ports/resolver.js',
     find: 'promptAnswer(name) {',
     replace: 'promptAnswer(name) { return lookUpAll(this.#host.network, name);',
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 53, needsDefaultThresholds: true },
+    caughtBy: 'nodes and clients reconnect by name while no name server answers',
   },
   {
     name: 'availability: a node dials the address in its own log, however old that is',
     file: 'server/peers/peers.js',
     find: 'inbound.member > view.latestConfigIndex',
     replace: 'false',
-    caughtBy: {
-      run: 'applications',
-      property: 'a member that can reach the leader catches up',
-      fromSeed: 22,
-    },
+    caughtBy: 'a node that was down finds a leader that has moved meanwhile',
   },
   {
     name: 'availability: a client with one address doubles its timeouts after every attempt',
@@ -30,14 +25,14 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     find: 'ATTEMPTS_PER_SINGLE_ADDRESS = 3',
     replace: 'ATTEMPTS_PER_SINGLE_ADDRESS = 1',
     morePatches: [{ file: ADDRESSES_FILE, find: '||= wasServing', replace: '= false' }],
-    caughtBy: { run: 'applications', property: AVAILABILITY, fromSeed: 84, needsDefaultThresholds: true },
+    caughtBy: 'a client is served although its balancer keeps choosing a frozen node',
   },
   {
     name: 'availability: a stopping node refuses the clients that it has released',
     file: 'server/net/frontend.js',
     find: 'const isOverLimit =',
     replace: 'if (this.isStopping) return void socket.destroy(); const isOverLimit =',
-    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes', fromSeed: 13 },
+    caughtBy: { run: 'applications', property: 'a stopping node serves until it closes' },
   },
   {
     name: 'availability: the back-off of elections outlasts a repair',
@@ -47,7 +42,10 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     morePatches: [
       { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
     ],
-    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 455, needsDefaultThresholds: true },
+    caughtBy: {
+      file: 'test/sim/stall-poll.test.js',
+      title: 'ends a back-off when a partition heals without a new connection',
+    },
   },
   {
     name: 'availability: heartbeats keep a leader that cannot commit',

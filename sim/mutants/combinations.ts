@@ -2,10 +2,7 @@ import type { Mutant } from './mutant.ts';
 
 const RENEWALS_FILE = 'server/replica/leases/renewals.js';
 
-/**
- * Bugs that show only where several features meet. No scenario aims at them, and seeds find them all. The two that name a
- * unit test take hundreds or thousands of seeds ("no lease expires late"), which is too many for each run.
- */
+/** Bugs that show only where several features meet. */
 export const COMBINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the log evicts entries that are handed out but not applied',
@@ -19,18 +16,14 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
         replace: 'this.log.shrinkCache(this.#applyingIndex,',
       },
     ],
-    caughtBy: { run: 'world', property: 'derived state equals its source', fromSeed: 3 },
+    caughtBy: { run: 'world', property: 'derived state equals its source' },
   },
   {
     name: 'heartbeats keep a leader whose entries do not arrive',
     file: 'server/peers/stall-detector.js',
     find: 'return this.#stalledMs >= MAIN_CONNECTION_STALL_MS;',
     replace: 'return false;',
-    caughtBy: {
-      run: 'applications',
-      property: 'writes continue while one node loses large packets',
-      fromSeed: 117,
-    },
+    caughtBy: 'a leader whose large packets are lost is replaced',
   },
   {
     name: 'a new leader does not catch up with the cluster time of its voters',
@@ -57,34 +50,34 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: RENEWALS_FILE,
     find: 'return isInFlight(state, awaited) ?',
     replace: 'return false ?',
-    caughtBy: { run: 'world', property: 'no entry undoes a renewal', fromSeed: 27 },
+    caughtBy: 'the closing of a lease does not undo a renewal in flight',
   },
   {
     name: 'a full batch of leases is never closed',
     file: RENEWALS_FILE,
     find: 'this.#hasClosingBacklog = due.length === THRESHOLDS.leasesPerMessage;',
     replace: 'if (due.length === THRESHOLDS.leasesPerMessage) return [];',
-    caughtBy: { run: 'world', property: 'no lease expires late', fromSeed: 6 },
+    caughtBy: { run: 'world', property: 'no lease expires late' },
   },
   {
     name: 'a registry that is over maxProperties accepts every leased key',
     file: 'config/schema/document-validation.js',
     find: 'includesLeased && hasGrown(earlier, finding)',
     replace: 'false',
-    caughtBy: { run: 'world', property: 'no write breaks a schema', fromSeed: 17 },
+    caughtBy: { run: 'world', property: 'no write breaks a schema' },
   },
   {
     name: 'a sensitive value that its schema rejects is logged',
     file: 'server/replica/writes/withheld-values.js',
     find: 'const { policies, sessions } = store;',
     replace: 'const { policies, sessions } = store; return found;',
-    caughtBy: { run: 'world', property: 'no secret is logged', fromSeed: 2 },
+    caughtBy: { run: 'world', property: 'no secret is logged' },
   },
   {
     name: 'a node replies to hash while it loads a snapshot',
     file: 'server/node/client-requests.js',
     find: 'if (needsLoad && router !== undefined)',
     replace: 'if (false)',
-    caughtBy: { run: 'world', property: 'equal hashes at equal indexes', fromSeed: 8 },
+    caughtBy: { run: 'world', property: 'equal hashes at equal indexes' },
   },
 ];

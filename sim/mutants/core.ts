@@ -1,4 +1,3 @@
-import { AVAILABILITY } from '../checks/availability.ts';
 import type { Mutant } from './mutant.ts';
 
 const ELECTION_FILE = 'stages/6-election/election.js';
@@ -40,7 +39,10 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     file: 'stages/6-election/backoff.js',
     find: '2 ** failedElections',
     replace: '1',
-    caughtBy: { run: 'world', property: AVAILABILITY, fromSeed: 22 },
+    caughtBy: {
+      file: 'test/sim/slow-disks.test.js',
+      title: 'replaces its leader with fsyncs of 2000, 2000, 2000 ms',
+    },
   },
   {
     name: 'entries are acknowledged before they are durable',

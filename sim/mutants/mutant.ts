@@ -2,12 +2,12 @@ import type { SeedRun } from '../runner/task.ts';
 import type { UnitTest } from './unit-test.ts';
 import type { Patch } from './variants.ts';
 
+/** A search tries the seeds from 1 to this one. */
+export const MAX_SEARCHED_SEEDS = 50;
+
 export interface SeedSearch {
   readonly run: SeedRun;
   readonly property: string;
-  readonly fromSeed: number;
-  /** For a bug that only causes a delay, which the longer limits of the other runs would accept. */
-  readonly needsDefaultThresholds?: true;
 }
 
 /**
@@ -19,8 +19,12 @@ export interface Mutant extends Patch {
   /** For a bug that takes several changes. */
   readonly morePatches?: readonly Patch[];
   /**
-   * The scenario that must catch the bug, or the unit test if no scenario can. Or else the seeds that must violate a
-   * property: those from `fromSeed` on, since any change of timing gives each seed another history.
+   * The scenario or the test that must catch the bug, or the property that a seed must violate. Any change of timing
+   * gives each seed another history, so a search suits only a bug that many seeds catch.
    */
   readonly caughtBy: string | UnitTest | SeedSearch;
+}
+
+export function isSeedSearch(caughtBy: Mutant['caughtBy']): caughtBy is SeedSearch {
+  return typeof caughtBy === 'object' && 'run' in caughtBy;
 }

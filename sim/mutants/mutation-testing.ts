@@ -1,19 +1,15 @@
 import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { Run } from '../applications/run.ts';
-import { hasDefaultThresholds } from '../checks/time-limit.ts';
 import { NO_EXCEPTION_PROPERTY } from '../checks/violation.ts';
-import { CORES, forEachConcurrently, TaskWorker } from '../runner/pool.ts';
+import { CORES, forEachConcurrently, SEED_WORKER_OPTIONS, TaskWorker } from '../runner/pool.ts';
+import { SCENARIO_NAMES } from '../runner/scenarios.ts';
 import type { Finding, Task, TaskResult } from '../runner/task.ts';
-import { SCENARIOS } from '../scenarios/scenarios.ts';
-import { tuningOfWorld } from '../world/simulate.ts';
-import type { Mutant } from './mutant.ts';
+import { isSeedSearch, MAX_SEARCHED_SEEDS, type Mutant } from './mutant.ts';
 import { DIST_DIR, makeVariant } from './variants.ts';
 
 /** What the scenarios and tests import, besides the product. */
 const SHARED_DIRECTORIES = ['tools/shared', 'test/shared'];
-const MAX_SEARCHED_SEEDS = 200;
 
 export interface MutantResult {
   readonly mutant: Mutant;
@@ -46,7 +42,7 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
 
 /** Whether a simulator check caught the mutant. A plain exception counts only if it is the bug, since it exercises no check. */
 function isKill({ caughtBy }: Mutant, { finding }: TaskResult): boolean {
-  if (typeof caughtBy === 'object' && 'property' in caughtBy) return finding?.property === caughtBy.property;
+  if (isSeedSearch(caughtBy)) return finding?.property === caughtBy.property;
   return finding !== undefined && finding.property !== NO_EXCEPTION_PROPERTY;
 }
 
@@ -67,14 +63,17 @@ export interface MutationOptions {
 }
 
 /** Runs tests against a mutant until one kills it. */
-function testMutant(
+export function testMutant(
   mutant: Mutant,
   { fallbackSeeds, skipsBaseline }: MutationOptions,
 ): Promise<MutantResult> {
   return withMutant(mutant, async tree => {
     const startedAt = performance.now();
     // Disable source maps, whose loading takes a fifth of the time. Stack traces of mutants are not needed.
-    const worker = new TaskWorker(pathToFileURL(join(tree, 'sim/runner/worker.js')), { execArgv: [] });
+    const worker = new TaskWorker(pathToFileURL(join(tree, 'sim/runner/worker.js')), {
+      ...SEED_WORKER_OPTIONS,
+      execArgv: [],
+    });
     let runs = 0;
     try {
       for (const task of tasksFor(mutant, fallbackSeeds)) {
@@ -93,20 +92,15 @@ function testMutant(
 }
 
 function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<Task> {
-  if (typeof caughtBy === 'object' && 'fromSeed' in caughtBy) {
-    const { run, fromSeed, needsDefaultThresholds } = caughtBy;
-    for (let seed = fromSeed, count = 0; count < MAX_SEARCHED_SEEDS; seed += 1) {
-      const { thresholds } = run === 'world' ? tuningOfWorld(seed) : new Run(seed, undefined).tuning;
-      if (needsDefaultThresholds && !hasDefaultThresholds(thresholds)) continue;
-      count += 1;
-      yield { kind: 'seed', seed, only: run };
-    }
+  if (isSeedSearch(caughtBy)) {
+    for (let seed = 1; seed <= MAX_SEARCHED_SEEDS; seed += 1)
+      yield { kind: 'seed', seed, only: caughtBy.run };
     return;
   }
   if (typeof caughtBy === 'string') yield { kind: 'scenario', name: caughtBy };
   else yield { kind: 'test', ...caughtBy };
   if (seeds === undefined) return;
-  for (const { name } of SCENARIOS) if (name !== caughtBy) yield { kind: 'scenario', name };
+  for (const name of SCENARIO_NAMES) if (name !== caughtBy) yield { kind: 'scenario', name };
   for (let seed = 1; seed <= seeds; seed += 1) yield { kind: 'seed', seed };
 }
 

@@ -1,4 +1,4 @@
-import { LASTING_CAMPAIGN, MOVING_QUEUE, RECOVERY, STEADY_REGISTRATION, TURNS } from '../checks/recovery.ts';
+import { RECOVERY } from '../checks/recovery.ts';
 import type { Mutant } from './mutant.ts';
 
 /** Bugs that leave an application broken after a fault has passed. */
@@ -8,34 +8,34 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: 'client/connection/connection-login.js',
     find: 'this.#clock.now() >= this.#repeatAt',
     replace: 'false',
-    caughtBy: { run: 'recovery', property: RECOVERY, fromSeed: 4 },
+    caughtBy: { run: 'recovery', property: RECOVERY },
   },
   {
     name: 'recovery: a former leader gives up at a denial',
     file: 'client/coordination/lock.js',
     find: 'wait, () => queue.hasEnqueued',
     replace: 'wait, () => false',
-    caughtBy: { run: 'recovery', property: LASTING_CAMPAIGN, fromSeed: 77 },
+    caughtBy: 'a leader whose password comes late campaigns until it has it',
   },
   {
     name: 'recovery: a lost lock is left to expire',
     file: 'client/coordination/lock-queue.js',
     find: 'Lease.revokeLost(this.#lease)',
     replace: 'void 0',
-    caughtBy: { run: 'recovery', property: TURNS, fromSeed: 99, needsDefaultThresholds: true },
+    caughtBy: 'a lock that was lost in an outage passes on before its lease expires',
   },
   {
     name: 'recovery: a waiter that cannot learn of its turn keeps its place',
     file: 'client/coordination/doubt.js',
     find: 'this.#controller.abort()',
     replace: '{}',
-    caughtBy: { run: 'recovery', property: MOVING_QUEUE, fromSeed: 24 },
+    caughtBy: 'a waiter whose only node has a full disk leaves the queue',
   },
   {
     name: 'recovery: a registration gives up its lease in an outage',
     file: 'client/coordination/lease.js',
     find: 'now >= this.#validUntil && this.#observer === void 0',
     replace: 'now >= this.#validUntil',
-    caughtBy: { run: 'recovery', property: STEADY_REGISTRATION, fromSeed: 71 },
+    caughtBy: 'a registration keeps its lease through an outage that outlasts the TTL',
   },
 ];

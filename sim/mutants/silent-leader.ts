@@ -11,20 +11,20 @@ export const SILENT_LEADER_MUTANTS: readonly Mutant[] = [
     file: 'server/replica/writes/repeats.js',
     find: "op === 'renew' ||",
     replace: "op === 'set' || op === 'renew' ||",
-    caughtBy: { run: 'world', property: 'a write is applied once', fromSeed: 1 },
+    caughtBy: { run: 'world', property: 'a write is applied once' },
   },
   {
     name: 'silent leader: a repeat goes behind the later writes of its pipeline',
     file: FORWARDER_FILE,
     find: 'this.#retry(responder,',
     replace: 'this.#retry({ queue: responder.queue, sequence: this.#nextSequence() },',
-    caughtBy: { run: 'world', property: ORDERING_PROPERTY, fromSeed: 1 },
+    caughtBy: { run: 'world', property: ORDERING_PROPERTY },
   },
   {
     name: 'silent leader: a follower does not repeat the opening of a session',
     file: 'server/replica/writes/repeats.js',
     find: "op === 'session' ||",
     replace: '',
-    caughtBy: { run: 'world', property: ONE_ELECTION, fromSeed: 1 },
+    caughtBy: { run: 'world', property: ONE_ELECTION },
   },
 ];

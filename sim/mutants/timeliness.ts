@@ -1,4 +1,4 @@
-import { ETCD_TIMELINESS, HONESTY, STABILITY, TIMELINESS } from '../checks/timeliness.ts';
+import { HONESTY, STABILITY, TIMELINESS } from '../checks/timeliness.ts';
 import type { Mutant } from './mutant.ts';
 
 const FRESHNESS_FILE = 'server/replica/watches/freshness.js';
@@ -10,34 +10,34 @@ export const TIMELINESS_MUTANTS: readonly Mutant[] = [
     file: FRESHNESS_FILE,
     find: 'const isBehind = now > this.#dueAt;',
     replace: 'const isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 6 },
+    caughtBy: { run: 'applications', property: HONESTY },
   },
   {
     name: 'timeliness: a view is current although its node is behind',
     file: 'client/views/watch.js',
     find: 'isBehind = push.behind === true;',
     replace: 'isBehind = false;',
-    caughtBy: { run: 'applications', property: HONESTY, fromSeed: 19 },
+    caughtBy: { run: 'applications', property: HONESTY },
   },
   {
     name: 'timeliness: a client stays with a node that is behind, as long as that knows a leader',
     file: 'client/connection/liveness-check.js',
     find: 'const needsBetterNode = isBehind ||',
     replace: 'const needsBetterNode =',
-    caughtBy: { run: 'applications', property: TIMELINESS, fromSeed: 14 },
+    caughtBy: { run: 'applications', property: TIMELINESS },
   },
   {
     name: 'timeliness: a client moves to a node that is no better',
     file: 'client/connection/node-search.js',
     find: '|| reply.behind === true || reply.leader === null',
     replace: '',
-    caughtBy: { run: 'applications', property: STABILITY, fromSeed: 4 },
+    caughtBy: { run: 'applications', property: STABILITY },
   },
   {
     name: 'timeliness: an etcd watch stays at a node that is behind, as long as that knows a leader',
     file: 'server/api/etcd/call-dispatcher.js',
     find: 'if (behind !== true) this.#currentAt = now;',
     replace: 'this.#currentAt = now;',
-    caughtBy: { run: 'applications', property: ETCD_TIMELINESS, fromSeed: 42 },
+    caughtBy: 'an etcd watch ends at a node that hears the leader, but has a full disk',
   },
 ];

@@ -1,9 +1,7 @@
 import { NO_EVENT_IS_SKIPPED } from '../checks/watch-proofs.ts';
 import type { Mutant, SeedSearch } from './mutant.ts';
 
-function seedsFrom(fromSeed: number): SeedSearch {
-  return { run: 'world', property: NO_EVENT_IS_SKIPPED, fromSeed };
-}
+const SEARCH: SeedSearch = { run: 'world', property: NO_EVENT_IS_SKIPPED };
 
 /** Bugs that let an etcd watch skip an event together with the compacted revisions. */
 export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
@@ -12,7 +10,7 @@ export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
     file: 'server/state/quiet-range.js',
     find: 'survivors.add(name, prev);',
     replace: ';',
-    caughtBy: seedsFrom(1),
+    caughtBy: SEARCH,
   },
   {
     name: 'a proof misses the keys that were deleted with their lease',
@@ -26,20 +24,20 @@ export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
         replace: 'this.deletions.record(events.filter(({ prev }) => !prev?.lease),',
       },
     ],
-    caughtBy: seedsFrom(2),
+    caughtBy: SEARCH,
   },
   {
     name: 'a proof takes a snapshot without a summary for one without deletions',
     file: 'server/state/image.js',
     find: 'this.#store.deletions.forgetThrough(rev);',
     replace: ';',
-    caughtBy: seedsFrom(2),
+    caughtBy: SEARCH,
   },
   {
     name: 'a proof after a crash lacks the deletions that were unmerged when the log was compacted',
     file: 'server/state/deletion-summary.js',
     find: 'entries: this.#entries().map(',
     replace: 'entries: this.#merged.map(',
-    caughtBy: seedsFrom(1),
+    caughtBy: SEARCH,
   },
 ];

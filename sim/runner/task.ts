@@ -2,8 +2,8 @@ import { type ApplicationsResult, simulateApplications, simulateRecovery } from 
 import { checkDocuments } from '../checks/documents.ts';
 import type { Violation } from '../checks/violation.ts';
 import { runUnitTest, type UnitTest } from '../mutants/unit-test.ts';
-import { playScenario } from '../scenarios/scenarios.ts';
 import { type SeedResult, simulate } from '../world/simulate.ts';
+import { playAnyScenario } from './scenarios.ts';
 
 /** The runs of a seed. Each starts only if the one before has no violation. */
 export type SeedRun = 'world' | 'applications' | 'recovery';
@@ -44,7 +44,7 @@ export async function runTask(task: Task): Promise<TaskResult> {
 async function resultOf(task: Task): Promise<Omit<TaskResult, 'elapsedMs'>> {
   switch (task.kind) {
     case 'scenario': {
-      const violation = playScenario(task.name);
+      const violation = await playAnyScenario(task.name);
       return { task, finding: violation && findingOf(violation), run: undefined };
     }
     case 'test': {

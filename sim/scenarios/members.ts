@@ -64,6 +64,22 @@ scenario('the new voters alone cannot commit a joint configuration', driver => {
   driver.expectOk(change, 'the change');
 });
 
+/** The leader hears three of the five voters, which are all old ones, but only itself of the three new ones. */
+scenario(
+  'the old voters alone neither confirm a read nor keep the leader of a joint configuration',
+  driver => {
+    driver.world.checkDerivedState();
+    const [leader] = driver.startWithLeader();
+    const newcomers = [driver.joinLearner(leader), driver.joinLearner(leader)];
+    for (const node of newcomers) driver.isolate(node);
+    driver.changeVoters(leader, [leader, ...newcomers]);
+    driver.waitUntil(() => leader.raft?.state.configuration.old !== undefined, 'the configuration is joint');
+    const read = driver.request(leader, { op: 'get', key: '/a' });
+    driver.waitUntil(() => leader.raft?.state.role !== 'leader', 'the leader steps down');
+    driver.expect(read.outcome?.ok !== true, 'the read waits for the new voters');
+  },
+);
+
 /** Before its no-op commits, a new leader cannot know whether its latest configuration is committed. */
 scenario("no membership change starts before the leader's no-op is committed", driver => {
   const [, second, third] = driver.startWithLeader();

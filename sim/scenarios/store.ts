@@ -1,6 +1,6 @@
 import { PASSWORD_HASH } from '../clients/revoked-user-client.ts';
 import type { SimNode } from '../world/sim-node.ts';
-import { snapshotIndexOf } from './entries.ts';
+import { sentBy, snapshotIndexOf } from './entries.ts';
 import { type Scenario, type ScenarioDriver, scenarioDeclarer } from './scenario-driver.ts';
 
 /** Starts a cluster that accepts every operation, and returns its leader. */
@@ -34,6 +34,25 @@ scenario('a lease that is renewed in memory expires on time', driver => {
     driver.requestOk(driver.node(2), { op: 'renew', lease }, 'a renewal');
   }
   driver.waitUntil(() => !driver.world.ledger.model.leases.has(lease), 'the lease expires', 5_000);
+});
+
+/** An open lease is due to be closed while a renewal is in the log, but not committed. */
+scenario('the closing of a lease does not undo a renewal in flight', driver => {
+  driver.world.checkDerivedState();
+  const leader = startAtLatestLevel(driver);
+  const lease = driver.grantLease(leader, 10);
+  for (let round = 0; round < 3; round += 1) {
+    driver.elapse(1_000);
+    driver.requestOk(leader, { op: 'renew', lease }, 'a renewal');
+  }
+  driver.elapse(1_500);
+  const appends = driver.holdMessages(sentBy(leader, 'append'));
+  // The unknown lease keeps the leader from serving this renewal in memory.
+  const renewal = driver.request(leader, { op: 'renew', leases: [lease, 99] });
+  driver.elapse(1_000);
+  appends.release();
+  driver.expectOk(renewal, 'the renewal');
+  driver.elapse(1_000);
 });
 
 /** A paused leader is replaced, and its successor closes the lease. A renewal reaches it before any peer does. */

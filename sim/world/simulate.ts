@@ -80,11 +80,6 @@ export interface SeedResult {
   readonly recoveryMs: number | undefined;
 }
 
-/** The tuning that `simulate` chooses. */
-export function tuningOfWorld(seed: number): Tuning {
-  return chooseTuning(new Rng(seed).fork());
-}
-
 /** Runs a seed: a cluster with faults, the repair of a majority, and then that of all nodes. */
 export function simulate(seed: number, options: SimulateOptions = {}): SeedResult {
   const rng = new Rng(seed);

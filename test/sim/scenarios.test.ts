@@ -1,6 +1,8 @@
 import { channel } from 'node:diagnostics_channel';
 import { expect } from 'chai';
+import { playAnyScenario } from '../../sim/runner/scenarios.ts';
 import { playScenario, SCENARIOS } from '../../sim/scenarios/scenarios.ts';
+import { WHOLE_NODE_SCENARIOS } from '../../sim/scenarios/whole-nodes.ts';
 import type { World } from '../../sim/world/world.ts';
 import { IS_MUTATION_RUN, long } from '../shared/long.ts';
 
@@ -23,4 +25,11 @@ describe('scenarios in the simulator', () => {
       expect(playScenario(name, undefined, publishSteps)?.message).to.equal(undefined);
     });
   }
+});
+
+long.describe('scenarios of whole nodes', () => {
+  for (const name of Object.keys(WHOLE_NODE_SCENARIOS))
+    it(name, async () => {
+      expect((await playAnyScenario(name))?.message).to.equal(undefined);
+    });
 });

@@ -22,11 +22,20 @@ const LASTING_FAULTS: readonly NodeFault[] = [
 const FIRST_SERVER_SILENT: LookupFault = { delayMs: 5_000, fails: false };
 const ALL_SERVERS_SILENT: LookupFault = { delayMs: 10_000, fails: true };
 /** How many connections in a row the balancer may give to a silent node. */
-const MAX_UNLUCKY_CONNECTIONS = 3;
+export const MAX_UNLUCKY_CONNECTIONS = 3;
 const WARM_UP_MS = 1_000;
 const CHECK_INTERVAL_MS = 250;
 const NEW_APPLICATION = 'new';
 const BALANCER = 'balancer';
+
+/** What a scenario decides in place of the seed. */
+export interface OutageScript {
+  readonly fault?: NodeFault;
+  readonly lookups?: 'slow lookups' | 'dead names' | 'no name server';
+  /** What happens to a node of the majority. */
+  readonly survivor?: 'reconnects' | 'is left alone';
+  readonly unluckyConnections?: number;
+}
 
 export class Outage {
   readonly #run: Run;
@@ -34,15 +43,17 @@ export class Outage {
   readonly #healthy: readonly Machine[];
   readonly #broken: readonly Machine[];
   readonly #fault: NodeFault;
+  readonly #script: OutageScript;
 
-  constructor(run: Run, cluster: Cluster) {
+  constructor(run: Run, cluster: Cluster, script: OutageScript = {}) {
     const { rng } = run;
     const members = rng.shuffled(cluster.members);
     this.#run = run;
     this.#cluster = cluster;
     this.#broken = members.slice(0, members.length >> 1);
     this.#healthy = members.slice(members.length >> 1);
-    this.#fault = rng.pick(LASTING_FAULTS);
+    this.#fault = script.fault ?? rng.pick(LASTING_FAULTS);
+    this.#script = script;
   }
 
   /** Returns the longest time for which an application was not served; undefined if it had to wait for slow lookups. */
@@ -52,12 +63,14 @@ export class Outage {
     const probes = this.#startProbes();
     await run.sleep(WARM_UP_MS);
 
-    const hasNewProcesses = rng.chance(0.5);
+    const { survivor } = this.#script;
+    const hasNewProcesses = survivor === undefined && rng.chance(0.5);
     const lookupDelayMs = this.#breakLookups(hasNewProcesses);
     this.#breakMinority(probes);
     if (hasNewProcesses)
       await rng.pick(this.#healthy).suffer('node kill', () => run.sleep(rng.pick(FAULT_DURATIONS_MS)), []);
-    else if (rng.chance(0.5)) await this.#resetConnections();
+    else if (survivor === undefined ? rng.chance(0.5) : survivor === 'reconnects')
+      await this.#resetConnections();
     if (hasNewProcesses) probes.push(new Probe(run, NEW_APPLICATION, this.#cluster.addresses));
 
     const allowanceMs = hasNewProcesses ? ALLOWANCES.slowLookups.lookupRounds * lookupDelayMs : 0;
@@ -79,7 +92,8 @@ export class Outage {
   #unluckyBackends(): () => Address {
     const { rng } = this.#run;
     // A node with a hung disk still admits clients. Only a health check keeps them away.
-    let unluckyLeft = 1 + (this.#fault === 'hung disk' ? 0 : rng.between(0, MAX_UNLUCKY_CONNECTIONS));
+    const unlucky = this.#fault === 'hung disk' ? 0 : rng.between(0, MAX_UNLUCKY_CONNECTIONS);
+    let unluckyLeft = 1 + (this.#script.unluckyConnections ?? unlucky);
     return () => {
       unluckyLeft -= 1;
       return rng.pick(unluckyLeft >= 0 ? this.#broken : this.#healthy).options.listen;
@@ -91,11 +105,13 @@ export class Outage {
     const run = this.#run;
     const { members } = this.#cluster;
     if (members.every(({ hostName }) => hostName === undefined)) return 0;
-    const [event, machines, fault] = run.rng.pick([
+    const outages = [
       ['slow lookups', members, FIRST_SERVER_SILENT],
       ['dead names', this.#broken, ALL_SERVERS_SILENT],
       ...(hasNewProcesses ? [] : [['no name server', members, ALL_SERVERS_SILENT] as const]),
-    ] as const);
+    ] as const;
+    const [event, machines, fault] =
+      outages.find(([name]) => name === this.#script.lookups) ?? run.rng.pick(outages);
     run.count(event, 'the DNS');
     for (const { hostName = '' } of machines) run.simulation.network.lookupFaults.set(hostName, fault);
     // A single name that times out leaves a thread for the others.

@@ -9,8 +9,9 @@ import { type Process, traceFailure } from './part.ts';
 export const CONTEST_WAYS = ['lead', 'withLock', 'lock'] as const;
 export type ContestWay = (typeof CONTEST_WAYS)[number];
 
-/** The long turn outlasts every fault. */
-const TURNS_MS = [1_000, 4_000, 600_000];
+/** Outlasts every fault. */
+export const LONG_TURN_MS = 600_000;
+const TURNS_MS = [1_000, 4_000, LONG_TURN_MS];
 const SHORT_TURN_MS = 300;
 /** After a turn or an error, as a supervisor or cron would. */
 const PAUSE_MS = 1_000;
@@ -24,6 +25,7 @@ export class Contest {
   mayForgetHolder = false;
   readonly #run: Run;
   readonly #ttl: number;
+  readonly #turnMs: number | undefined;
   readonly #contenders: string[] = [];
   /** The application of each turn that is under way. */
   readonly #holders = new Map<symbol, string>();
@@ -33,10 +35,12 @@ export class Contest {
   #turnController = new AbortController();
   #areTurnsShort = false;
 
-  constructor(run: Run, way: ContestWay, ttl: number) {
+  /** Without `turnMs`, the seed chooses the length of each turn. */
+  constructor(run: Run, way: ContestWay, ttl: number, turnMs?: number) {
     this.way = way;
     this.#run = run;
     this.#ttl = ttl;
+    this.#turnMs = turnMs;
     this.#vacantSince = run.now;
   }
 
@@ -111,7 +115,7 @@ export class Contest {
     run.check(TIME_TO_STOP, isAlone, `${details} beside ${others}`);
     this.#holders.set(turn, name);
     this.#served.add(name);
-    const turnMs = this.#areTurnsShort ? SHORT_TURN_MS : run.rng.pick(TURNS_MS);
+    const turnMs = this.#areTurnsShort ? SHORT_TURN_MS : (this.#turnMs ?? run.rng.pick(TURNS_MS));
     await withAnySignal([lost, this.#turnController.signal], signal => sleep(host.clock, turnMs, signal));
     if (lost.aborted) {
       run.trace(`${name} has lost its turn in ${this.way}: ${lost.reason.message}`);

@@ -17,6 +17,8 @@ export interface Scene {
   readonly cluster: Cluster;
   readonly operator: Operator;
   readonly fleet: Fleet;
+  /** How long each fault lasts. Undefined if the seed decides. */
+  readonly durationInTtls: number | undefined;
 }
 
 export interface Fault {
@@ -28,7 +30,7 @@ export interface Fault {
 }
 
 /** What an operator gets wrong, and puts right a little later. */
-export const MISTAKES: Readonly<Record<string, Fault>> = {
+export const MISTAKES = {
   // No mistake, unless a client has to connect between its two steps.
   'password rotation': { inflict: rotatePassword, harms: [], harmsInCompany: ['denial', 'expiry'] },
   'login during a rotation': { inflict: reconnectDuringRotation, harms: ['denial', 'expiry'] },
@@ -36,9 +38,9 @@ export const MISTAKES: Readonly<Record<string, Fault>> = {
   'wrong role': { inflict: setWrongRole, harms: ['denial', 'expiry'] },
   'removed user': { inflict: removeUser, harms: ['denial', 'expiry', 'orphans'] },
   quota: { inflict: setTinyQuota, harms: ['limit'] },
-};
+} satisfies Record<string, Fault>;
 
-export const OUTAGES: Readonly<Record<string, Fault>> = {
+export const OUTAGES = {
   'no quorum': { inflict: isolateNodes, harms: [] },
   'all nodes killed': { inflict: strikeAllNodes('node kill'), harms: [] },
   'all nodes frozen': { inflict: strikeAllNodes('node pause'), harms: [] },
@@ -50,10 +52,10 @@ export const OUTAGES: Readonly<Record<string, Fault>> = {
     harms: ['rollback', 'expiry', 'orphans'],
     harmsInCompany: ['denial'],
   },
-};
+} satisfies Record<string, Fault>;
 
-function waitAWhile({ run, fleet }: Scene): Promise<void> {
-  return run.sleep(fleet.ttlMs * run.rng.pick(DURATIONS_IN_TTLS));
+function waitAWhile({ run, fleet, durationInTtls }: Scene): Promise<void> {
+  return run.sleep(fleet.ttlMs * (durationInTtls ?? run.rng.pick(DURATIONS_IN_TTLS)));
 }
 
 /** The two steps of docs/guides/security.md. */

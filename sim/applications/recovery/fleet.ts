@@ -4,7 +4,7 @@ import { timeLimitMs } from '../../checks/time-limit.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Machine } from '../machine.ts';
 import type { Run } from '../run.ts';
-import { CONTEST_WAYS, Contest } from './contest.ts';
+import { CONTEST_WAYS, Contest, type ContestWay } from './contest.ts';
 import type { Operator } from './operator.ts';
 import type { Part, Process, StartPart } from './part.ts';
 import { KEY, sendRequests, VIEWS } from './readers.ts';
@@ -27,6 +27,13 @@ export type Harm =
   | 'orphans'
   /** The cluster forgets what has happened since a backup. */
   | 'rollback';
+
+/** What a scenario decides in place of the seed. */
+export interface FleetScript {
+  readonly ttlSeconds?: number;
+  readonly way?: ContestWay;
+  readonly turnMs?: number;
+}
 
 /** All that an application has in common with its twin. */
 interface Blueprint {
@@ -56,17 +63,17 @@ export class Fleet {
   readonly #harms = new Set<Harm>();
   #changes = 0;
 
-  constructor(run: Run, cluster: Cluster, operator: Operator) {
+  constructor(run: Run, cluster: Cluster, operator: Operator, script: FleetScript = {}) {
     const { rng } = run;
-    const ttl = rng.pick(TTLS_SECONDS);
+    const ttl = script.ttlSeconds ?? rng.pick(TTLS_SECONDS);
     this.#run = run;
     this.#operator = operator;
     this.ttlMs = ttl * 1_000;
     this.onlyNode = rng.pick(cluster.members);
     this.registry = new Registry(run, ttl);
     this.registry.follow(operator.client).catch(error => run.fail('the operator', error));
-    const ways = rng.shuffled(CONTEST_WAYS).slice(0, rng.between(1, 2));
-    this.#contests = ways.map(way => new Contest(run, way, ttl));
+    const ways = script.way ? [script.way] : rng.shuffled(CONTEST_WAYS).slice(0, rng.between(1, 2));
+    this.#contests = ways.map(way => new Contest(run, way, ttl, script.turnMs));
     const registering = ['registration', this.registry.join.bind(this.registry)] as const;
     // An application with few parts has no other traffic that would repair its connection.
     const some = (): Blueprint['parts'] =>

@@ -10,7 +10,7 @@ import { Cluster } from '../cluster.ts';
 import type { Run } from '../run.ts';
 import { checkEviction } from './eviction.ts';
 import { type Fault, MISTAKES, OUTAGES, type Scene } from './faults.ts';
-import { Fleet } from './fleet.ts';
+import { Fleet, type FleetScript } from './fleet.ts';
 import { Operator } from './operator.ts';
 import { KEY } from './readers.ts';
 
@@ -24,7 +24,15 @@ const WITHDRAWAL_MS = 1_500;
 /** The share of the seeds that end with the removal of a leader's key. */
 const EVICTION_SHARE = 0.25;
 
-export async function checkRecovery(run: Run): Promise<void> {
+const FAULTS = { ...MISTAKES, ...OUTAGES };
+
+/** What a scenario decides in place of the seed. Nothing but its one fault disturbs the applications. */
+export interface RecoveryScript extends FleetScript {
+  readonly fault: keyof typeof FAULTS;
+  readonly durationInTtls?: number;
+}
+
+export async function checkRecovery(run: Run, script?: RecoveryScript): Promise<void> {
   const cluster = new Cluster(run);
   await cluster.start();
   {
@@ -35,8 +43,8 @@ export async function checkRecovery(run: Run): Promise<void> {
   run.hasAccessControl = true;
   {
     await using operator = new Operator(run, cluster);
-    const fleet = new Fleet(run, cluster, operator);
-    await play({ run, cluster, operator, fleet });
+    const fleet = new Fleet(run, cluster, operator, script);
+    await play({ run, cluster, operator, fleet, durationInTtls: script?.durationInTtls }, script?.fault);
     fleet.kill();
     if (run.violation === undefined && run.rng.chance(EVICTION_SHARE))
       await checkEviction(run, cluster, operator);
@@ -44,12 +52,12 @@ export async function checkRecovery(run: Run): Promise<void> {
   await cluster.stop();
 }
 
-async function play(scene: Scene): Promise<void> {
+async function play(scene: Scene, onlyFault: RecoveryScript['fault'] | undefined): Promise<void> {
   const { run, operator, fleet } = scene;
   await run.expectWithin(START_TIMEOUT_MS, 'an application starts', () => fleet.starting);
   await run.sleep(run.rng.below(MAX_WARM_UP_MS));
 
-  const faults = chooseFaults(run);
+  const faults: [string, Fault][] = onlyFault ? [[onlyFault, FAULTS[onlyFault]]] : chooseFaults(run);
   const harms = faults.flatMap(([, { harms, harmsInCompany = [] }]) =>
     faults.length > 1 ? [...harms, ...harmsInCompany] : harms,
   );
@@ -60,7 +68,9 @@ async function play(scene: Scene): Promise<void> {
     await fault.inflict(scene);
     run.trace(`repaired: ${name}`);
   };
-  const change = run.sleep(run.rng.below(MAX_OFFSET_MS)).then(() => fleet.changeEverything());
+  const change = onlyFault
+    ? undefined
+    : run.sleep(run.rng.below(MAX_OFFSET_MS)).then(() => fleet.changeEverything());
   await Promise.all([change, ...faults.map(inflict)]);
   // As docs/guides/backup-and-restore.md says, since the backup may have a mistake, or lack its repair.
   if (harms.includes('rollback') && faults.length > 1)
@@ -95,7 +105,7 @@ async function waitForAllNodes({ run, cluster }: Scene): Promise<void> {
 
 /** Consecutive seeds take the faults in turn, and half of the seeds add one of the other kind. */
 function chooseFaults({ seed, rng }: Run): [string, Fault][] {
-  const [mistakes, outages] = [Object.entries(MISTAKES), Object.entries(OUTAGES)];
+  const [mistakes, outages] = [Object.entries<Fault>(MISTAKES), Object.entries<Fault>(OUTAGES)];
   const all = [...mistakes, ...outages];
   const first = all[seed % all.length] as [string, Fault];
   return rng.chance(0.5) ? [first] : [first, rng.pick(mistakes.includes(first) ? outages : mistakes)];

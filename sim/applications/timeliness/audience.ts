@@ -53,12 +53,17 @@ export class Audience {
 
   /** Resolves when all have the first change. */
   async gather(): Promise<void> {
-    const { run, victims } = this.#scene;
+    const { run, victims, hasEtcdWatch } = this.#scene;
     const { rng } = run;
     const [victim] = victims as [Machine];
     const [healthy, broken] = [this.#healthyAddresses, this.#victimAddresses];
     const { isSilent, stopsService } = this.#trouble;
-    if (victim.options.etcd !== undefined && !isSilent && !stopsService && rng.chance(0.5)) {
+    if (
+      victim.options.etcd !== undefined &&
+      !isSilent &&
+      !stopsService &&
+      (hasEtcdWatch ?? rng.chance(0.5))
+    ) {
       this.#etcdWatch = new EtcdWatch(run, this.#publisher.changes);
       await this.#etcdWatch.open(victim.options.etcd);
     }

@@ -21,11 +21,22 @@ const MAX_WARM_UP_MS = 2_000;
 const CATCH_UP_TIMEOUT_MS = 10_000;
 const WRITE_TIMEOUT_MS = 60_000;
 
+/** What a scenario decides in place of the seed. */
+export interface TimelinessScript {
+  readonly trouble: keyof typeof TROUBLES;
+  readonly hasEtcdWatch?: boolean;
+}
+
 /** Returns how long each observer that could reach a healthy node took to see each change. */
-export async function checkTimeliness(run: Run, cluster: Cluster): Promise<number[]> {
+export async function checkTimeliness(
+  run: Run,
+  cluster: Cluster,
+  script?: TimelinessScript,
+): Promise<number[]> {
   // Consecutive seeds take the troubles in turn, so that a few cover them all, and a seed keeps its own as the code changes.
-  const troubles = Object.entries(TROUBLES);
-  const [name, trouble] = troubles[run.seed % troubles.length] as [string, Trouble];
+  const names = Object.keys(TROUBLES) as TimelinessScript['trouble'][];
+  const name = script?.trouble ?? (names[run.seed % names.length] as TimelinessScript['trouble']);
+  const trouble: Trouble = TROUBLES[name];
   const connect = (machines: readonly Machine[]) =>
     run.connect(
       machines.map(({ address }) => address),
@@ -42,7 +53,8 @@ export async function checkTimeliness(run: Run, cluster: Cluster): Promise<numbe
     await using client = connect([victim]);
     await client.get('/started');
   }
-  const delaysMs = await play({ run, cluster, administrator, victims, healthy }, name, trouble);
+  const scene = { run, cluster, administrator, victims, healthy, hasEtcdWatch: script?.hasEtcdWatch };
+  const delaysMs = await play(scene, name, trouble);
   if (learner !== undefined && run.violation === undefined)
     await cluster.removeLearner(administrator, learner);
   return delaysMs;

@@ -23,6 +23,8 @@ export interface Scene {
   readonly healthy: readonly Machine[];
   /** A minority of the voters, or a learner. They can always reach each other. */
   readonly victims: readonly Machine[];
+  /** Undefined if the seed decides. */
+  readonly hasEtcdWatch: boolean | undefined;
 }
 
 export interface Trouble {
@@ -42,7 +44,7 @@ export interface Trouble {
 }
 
 /** The ways in which nodes fall behind. A fault of the network is only between nodes: clients still reach all of them. */
-export const TROUBLES: Readonly<Record<string, Trouble>> = {
+export const TROUBLES = {
   'full disk': { inflict: lasting('full disk'), needsBacklog: true },
   'hung disk': { inflict: lasting('hung disk'), needsBacklog: true },
   'stalling disk': { inflict: recurring('hung disk', STALL), needsBacklog: true },
@@ -57,7 +59,7 @@ export const TROUBLES: Readonly<Record<string, Trouble>> = {
   'slow snapshot': { inflict: sendSnapshotSlowly },
   removed: { inflict: removeLearner, needsLearner: true },
   stuttering: { inflict: stutterCutOff, needsLearner: true },
-};
+} satisfies Record<string, Trouble>;
 
 function idsOf(machines: readonly Machine[]): string[] {
   return machines.map(({ options }) => options.id);

@@ -1,0 +1,6 @@
+import { full } from '../../shared/long.ts';
+import { testPlantedBugs } from './planted-bugs.ts';
+
+full.describe('a seed of whole nodes catches a planted bug @only-newest', () =>
+  testPlantedBugs('whole-node seeds'),
+);
