@@ -1,11 +1,16 @@
 import { expect } from 'chai';
+import { MAX_SEARCHED_SEEDS } from '../../sim/mutants/mutant.ts';
 import { runSeeds } from '../../sim/runner/pool.ts';
 import { describeFinding, Summary } from '../../sim/runner/summary.ts';
 import type { TaskResult } from '../../sim/runner/task.ts';
-import { long } from '../shared/long.ts';
+import { long, RUNS_FULL_TESTS } from '../shared/long.ts';
 
-/** The number of seeds, and the most simulated seconds of fault injection per seed. Neither scales with machine speed. */
-const SEED_COUNT = 60;
+/**
+ * The seeds are consecutive, because they take the troubles and the mistakes in turn. A seed counts as catching a planted
+ * bug only because it passes here, so `--full` runs all that a search may try.
+ */
+const SEED_COUNT = RUNS_FULL_TESTS ? Math.max(60, MAX_SEARCHED_SEEDS) : 24;
+/** The most simulated seconds of fault injection per seed. */
 const FAULT_SECONDS = 60;
 
 describe('random simulations @only-newest', () => {
