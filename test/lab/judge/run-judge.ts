@@ -3,7 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { CHECKS, requiredChecks } from '../../../lab/judge/checks/catalog.ts';
+import type { Check } from '../../../lab/judge/checks/check.ts';
 import type { FailureReport } from '../../../lab/judge/report.ts';
+import { RUNS_FULL_TESTS, sample } from '../../shared/long.ts';
 import { PROGRAM, type RunResult, raftline } from '../../shared/program.ts';
 
 /** Only a guard against a hang: the judge has deadlines of its own, which grow with the load. */
@@ -76,17 +78,31 @@ const CHAPTER_CHECKS = [
 /** These exercise a stage as a whole: its restarts, its reads, and from stage 6 on its elections under random faults. */
 const WHOLE_STAGE_CHECKS = ['durability', 'restart-reads', 'random-faults'];
 
+/** Each check with faults starts a cluster of its own and restarts its nodes, which takes seconds of CPU time. */
+const SAMPLED_CHECKS = 2;
+
 /**
- * The checks for stages 5 to 7. Stage 8 runs all checks, on the same chapters and the same parts of the host, so these
- * stages run only what depends on their own wiring: the checks without faults, those that they add, and a few of the whole.
+ * Stage 8 runs all checks, on the same chapters and the same parts of the host. So stages 5 to 7 run only what depends on
+ * their own wiring: the checks that they add, and a few of the whole.
  */
-export function wiringChecks(stage: number): string[] {
-  return requiredChecks(stage)
-    .filter(
-      check => check.shape === undefined || check.stage === stage || WHOLE_STAGE_CHECKS.includes(check.name),
-    )
-    .map(({ name }) => name)
-    .filter(name => !CHAPTER_CHECKS.includes(name));
+function concerns(stage: number, check: Check): boolean {
+  if (stage < 5 || stage > 7) return true;
+  return (
+    !CHAPTER_CHECKS.includes(check.name) && (check.stage === stage || WHOLE_STAGE_CHECKS.includes(check.name))
+  );
+}
+
+/**
+ * The checks that this run makes of a stage, or undefined for all of them. Those without faults always run. Of the others,
+ * a commit takes a sample of what the stage adds, and `--full` takes all that concern it.
+ */
+export function checksOf(stage: number): string[] | undefined {
+  const required = requiredChecks(stage);
+  const withFaults = required.filter(check => check.shape !== undefined && concerns(stage, check));
+  const added = withFaults.filter(check => check.stage === stage);
+  const chosen = RUNS_FULL_TESTS ? withFaults : sample(added, SAMPLED_CHECKS);
+  const checks = required.filter(check => check.shape === undefined || chosen.includes(check));
+  return checks.length === required.length ? undefined : checks.map(({ name }) => name);
 }
 
 export function raftlineStage(stage: number): string[] {

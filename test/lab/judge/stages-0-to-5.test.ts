@@ -1,14 +1,13 @@
 import { expect } from 'chai';
 import { full, long } from '../../shared/long.ts';
-import { raftlineStage, useJudge, wiringChecks } from './run-judge.ts';
+import { checksOf, raftlineStage, useJudge } from './run-judge.ts';
 
 long.describe("the judge and raftline's stages 0 to 5", function () {
   const judge = useJudge(this);
 
-  for (const stage of [0, 2, 4])
-    it(`stage ${stage} passes judge ${stage}`, () => judge.expectPass(stage, raftlineStage(stage)));
-
-  it('stage 5 passes judge 5', () => judge.expectPass(5, raftlineStage(5), wiringChecks(5)));
+  for (const stage of [0, 2, 4, 5])
+    it(`stage ${stage} passes judge ${stage}`, () =>
+      judge.expectPass(stage, raftlineStage(stage), checksOf(stage)));
 
   full.it('stage 0 fails judge 2, since it cannot form a cluster', async () => {
     const { property, output } = await judge.expectFailure('replication', raftlineStage(0));

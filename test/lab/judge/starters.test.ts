@@ -4,7 +4,7 @@ import { join, relative, sep } from 'node:path';
 import { expect } from 'chai';
 import { STARTERS } from '../../../lab/judge/starters.ts';
 import { PACKAGE, VERSION } from '../../../src/wire/version.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { raftline } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
@@ -44,27 +44,31 @@ describe('the starters of the judge', function () {
     expect(stdout).to.include(VERSION);
   });
 
+  // Go and Rust compile their libraries first.
   for (const [language, { build, run }] of Object.entries(STARTERS))
-    long.it(`the ${language} starter builds and answers ping, and fails at the first set`, async function () {
-      if (process.platform === 'win32') skip(this, 'needs a POSIX shell');
-      const cwd = judge.path('project');
-      expect((await judge.run('--starter', language, cwd)).out).to.include(`judge 0 -- ${run}`);
-      const shell = (line: string) =>
-        spawnSync(line, {
-          shell: true,
-          cwd,
-          encoding: 'utf8',
-          env: { ...process.env, CARGO_TARGET_DIR: 'target' },
-        });
-      if (shell(TOOLCHAIN_PROBES[language] ?? 'false').status !== 0)
-        skip(this, `cannot build ${language} here`);
-      // This repository has the same packages, so the test needs no registry.
-      if (language === 'typescript')
-        symlinkSync(join(PACKAGE.directory, 'node_modules'), join(cwd, 'node_modules'));
-      const built = shell(build?.replace('npm install && npx ', 'node_modules/.bin/') ?? 'true');
-      expect(built.status, built.stdout + built.stderr).to.equal(0);
-      const { checks, failure } = await judge.verdict(0, ['sh', '-c', `cd "$0" && ${run} "$@"`, cwd]);
-      expect(checks.map(({ ok }) => ok)).to.deep.equal([true, false]);
-      expect(failure?.message).to.include('"op":"set"').and.include('unknown op');
-    });
+    (['go', 'rust'].includes(language) ? full : long).it(
+      `the ${language} starter builds and answers ping, and fails at the first set`,
+      async function () {
+        if (process.platform === 'win32') skip(this, 'needs a POSIX shell');
+        const cwd = judge.path('project');
+        expect((await judge.run('--starter', language, cwd)).out).to.include(`judge 0 -- ${run}`);
+        const shell = (line: string) =>
+          spawnSync(line, {
+            shell: true,
+            cwd,
+            encoding: 'utf8',
+            env: { ...process.env, CARGO_TARGET_DIR: 'target' },
+          });
+        if (shell(TOOLCHAIN_PROBES[language] ?? 'false').status !== 0)
+          skip(this, `cannot build ${language} here`);
+        // This repository has the same packages, so the test needs no registry.
+        if (language === 'typescript')
+          symlinkSync(join(PACKAGE.directory, 'node_modules'), join(cwd, 'node_modules'));
+        const built = shell(build?.replace('npm install && npx ', 'node_modules/.bin/') ?? 'true');
+        expect(built.status, built.stdout + built.stderr).to.equal(0);
+        const { checks, failure } = await judge.verdict(0, ['sh', '-c', `cd "$0" && ${run} "$@"`, cwd]);
+        expect(checks.map(({ ok }) => ok)).to.deep.equal([true, false]);
+        expect(failure?.message).to.include('"op":"set"').and.include('unknown op');
+      },
+    );
 });

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/programs.ts';
 import { full, long } from '../../shared/long.ts';
-import { useJudge, wiringChecks } from '../judge/run-judge.ts';
+import { checksOf, useJudge } from '../judge/run-judge.ts';
 
 const programOf = (stage: number) => [process.execPath, serverOf(stage)];
 
@@ -10,7 +10,7 @@ long.describe('the judge and the small servers', function () {
 
   for (const stage of CLUSTER_STAGES)
     it(`the server of stage ${stage} passes judge ${stage}`, () =>
-      judge.expectPass(stage, programOf(stage), [5, 6, 7].includes(stage) ? wiringChecks(stage) : undefined));
+      judge.expectPass(stage, programOf(stage), checksOf(stage)));
 
   full.it(
     'the server of stage 4 fails judge 5, since an isolated follower serves an outdated value',
