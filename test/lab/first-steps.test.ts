@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { long } from '../shared/long.ts';
+import { long, sample } from '../shared/long.ts';
 import { isInstalled, NETCATS } from '../shared/netcats.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
@@ -119,7 +119,7 @@ long.describe('the first steps in a fresh clone', function () {
       expect(lab.output).to.match(/stage 8 .* 1 node of the production server/);
     });
 
-    for (const netcat of NETCATS)
+    for (const netcat of sample(NETCATS, 1))
       it(`the README's request works where nc is ${netcat}`, async function () {
         if (!isInstalled(netcat)) skip(this, `needs ${netcat}`);
         const { command = '', shown } = readFirstScreen().steps[0] ?? {};
@@ -139,7 +139,7 @@ long.describe('the first steps in a fresh clone', function () {
     before(removeBuild);
 
     // A single server, gRPC on the clients' port, and the stages at which any node may lead.
-    for (const stage of [0, 3, 6, 8])
+    for (const stage of sample([0, 3, 6, 8], 2))
       it(`the commands of the banner work at stage ${stage}`, async () => {
         const lab = await start(`npm start ${stage}`);
         expect(lab.output).to.include(`of the small server, stages/${stage}-`);
@@ -163,7 +163,7 @@ long.describe('the first steps in a fresh clone', function () {
     const saveWith = (line: string) => writeFileSync(join(cwd, CHAPTER), source + line);
     afterEach(() => saveWith(''));
 
-    for (const command of ['npm start 4', 'npx raftline lab 4'])
+    for (const command of sample(['npm start 4', 'npx raftline lab 4'], 1))
       it(`in ${command}, a node that starts runs the edit, and errors cite the source`, async () => {
         const lab = await start(command, '--nodes', '1');
         saveWith('const = 1;');

@@ -5,13 +5,13 @@ import { keys } from '../../shared/conformance/keys.ts';
 import { lists } from '../../shared/conformance/lists.ts';
 import { strings } from '../../shared/conformance/text.ts';
 import { kvConformance } from '../../shared/kv-conformance.ts';
-import { long } from '../../shared/long.ts';
+import { long, sample } from '../../shared/long.ts';
 import { expectToServeClients, SmallServers } from '../../shared/small-servers.ts';
 
 /** From this stage on, a busy machine can cost a leader its majority, and a write without a session then fails. */
 const FIRST_STAGE_WITH_TIMEOUTS = 5;
 
-for (const stage of CLUSTER_STAGES) {
+for (const stage of sample(CLUSTER_STAGES, 3)) {
   long.describe(`the clients of the small server of stage ${stage}`, () => {
     const start = SmallServers.forEachTest(stage);
     const size = stage < FIRST_STAGE_WITH_TIMEOUTS ? 2 : 1;

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, sample } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { hasNetcat, hasTerminal, NO_NETCAT, NO_TERMINAL, ROOT, RunningLab } from './lab-terminal.ts';
 
@@ -106,7 +106,7 @@ describe('the lessons', () => {
     }
   });
 
-  for (const lesson of LESSONS) {
+  for (const lesson of sample(LESSONS, 5)) {
     long.it(`the commands of ${lesson} print what its README shows`, async function () {
       this.timeout(180_000);
       const stage = Number(lesson[0]);

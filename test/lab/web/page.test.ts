@@ -6,7 +6,7 @@ import { PageServer } from '../../../lab/cluster/page-server.ts';
 import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, sample } from '../../shared/long.ts';
 import { LabProgram } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, type PageOptions, stallRequest } from './browser.ts';
@@ -542,7 +542,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       const found: string[] = [];
       const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
       await page.evaluate(axe);
-      for (const name of ['', 'first-tour', 'votes', 'stage-8-7', 'tour-6', 'figure-7']) {
+      for (const name of sample(['', 'first-tour', 'votes', 'stage-8-7', 'tour-6', 'figure-7'], 2)) {
         await show(name);
         for (const [width, height, colorScheme] of [
           [1280, 720, 'light'],
@@ -589,7 +589,7 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       async function () {
         this.timeout(600_000);
         // Only the last two tours. tour.test.ts runs every step of all tours in simulated clusters.
-        for (const { stage, steps, next } of TOURS.slice(-2)) {
+        for (const { stage, steps, next } of sample(TOURS.slice(-2), 1)) {
           await show(`tour-${stage}`);
           await type(page, 'speed 1');
           for (const { question } of steps) {

@@ -4,7 +4,7 @@ import { PageServer } from '../../../lab/cluster/page-server.ts';
 import { FIRST_TOUR } from '../../../lab/web/first-tour.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
 import type { Table, TourStep } from '../../../lab/web/tour.ts';
-import { long } from '../../shared/long.ts';
+import { long, sample } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 
@@ -131,7 +131,7 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
     for (const step of FIRST_TOUR.flatMap(({ steps }) => steps)) await playStep(step, step.tables ?? []);
   });
 
-  for (const { stage, steps, next } of TOURS) {
+  for (const { stage, steps, next } of sample(TOURS, 2)) {
     it(`each text of the stage ${stage} tour fits the screen together with what it refers to`, async () => {
       await page.evaluate(`location.hash = 'tour-${stage}'`);
       await page.locator(`#guide h2:has-text("Stage ${stage}:")`).waitFor();

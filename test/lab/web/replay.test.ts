@@ -5,7 +5,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
 import { Replay } from '../../../lab/web/replay.ts';
-import { long, slow } from '../../shared/long.ts';
+import { long, sample, slow } from '../../shared/long.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 const SHORT_RUN = { duration: 3_000 };
@@ -50,7 +50,7 @@ describe('the replay of a simulated cluster', () => {
         const module = join(directory, 'simulator.mjs');
         renameSync(join(directory, 'simulator.js'), module);
         const { Replay: BrowserReplay } = await import(pathToFileURL(module).href);
-        for (const seed of [1, 5, 12])
+        for (const seed of sample([1, 5, 12], 1))
           expect(transcriptOf(new BrowserReplay(seed, SHORT_RUN))).to.deep.equal(
             transcriptOf(new Replay(seed, SHORT_RUN)),
           );

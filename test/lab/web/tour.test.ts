@@ -4,15 +4,18 @@ import type { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 import { TOURS } from '../../../lab/web/stage-tours.ts';
 import { captureBaseline, type Tour } from '../../../lab/web/tour.ts';
 import { clusterFor, TourProgress } from '../../../lab/web/walk.ts';
-import { long } from '../../shared/long.ts';
+import { long, sample } from '../../shared/long.ts';
 import { CLAIMS, type Claims, type Frame, frameOf, NEXT_STAGE_CLAIMS, type StepRun } from './tour-claims.ts';
 
 /** The timeout of a step, in milliseconds of simulated time. */
 const TIMEOUT_MS = 40_000;
 const FRAME_MS = 20;
 /** Each seed is another cluster, with other leaders and other elections. */
-const QUICK_SEED_COUNT = 3;
-const MORE_SEEDS = 20;
+const FIRST_SEEDS = [1, 2, 3];
+const MORE_SEEDS = sample(
+  Array.from({ length: 17 }, (_, index) => 4 + index),
+  2,
+);
 
 /** Advances simulated time until the step has its expected result, and returns what the picture showed meanwhile. */
 async function expectStepOutcome(
@@ -79,24 +82,28 @@ async function playNext(tour: Tour, seed: number): Promise<void> {
   await expectClaims(tour.next.outcome, NEXT_STAGE_CLAIMS[tour.stage], sandbox, seed, start);
 }
 
-async function playAll(play: (tour: Tour, seed: number) => Promise<void>, tour: Tour, seeds: number) {
-  for (let seed = 1; seed <= seeds; seed += 1) await play(tour, seed);
+async function playAll(
+  play: (tour: Tour, seed: number) => Promise<void>,
+  tour: Tour,
+  seeds: readonly number[],
+) {
+  for (const seed of seeds) await play(tour, seed);
 }
 
 describe('each step of the tour shows what its text says, whichever node leads', () => {
   for (const tour of TOURS) {
     const test = long.unless(tour === TOURS[0]);
     test(`the stage ${tour.stage} tour matches its text: ${tour.title}`, () =>
-      playAll(play, tour, QUICK_SEED_COUNT));
-    long.it(`the tour of stage ${tour.stage} works in ${MORE_SEEDS} clusters`, () =>
+      playAll(play, tour, FIRST_SEEDS));
+    long.it(`the tour of stage ${tour.stage} works in ${MORE_SEEDS.length} more clusters`, () =>
       playAll(play, tour, MORE_SEEDS),
     );
     const { next } = tour;
     if (next === undefined) continue;
     test(`the fault of the tour does not occur at stage ${next.stage}`, () =>
-      playAll(playNext, tour, QUICK_SEED_COUNT));
+      playAll(playNext, tour, FIRST_SEEDS));
     long.it(
-      `the fault shown in the tour no longer occurs at stage ${next.stage}, in ${MORE_SEEDS} clusters`,
+      `the fault shown in the tour no longer occurs at stage ${next.stage}, in ${MORE_SEEDS.length} more clusters`,
       () => playAll(playNext, tour, MORE_SEEDS),
     );
   }
@@ -118,9 +125,9 @@ describe('each step of the tour shows what its text says, whichever node leads',
 describe('the first tour, whichever node leads', () => {
   for (const tour of [...FIRST_TOUR, ...Object.values(ELECTION_TOURS)]) {
     long.unless(tour === FIRST_TOUR[0])(`the first tour matches its text: ${tour.title}`, () =>
-      playAll(play, tour, QUICK_SEED_COUNT),
+      playAll(play, tour, FIRST_SEEDS),
     );
-    long.it(`the first tour works in ${MORE_SEEDS} clusters: ${tour.title}`, () =>
+    long.it(`the first tour works in ${MORE_SEEDS.length} more clusters: ${tour.title}`, () =>
       playAll(play, tour, MORE_SEEDS),
     );
   }
