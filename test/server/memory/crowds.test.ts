@@ -12,6 +12,7 @@ import { readBackup } from '../../shared/read-backup.ts';
 import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 import { framed, openCall } from '../../shared/small-heap-node.ts';
 import { TIMEOUT_MS } from './workloads/probed-node.ts';
+import { Silence } from './workloads/silence.ts';
 import { txn } from './workloads/workload.ts';
 
 /** A WatchRequest for the key `/w`. */
@@ -46,21 +47,29 @@ full.describe('a crowd of streams on a small heap', function () {
     }
   }
 
-  /** Opens watches until the node rejects one, or lets it wait. */
-  async function crowd(id: string): Promise<void> {
+  /** Opens a thousand watches, and resolves with false if the node rejects one, or lets it wait. */
+  async function openWatches(id: string): Promise<boolean> {
+    const { address, etcdAddress } = cluster.node(id);
+    let silence!: Silence;
+    const keptWaiting = new Promise<false>(resolve => {
+      silence = new Silence(address, () => resolve(false));
+    });
     const watch = (session: ClientHttp2Session) =>
       new Promise<boolean>(resolve => {
         const call = openCall(session, '/etcdserverpb.Watch/Watch');
         call.once('data', () => resolve(true)).once('end', () => resolve(false));
-        call.setTimeout(2_000, () => resolve(false));
         call.once('close', () => resolve(false)).write(WATCH_REQUEST);
-      });
-    for (let hasRoom = true; hasRoom; ) {
-      const batch = Array.from({ length: 20 }, () => connectHttp2(`http://${cluster.node(id).etcdAddress}`));
-      sessions.push(...batch.map(session => session.on('error', () => {})));
-      const watches = batch.flatMap(session => Array.from({ length: 50 }, () => watch(session)));
-      hasRoom = (await Promise.all(watches)).every(Boolean);
-    }
+      }).finally(() => silence.interrupt());
+    const batch = Array.from({ length: 20 }, () => connectHttp2(`http://${etcdAddress}`));
+    sessions.push(...batch.map(session => session.on('error', () => {})));
+    const watches = Promise.all(batch.flatMap(session => Array.from({ length: 50 }, () => watch(session))));
+    return Promise.race([watches.then(all => all.every(Boolean)), keptWaiting]).finally(() =>
+      silence.close(),
+    );
+  }
+
+  async function crowd(id: string): Promise<void> {
+    while (await openWatches(id));
     expect(sessions.length).to.be.above(100);
   }
 

@@ -34,6 +34,10 @@ export class ProbedNode {
   /** It watches the ballast from the start, since a node may have no memory left for a watch later. */
   #watcher!: LineClient;
 
+  get address(): string {
+    return this.#cluster.node('n1').address;
+  }
+
   /** `largeValues` is how many values of 1 MB the ballast has. */
   async start({
     largeValues = FILLER_COUNT,
@@ -60,7 +64,7 @@ export class ProbedNode {
       async () => (await this.accept({ op: 'status' })).level === MAX_FEATURE_LEVEL,
     );
     await this.#writeFixture(largeValues);
-    this.#watcher = await LineClient.connect(this.#cluster.node('n1').address);
+    this.#watcher = await LineClient.connect(this.address);
     await this.#watcher.request({ op: 'watch', prefix: FIXTURE.ballast, prev: true });
   }
 
@@ -108,7 +112,7 @@ export class ProbedNode {
   }
 
   async connectLines(): Promise<LineClient> {
-    const client = await LineClient.connect(this.#cluster.node('n1').address);
+    const client = await LineClient.connect(this.address);
     this.#connections.push(client.socket);
     return client;
   }

@@ -6,6 +6,7 @@ import type { EtcdMethodName } from '../../../../server/api/etcd/server.ts';
 import { PACKAGE } from '../../../../src/wire/version.ts';
 import { framed, openCall } from '../../../shared/small-heap-node.ts';
 import { type ProbedNode, TIMEOUT_MS } from './probed-node.ts';
+import { Silence } from './silence.ts';
 
 /** `ok`, or the message of an error. */
 export type Result = string;
@@ -16,7 +17,6 @@ export function isRefusal(result: Result): boolean {
 
 /** A node applies backpressure to calls for which it has no memory, instead of rejecting them. */
 const KEPT_WAITING = 'the node lets further calls wait for memory';
-const MAX_SILENCE_MS = 2_000;
 const MAX_CONCURRENT_CALLS = 64;
 
 export const SERVICES = loadSync(['rpc.proto', 'lock.proto', 'election.proto', 'health.proto'], {
@@ -43,7 +43,7 @@ export async function sendCalls(
   node: ProbedNode,
   name: EtcdMethodName,
   requests: readonly object[],
-  maxSilenceMs = MAX_SILENCE_MS,
+  minSilenceMs?: number,
 ): Promise<Result[]> {
   const [service = '', methodName = ''] = name.split('/');
   const method = (SERVICES[service] as ServiceDefinition)[methodName] as MethodDefinition<object, object>;
@@ -52,14 +52,16 @@ export async function sendCalls(
   if (method.requestStream) {
     const call = openCall(session, method.path);
     call.write(Buffer.concat(messages));
-    return readStream(call, method, messages.length, maxSilenceMs);
+    return readStream(node, call, method, messages.length, minSilenceMs);
   }
   const results: Result[] = [];
   const sendNext = async (): Promise<void> => {
     for (let message = messages.shift(); message !== undefined; message = messages.shift()) {
       const call = openCall(session, method.path).end(message);
       results.push(
-        ...(method.responseStream ? await readStream(call, method, 1, maxSilenceMs) : [await statusOf(call)]),
+        ...(method.responseStream
+          ? await readStream(node, call, method, 1, minSilenceMs)
+          : [await statusOf(call)]),
       );
       if (results.at(-1) === KEPT_WAITING) return;
     }
@@ -82,22 +84,23 @@ function statusOf(call: ClientHttp2Stream): Promise<Result> {
 
 /** Resolves when `count` replies have arrived, or no more will. The stream stays open, and is read on. */
 function readStream(
+  node: ProbedNode,
   call: ClientHttp2Stream,
   method: MethodDefinition<object, object>,
   count: number,
-  maxSilenceMs: number,
+  minSilenceMs: number | undefined,
 ): Promise<Result[]> {
   const results: Result[] = [];
   let input = Buffer.alloc(0);
   return new Promise(resolve => {
     const finish = (...last: Result[]) => {
-      clearTimeout(timer);
+      silence.close();
       call.off('data', onData);
       resolve([...results, ...last]);
     };
-    const timer = setTimeout(() => finish(KEPT_WAITING), maxSilenceMs);
+    const silence = new Silence(node.address, () => finish(KEPT_WAITING), minSilenceMs);
     const onData = (chunk: Buffer) => {
-      timer.refresh();
+      silence.interrupt();
       input = Buffer.concat([input, chunk]);
       while (input.length >= 5 && input.length >= 5 + input.readUInt32BE(1)) {
         const end = 5 + input.readUInt32BE(1);
