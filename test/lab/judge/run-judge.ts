@@ -78,9 +78,6 @@ const CHAPTER_CHECKS = [
 /** These exercise a stage as a whole: its restarts, its reads, and from stage 6 on its elections under random faults. */
 const WHOLE_STAGE_CHECKS = ['durability', 'restart-reads', 'random-faults'];
 
-/** Each check with faults starts a cluster of its own and restarts its nodes, which takes seconds of CPU time. */
-const SAMPLED_CHECKS = 2;
-
 /**
  * Stage 8 runs all checks, on the same chapters and the same parts of the host. So stages 5 to 7 run only what depends on
  * their own wiring: the checks that they add, and a few of the whole.
@@ -93,14 +90,14 @@ function concerns(stage: number, check: Check): boolean {
 }
 
 /**
- * The checks that this run makes of a stage, or undefined for all of them. Those without faults always run. Of the others,
- * a commit takes a sample of what the stage adds, and `--full` takes all that concern it.
+ * The checks that this run makes of a stage, or undefined for all of them. Those without faults always run. Each other one
+ * starts a cluster of its own, so a commit takes a sample of those that the stage adds, from the last and hardest.
  */
 export function checksOf(stage: number): string[] | undefined {
   const required = requiredChecks(stage);
   const withFaults = required.filter(check => check.shape !== undefined && concerns(stage, check));
   const added = withFaults.filter(check => check.stage === stage);
-  const chosen = RUNS_FULL_TESTS ? withFaults : sample(added, SAMPLED_CHECKS);
+  const chosen = RUNS_FULL_TESTS ? withFaults : sample(added.toReversed(), stage === 8 ? 2 : 1);
   const checks = required.filter(check => check.shape === undefined || chosen.includes(check));
   return checks.length === required.length ? undefined : checks.map(({ name }) => name);
 }
