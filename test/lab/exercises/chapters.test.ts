@@ -1,22 +1,15 @@
-import { rmSync } from 'node:fs';
 import { expect } from 'chai';
-import { stop as stopEsbuild } from 'esbuild';
 import { CHAPTER_EXERCISES } from '../../../lab/exercises/catalog/chapters.ts';
 import { linesToWrite, openTasks, withoutMethods } from '../../../lab/exercises/chapter.ts';
-import { judgeChapter } from '../../../lab/exercises/chapter-judge.ts';
-import { brokenSourceOf, type ChapterExercise, directoryOf } from '../../../lab/exercises/exercise.ts';
-import { BUILD_COPIES_DIR, judge } from '../../../lab/exercises/judge.ts';
+import { brokenSourceOf, type ChapterExercise } from '../../../lab/exercises/exercise.ts';
+import { judge } from '../../../lab/exercises/judge.ts';
 import { full, long } from '../../shared/long.ts';
+import { attemptWith, grade, useChapterJudge } from './chapter-attempts.ts';
 import { CHAPTER_MISTAKES, type ChapterMistake } from './chapter-mistakes.ts';
-import { OTHER_SOLUTIONS } from './other-solutions.ts';
-import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
+import { PLAIN_SOLUTIONS } from './plain-solutions.ts';
 
 const REPLICATION = CHAPTER_EXERCISES[0] as ChapterExercise;
 const ELECTION = CHAPTER_EXERCISES[2] as ChapterExercise;
-
-function attemptWith(exercise: ChapterExercise, bodies = PLAIN_SOLUTIONS[exercise.name] ?? {}) {
-  return { text: chapterWith(exercise, bodies), directory: directoryOf(exercise), path: exercise.file };
-}
 
 const exerciseNamed = (chapter: string) =>
   CHAPTER_EXERCISES.find(({ name }) => name === chapter) as ChapterExercise;
@@ -30,18 +23,8 @@ function attemptWithMistake(chapter: string, edits: ChapterMistake['edits']) {
   return { ...attempt, text };
 }
 
-async function grade(exercise: ChapterExercise, attempt = attemptWith(exercise)) {
-  const lines: string[] = [];
-  const isSolved = await judgeChapter(exercise, attempt, line => lines.push(line));
-  return { isSolved, output: lines.join('\n') };
-}
-
 describe('a whole chapter as an exercise', function () {
-  this.timeout(600_000);
-  after(async () => {
-    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
-    await stopEsbuild();
-  });
+  useChapterJudge(this);
 
   it('a method keeps its comment, its signature and its given statements, and nothing else', () => {
     const given = '    // An extension.\n    if (pre) {\n      skip();\n    } else wait();\n';
@@ -57,22 +40,6 @@ describe('a whole chapter as an exercise', function () {
     it(`${exercise.name} starts with every task open`, () => {
       expect(openTasks(brokenSourceOf(exercise), exercise.tasks)).to.have.length(exercise.tasks.length);
     });
-
-    for (const [name, solutions] of [
-      ['a solution without our optimisations', PLAIN_SOLUTIONS],
-      ['a solution with other choices', OTHER_SOLUTIONS],
-    ] as const) {
-      long.it(`the rules of ${exercise.name} accept ${name}`, async () => {
-        const verdict = await judge(exercise, attemptWith(exercise, solutions[exercise.name]));
-        expect(verdict).to.deep.include({ error: undefined, failures: [] });
-        expect(verdict.tests).to.be.above(20);
-      });
-
-      full.it(`the safety checks and the servers of ${exercise.name} accept ${name}`, async () => {
-        const { isSolved, output } = await grade(exercise, attemptWith(exercise, solutions[exercise.name]));
-        expect(isSolved, output).to.equal(true);
-      });
-    }
   }
 
   it('every planted mistake fits the plain solution of its chapter', () => {
