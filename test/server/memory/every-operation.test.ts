@@ -18,17 +18,25 @@ const { SEED = 1, ALONE = 1, PAIRS = 1, AT_LIMIT = 6 } = process.env;
 /** A garbage collection costs more than a round of requests that retain nothing, so these share one. */
 const LOADS_PER_MEASUREMENT = 6;
 
+const harmless = allLoads().filter(({ retains }) => retains === 'nothing');
+const retaining = allLoads().filter(({ retains }) => retains !== 'nothing');
+
 /** A workload that only gets errors would test nothing. */
 function expectValid(load: Load, results: ReadonlySet<Result>): void {
   const message = `${describeLoad(load)} succeeds: ${[...results][0]}`;
   expect(results.has('ok'), message).to.equal(!load.workload.alwaysFails);
 }
 
+function groupsOf(loads: readonly Load[]): Load[][] {
+  return Array.from({ length: Math.ceil(loads.length / LOADS_PER_MEASUREMENT) }, (_, index) =>
+    loads.slice(index * LOADS_PER_MEASUREMENT, (index + 1) * LOADS_PER_MEASUREMENT),
+  );
+}
+
 /** Repeats a few loads at a time, and returns the results of each. */
 async function repeatEach(node: ProbedNode, loads: readonly Load[]): Promise<Map<Load, ReadonlySet<Result>>> {
   const results = new Map<Load, ReadonlySet<Result>>();
-  for (let start = 0; start < loads.length; start += LOADS_PER_MEASUREMENT) {
-    const group = loads.slice(start, start + LOADS_PER_MEASUREMENT);
+  for (const group of groupsOf(loads)) {
     for (const [load, own] of await repeatWhileGrowing(node, group, 'in turn')) results.set(load, own);
     node.closeConnections();
   }
@@ -43,12 +51,32 @@ async function expectSurvival(node: ProbedNode, installsFirst: boolean): Promise
   if (!installsFirst) await node.installSnapshot();
 }
 
+// The tests share a node, on which whatever the loads retain adds up.
+full.describe('the operations that declare to retain nothing', function () {
+  this.timeout(3 * TIMEOUT_MS);
+  const node = new ProbedNode();
+
+  before(() => node.start({ heapFlags: flagsWithMargin(HEAP_MIB) }));
+  after(() => node.stop());
+
+  for (const group of groupsOf(harmless))
+    it(`these never fill the memory: ${group.map(describeLoad).join(', ')}`, async () => {
+      for (const [load, results] of await repeatEach(node, group)) {
+        expectValid(load, results);
+        expect([...results].filter(isRefusal), describeLoad(load)).to.eql([]);
+      }
+    });
+
+  it('after all of them, the node accepts data and survives a restart', async () => {
+    await node.readAllAsJson();
+    await node.accept({ op: 'set', key: '/more', value: '' });
+    await expectSurvival(node, false);
+  });
+});
+
 long.describe('every operation on a small heap', function () {
   this.timeout(AT_LIMIT === 'all' ? 0 : 3 * TIMEOUT_MS);
   const rng = new Rng(Number(SEED));
-  const loads = allLoads();
-  const harmless = loads.filter(({ retains }) => retains === 'nothing');
-  const retaining = loads.filter(({ retains }) => retains !== 'nothing');
   let node: ProbedNode;
 
   beforeEach(async () => {
@@ -56,16 +84,6 @@ long.describe('every operation on a small heap', function () {
     await node.start({ heapFlags: flagsWithMargin(HEAP_MIB) });
   });
   afterEach(() => node.stop());
-
-  full.it('the operations that declare to retain nothing never fill the memory', async () => {
-    for (const [load, results] of await repeatEach(node, harmless)) {
-      expectValid(load, results);
-      expect([...results].filter(isRefusal), describeLoad(load)).to.eql([]);
-    }
-    await node.readAllAsJson();
-    await node.accept({ op: 'set', key: '/more', value: '' });
-    await expectSurvival(node, false);
-  });
 
   it('a node that is full of data rejects every operation that adds more, until keys are removed', async () => {
     for (const load of retaining) expectValid(load, await sendOnce(node, load));
