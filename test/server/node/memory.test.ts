@@ -8,7 +8,7 @@ import { encodeRecord, parseEntry } from '../../../server/disk/record.ts';
 import { freePort } from '../../../tools/shared/free-ports.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 
 /** The node's heap size in megabytes. */
 const HEAP_MEGABYTES = 80;
@@ -92,19 +92,22 @@ long.describe('a node with little memory', function () {
 
   const txnOf = (op: object, session: number) => ({ op: 'txn', then: [op], session, seq: 1 });
 
-  it('a node loads a snapshot larger than its heap, in which many sessions retain the same value', async () => {
-    const get = { op: 'get', key: '/big' };
-    await send({ op: 'set', key: '/big', value: VALUE });
-    for (let count = 0; count < 300; count += 1) {
-      const { session } = await send({ op: 'session' });
-      await send(txnOf(get, session));
-    }
-    await send({ op: 'set', key: '/big', value: 'changed' });
-    await send({ op: 'snapshot' });
-    await restart();
-    for (const session of [1, 300])
-      expect((await send(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
-  });
+  full.it(
+    'a node loads a snapshot larger than its heap, in which many sessions retain the same value',
+    async () => {
+      const get = { op: 'get', key: '/big' };
+      await send({ op: 'set', key: '/big', value: VALUE });
+      for (let count = 0; count < 300; count += 1) {
+        const { session } = await send({ op: 'session' });
+        await send(txnOf(get, session));
+      }
+      await send({ op: 'set', key: '/big', value: 'changed' });
+      await send({ op: 'snapshot' });
+      await restart();
+      for (const session of [1, 300])
+        expect((await send(txnOf(get, session))).results[0].value === VALUE).to.equal(true);
+    },
+  );
 
   it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
     for (let batch = 0; batch < 80; batch += 1) {
@@ -150,33 +153,40 @@ long.describe('a node with little memory', function () {
     await node.start();
   }
 
-  it('a node whose log or snapshot does not fit says how much heap it needs, and opens with that', async () => {
-    for (let batch = 0; batch < 40; batch += 1) {
-      const then = Array.from({ length: 128 }, (_, n) => ({ op: 'set', key: `/${batch}/${n}`, value: '' }));
-      await send({ op: 'txn', then });
-    }
-    const sessions: number[] = [];
-    while (sessions.length < 10) sessions.push((await send({ op: 'session' })).session);
-    const { term } = await send({ op: 'status' });
-    await node.kill();
-    // Version 0.6.0 admitted any number of results beside a removal.
-    const then = [
-      { op: 'remove', key: '/job' },
-      { op: 'list', limit: 5_000, values: true },
-    ];
-    const writesOf = (session: number) =>
-      Array.from({ length: 10 }, (_, n) => ({ op: 'txn', then, session, seq: n + 1, at: 0 }));
-    const values = Array.from({ length: 150 }, (_, n) => ({ op: 'set', key: `/z/${n}`, value: VALUE }));
-    appendToLog(term, [...values, ...sessions.flatMap(writesOf), { op: 'set', key: '/last', value: 'kept' }]);
-    await followAdvice();
-    expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
+  full.it(
+    'a node whose log or snapshot does not fit says how much heap it needs, and opens with that',
+    async () => {
+      for (let batch = 0; batch < 40; batch += 1) {
+        const then = Array.from({ length: 128 }, (_, n) => ({ op: 'set', key: `/${batch}/${n}`, value: '' }));
+        await send({ op: 'txn', then });
+      }
+      const sessions: number[] = [];
+      while (sessions.length < 10) sessions.push((await send({ op: 'session' })).session);
+      const { term } = await send({ op: 'status' });
+      await node.kill();
+      // Version 0.6.0 admitted any number of results beside a removal.
+      const then = [
+        { op: 'remove', key: '/job' },
+        { op: 'list', limit: 5_000, values: true },
+      ];
+      const writesOf = (session: number) =>
+        Array.from({ length: 10 }, (_, n) => ({ op: 'txn', then, session, seq: n + 1, at: 0 }));
+      const values = Array.from({ length: 150 }, (_, n) => ({ op: 'set', key: `/z/${n}`, value: VALUE }));
+      appendToLog(term, [
+        ...values,
+        ...sessions.flatMap(writesOf),
+        { op: 'set', key: '/last', value: 'kept' },
+      ]);
+      await followAdvice();
+      expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
 
-    await send({ op: 'snapshot' });
-    await node.kill();
-    nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
-    await followAdvice();
-    expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
-  });
+      await send({ op: 'snapshot' });
+      await node.kill();
+      nodeFlags[0] = `--max-old-space-size=${HEAP_MEGABYTES}`;
+      await followAdvice();
+      expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
+    },
+  );
 
   it('a node opens a snapshot that only just fits, and a log that adds nothing to it', async () => {
     await node.kill();
@@ -195,7 +205,7 @@ long.describe('a node with little memory', function () {
     expect((await send({ op: 'get', key: '/last' })).value).to.equal('kept');
   });
 
-  it('a nearly full node replays the longest log of small entries that it allows', async () => {
+  full.it('a nearly full node replays the longest log of small entries that it allows', async () => {
     await node.kill();
     nodeFlags[0] = '--max-old-space-size=512';
     await node.start();
