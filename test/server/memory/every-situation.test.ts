@@ -9,7 +9,7 @@
 import { expect } from 'chai';
 import { OUTLINE_NAME } from '../../../config/document/outline.ts';
 import { Rng } from '../../../sim/core/rng.ts';
-import { long } from '../../shared/long.ts';
+import { full, long } from '../../shared/long.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
 import { isRefusal } from './workloads/senders.ts';
@@ -81,7 +81,7 @@ long.describe('a large prefix on a small heap', function () {
     });
   }
 
-  it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
+  full.it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
     await node.expectLearnerHasRoom();
