@@ -132,7 +132,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   test [STAGE…] [FLAGS]     the tests of these stages, or all tests; flags go to mocha
   test PATH…                a directory below test/, or a file with its long tests: test server/state, test 6/failover
   test [STAGE…] --all       also the long tests: more seeds, faults and crash points
-  test [STAGE…] --full      also planted bugs and extreme loads
+  test [STAGE…] --full      also whole matrices, planted bugs and extreme loads
   test [STAGE…] --watch     runs the tests again whenever a file is saved
   check                     types, lint, format, direction of imports, and whether every operation is described
   bench [FLAGS]             measures raftline against an echo server and etcd; see bench --help
