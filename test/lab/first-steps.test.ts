@@ -6,7 +6,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { long, sample } from '../shared/long.ts';
+import { full, long, sample } from '../shared/long.ts';
 import { isInstalled, NETCATS } from '../shared/netcats.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
@@ -182,7 +182,8 @@ long.describe('the first steps in a fresh clone', function () {
       });
   });
 
-  it("the README's test command passes, and shows the rules of its stage", () => {
+  // It builds everything again, and repeats the tests of a stage.
+  full.it("the README's test command passes, and shows the rules of its stage", () => {
     removeBuild();
     const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
     const { status, stdout, stderr } = spawnSync(readFirstScreen().test, {

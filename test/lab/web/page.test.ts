@@ -538,11 +538,11 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await until('it is cut', async () => (await page.locator('.lane.cut').count()) === 2);
     });
 
-    it('the page passes the accessibility checks on large and small screens, light and dark', async () => {
-      const found: string[] = [];
-      const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-      await page.evaluate(axe);
-      for (const name of sample(['', 'first-tour', 'votes', 'stage-8-7', 'tour-6', 'figure-7'], 2)) {
+    for (const name of sample(['', 'first-tour', 'votes', 'stage-8-7', 'tour-6', 'figure-7'], 2))
+      it(`the view #${name} passes the accessibility checks on large and small screens, light and dark`, async () => {
+        const found: string[] = [];
+        const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+        await page.evaluate(axe);
         await show(name);
         for (const [width, height, colorScheme] of [
           [1280, 720, 'light'],
@@ -559,10 +559,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
           });
           found.push(...violations.map(text => `#${name}, ${width} pixels wide, ${colorScheme}: ${text}`));
         }
-      }
-      await page.setViewportSize({ width: 1280, height: 720 });
-      expect(found.join('\n')).to.equal('');
-    });
+        await page.setViewportSize({ width: 1280, height: 720 });
+        expect(found.join('\n')).to.equal('');
+      });
 
     it('the URL can select a scenario, and the page shows the source code of the latest step', async () => {
       await show('figure-8-overwritten');
