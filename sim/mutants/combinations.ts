@@ -64,7 +64,7 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: 'config/schema/document-validation.js',
     find: 'includesLeased && hasGrown(earlier, finding)',
     replace: 'false',
-    caughtBy: { run: 'world', property: 'no write breaks a schema' },
+    caughtBy: 'a registry that is over maxProperties accepts no further leased key',
   },
   {
     name: 'a sensitive value that its schema rejects is logged',

@@ -73,6 +73,18 @@ scenario('a deposed leader confirms no renewal', driver => {
   driver.expect(renewal.outcome?.ok !== true, 'the renewal at the old leader fails');
 });
 
+/** A key without a lease is validated without the leased ones, so it can take a registry over its limit. */
+scenario('a registry that is over maxProperties accepts no further leased key', driver => {
+  const leader = startAtLatestLevel(driver);
+  const schema = JSON.stringify({ type: 'object', properties: {}, maxProperties: 1 });
+  driver.requestOk(leader, { op: 'set-policy', prefix: '/members/', schema }, 'the policy');
+  const lease = driver.grantLease(leader, 60);
+  driver.requestOk(leader, { op: 'set', key: '/members/a', value: 'x', lease }, 'a leased key');
+  driver.requestOk(leader, { op: 'set', key: '/members/b', value: 'x' }, 'a key without a lease');
+  const excess = driver.request(leader, { op: 'set', key: '/members/c', value: 'x', lease });
+  driver.expectRejected(excess, 'BAD_REQUEST', 'a further leased key');
+});
+
 /** A user exhausts a quota while a follower is down. The follower learns the usage only from a snapshot. */
 scenario(
   'a follower enforces quotas after it installs a snapshot',
