@@ -171,6 +171,12 @@ export async function test(args) {
  */
 function runMocha(specs, flags = []) {
   const parallelFlags = specs.length > 1 ? ['--parallel', '--jobs', String(jobs())] : [];
-  const mocha = [...(runsLongTests() ? LONG_RUN_NODE_FLAGS : []), MOCHA, ...parallelFlags, ...specs, ...flags];
+  const mocha = [
+    ...(runsLongTests() ? LONG_RUN_NODE_FLAGS : []),
+    MOCHA,
+    ...parallelFlags,
+    ...specs,
+    ...flags,
+  ];
   return run(process.execPath, mocha, { isGroup: true });
 }
