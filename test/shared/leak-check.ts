@@ -59,7 +59,7 @@ async function check(isOwner: (file: string | undefined) => boolean): Promise<vo
     if (origin.frames.length > 0 && !FILE_SYSTEM_FRAME.test(origin.frames.join()))
       findings.push(describeOrigin(origin, 'was started during a simulation'));
   const origins = await leftBehind(isOwner);
-  tracker.end(origins);
+  tracker.end(origins, isOwner);
   findings.push(...origins.map(origin => describeOrigin(origin, 'was left behind')));
   if (findings.length === 0) return;
   throw new Error([`${currentFile}:`, ...new Set(findings), ADVICE].join('\n    '));

@@ -46,6 +46,8 @@ export class Origin {
 
 interface Lifetime {
   isOpen(): boolean;
+  /** Whether it has been told to end, and may only be waiting for a CPU. It is then ended without a report. */
+  isEnding?(): boolean;
   /** Missing if the resource cannot be ended. */
   end?(): void;
 }
@@ -77,19 +79,19 @@ export class ResourceTracker<Owner> {
       this.#add('server', server, { isOpen: () => server.listening, end: () => server.close() }),
     );
     observe<ChildProcess>(ChildProcess.prototype, 'spawn', child =>
-      // A child that has been sent a signal counts as ended, since its exit may have to wait for a CPU.
       this.#add('child process', child, {
-        isOpen: () => !child.killed && child.exitCode === null && child.signalCode === null,
+        isOpen: () => child.exitCode === null && child.signalCode === null,
+        isEnding: () => child.killed,
         end: () => killWithGroup(child),
       }),
     );
-    // So does a thread that has been told to stop.
     const terminated = new WeakSet<Worker>();
     observe<Worker>(Worker.prototype, 'terminate', worker => terminated.add(worker));
     subscribe('worker_threads', message => {
       const { worker } = message as { worker: Worker };
       this.#add('thread', worker, {
-        isOpen: () => !terminated.has(worker) && worker.threadId !== -1,
+        isOpen: () => worker.threadId !== -1,
+        isEnding: () => terminated.has(worker),
         end: () => worker.terminate(),
       });
     });
@@ -103,21 +105,25 @@ export class ResourceTracker<Owner> {
   /** The origins of the open resources that this project has created. */
   open(isOwner: (owner: Owner) => boolean): Origin[] {
     return this.#references.flatMap(reference => {
-      const record = this.#openRecord(reference);
-      return record !== undefined && isOwner(record.owner) && record.origin.frames.length > 0
-        ? [record.origin]
-        : [];
+      const record = this.#ownRecord(reference, isOwner);
+      return record === undefined || record.isEnding?.() ? [] : [record.origin];
     });
   }
 
-  /** Ends the resources with these origins, and forgets them. */
-  end(origins: readonly Origin[]): void {
+  /** Ends the resources with these origins, and the owner's that have ignored a signal so far. It forgets them too. */
+  end(origins: readonly Origin[], isOwner: (owner: Owner) => boolean): void {
     for (const reference of this.#references.splice(0)) {
-      const record = this.#openRecord(reference);
-      if (record === undefined) continue;
-      if (origins.includes(record.origin)) record.end?.();
-      else this.#references.push(reference);
+      const record = this.#ownRecord(reference, isOwner);
+      if (record !== undefined && (origins.includes(record.origin) || record.isEnding?.())) record.end?.();
+      else if (this.#openRecord(reference) !== undefined) this.#references.push(reference);
     }
+  }
+
+  #ownRecord(reference: WeakRef<object>, isOwner: (owner: Owner) => boolean) {
+    const record = this.#openRecord(reference);
+    return record !== undefined && isOwner(record.owner) && record.origin.frames.length > 0
+      ? record
+      : undefined;
   }
 
   #openRecord(reference: WeakRef<object>) {
