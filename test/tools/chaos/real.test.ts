@@ -22,7 +22,7 @@ import { Verdicts } from '../../../tools/chaos/verdicts.ts';
 import { Workload } from '../../../tools/chaos/workload.ts';
 import { World } from '../../../tools/chaos/world.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { full, long } from '../../shared/long.ts';
+import { full, long, RUNS_FULL_TESTS } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
@@ -71,8 +71,8 @@ long.describe('chaos on real processes', function () {
     rmSync(directory, { recursive: true });
   });
 
-  full.it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
-    expectNoViolation(await runCorruptLines(options(3), 6_000));
+  it('a cluster serves valid requests between mutated lines, and loses nothing', async () => {
+    expectNoViolation(await runCorruptLines(options(3), RUNS_FULL_TESTS ? 6_000 : 500));
   });
 
   full.it('replacing all nodes under client load violates no invariant', async () => {
