@@ -78,6 +78,9 @@ export const COMBINATION_MUTANTS: readonly Mutant[] = [
     file: 'server/node/client-requests.js',
     find: 'if (needsLoad && router !== undefined)',
     replace: 'if (false)',
-    caughtBy: { run: 'world', property: 'equal hashes at equal indexes' },
+    caughtBy: {
+      file: 'test/server/node/client-requests.test.js',
+      title: 'a hash request waits while a snapshot loads, and a status request does not',
+    },
   },
 ];

@@ -10,6 +10,8 @@ import { DIST_DIR, makeVariant } from './variants.ts';
 
 /** What the scenarios and tests import, besides the product. */
 const SHARED_DIRECTORIES = ['tools/shared', 'test/shared'];
+/** Tests of other modules import these too. */
+const STORE_FIXTURES = 'test/server/state';
 
 export interface MutantResult {
   readonly mutant: Mutant;
@@ -31,7 +33,7 @@ async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>):
   const { caughtBy } = mutant;
   const directories =
     typeof caughtBy === 'object' && 'file' in caughtBy
-      ? [...SHARED_DIRECTORIES, moduleOf(caughtBy.file)]
+      ? [...SHARED_DIRECTORIES, STORE_FIXTURES, moduleOf(caughtBy.file)]
       : SHARED_DIRECTORIES;
   try {
     return await use(makeVariant(root, [mutant, ...(mutant.morePatches ?? [])], directories));
