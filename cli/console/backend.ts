@@ -1,8 +1,8 @@
 import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
 import { rejectRefusals } from '../../client/config/refusals.ts';
-import { describeKey } from '../../client/tooling/reader.ts';
-import { reviewRequest } from '../../client/tooling/secret-keys.ts';
+import { describeKey } from '../../client/tooling/read/reader.ts';
+import { reviewRequest } from '../../client/tooling/secrets/secret-keys.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
 import { describeFindings, isRefusal } from '../../config/engine/findings.ts';
 import { isOutline } from '../../config/engine/read.ts';

@@ -1,6 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { compareStates } from '../../client/keys/diff.ts';
-import { loadStateAt } from '../../client/tooling/states.ts';
+import { loadStateAt } from '../../client/tooling/read/states.ts';
 import { keyPrefix } from '../options/prefix.ts';
 import { describeOutlines, unchanged } from '../review/outline-diff.ts';
 import type { Comparison, Diff, Sides } from './api.ts';

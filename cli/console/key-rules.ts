@@ -1,6 +1,6 @@
 /* What the schemas say about one key, in words for its editor. */
 import type { Policy } from '../../client/client.ts';
-import type { KeyDescription } from '../../client/tooling/reader.ts';
+import type { KeyDescription } from '../../client/tooling/read/reader.ts';
 import { constantsOf } from '../../config/schema/assertions.ts';
 import type { SchemaObject } from '../../config/schema/keywords.ts';
 import type { SchemaShape } from '../../config/schema/schema-shape.ts';

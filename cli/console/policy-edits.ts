@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Client, Policy } from '../../client/client.ts';
 import type { PolicyChange } from '../../client/config/policies.ts';
-import { reviewPatterns } from '../../client/tooling/policy-change.ts';
+import { reviewPatterns } from '../../client/tooling/policy/policy-change.ts';
 import { describeFindings } from '../../config/engine/findings.ts';
 import { checkSchemaText } from '../../config/schema/schema-text.ts';
 import { runToCompletion } from '../../server/state/work.ts';

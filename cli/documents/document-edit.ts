@@ -1,7 +1,7 @@
 /* Turns the edited text of a document into a plan. `edit` and the console share it. */
 import type { Client, Violation } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
-import { loadDocument } from '../../client/tooling/edit.ts';
+import { loadDocument } from '../../client/tooling/edit/edit.ts';
 import { isEmptyDocument } from '../../config/document/flatten.ts';
 import { isSecretText } from '../../config/engine/secrets.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';

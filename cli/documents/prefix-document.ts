@@ -2,8 +2,8 @@
 
 import { createHash } from 'node:crypto';
 import type { Client, Entry } from '../../client/client.ts';
-import { decryptForEditing } from '../../client/tooling/reader.ts';
-import { loadStateAt } from '../../client/tooling/states.ts';
+import { decryptForEditing } from '../../client/tooling/read/reader.ts';
+import { loadStateAt } from '../../client/tooling/read/states.ts';
 import type { Shape } from '../../config/document/shape.ts';
 import type { Finding } from '../../config/engine/findings.ts';
 import { isOutline, layerOf, READERS, read } from '../../config/engine/read.ts';

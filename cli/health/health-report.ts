@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { StatusReply } from '../../client/results.ts';
-import { timeoutOf } from '../../client/tooling/connections.ts';
+import { timeoutOf } from '../../client/tooling/cluster/connections.ts';
 import { monotonicNow, sleep } from '../program/clock.ts';
 import { formatCount } from '../program/output.ts';
 import { ClusterHealth } from './cluster-health.ts';

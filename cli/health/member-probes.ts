@@ -4,7 +4,7 @@ import { ClientError } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { describeCloseReason, hasCode, socketErrorReason } from '../../client/errors.ts';
 import type { MemberStatus, Notice, StatusReply } from '../../client/results.ts';
-import { connectWithKnownLookups } from '../../client/tooling/connections.ts';
+import { connectWithKnownLookups } from '../../client/tooling/cluster/connections.ts';
 import { Resolver } from '../../src/ports/resolver.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { sleep } from '../program/clock.ts';

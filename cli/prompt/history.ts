@@ -1,7 +1,7 @@
 import { appendFileSync, mkdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { Client } from '../../client/client.ts';
-import { isSecretValue, mayHoldSecrets } from '../../client/tooling/secret-keys.ts';
+import { isSecretValue, mayHoldSecrets } from '../../client/tooling/secrets/secret-keys.ts';
 import { opsWhere, valueFieldOf } from '../../src/wire/ops.ts';
 import { parseInvocation } from '../program/arguments.ts';
 import { type ClientCommand, clientFor } from '../program/command-context.ts';

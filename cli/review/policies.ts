@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import type { Policy } from '../../client/config/policies.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
-import { readPolicies } from '../../client/tooling/reader.ts';
+import { readPolicies } from '../../client/tooling/read/reader.ts';
 import { rootKeyOf } from '../../config/document/paths.ts';
 import { isInDocument } from '../../config/schema/document-validation.ts';
 import { type SchemaPolicy, withEncryption } from '../../config/schema/policy-schemas.ts';

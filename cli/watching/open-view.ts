@@ -1,5 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import { openView } from '../../client/tooling/reader.ts';
+import { openView } from '../../client/tooling/read/reader.ts';
 import type { View, ViewOptions } from '../../client/views/view.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../options/identity.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../client/client.ts';
-import { streamBackup } from '../../client/tooling/backup.ts';
+import { streamBackup } from '../../client/tooling/cluster/backup.ts';
 import { restore } from '../../server/disk/restore.ts';
 import { startHostedNode } from '../system/node.ts';
 import { type Machine, PRODUCTION_STAGE } from './machine.ts';

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { RawLineConnection } from '../../cli/prompt/raw-line-connection.ts';
 import { connect } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
-import { streamBackup } from '../../client/tooling/backup.ts';
+import { streamBackup } from '../../client/tooling/cluster/backup.ts';
 import { queryNode } from '../../server/peers/query-node.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { slow } from '../shared/long.ts';

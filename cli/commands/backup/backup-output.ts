@@ -2,7 +2,7 @@ import { type BigIntStats, constants, createWriteStream, fstatSync, openSync, st
 import { basename, sep } from 'node:path';
 import { finished } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
-import { isSuccessorOf } from '../../../client/tooling/lineage.ts';
+import { isSuccessorOf } from '../../../client/tooling/cluster/lineage.ts';
 import { readBackupLineage } from '../../../server/disk/backup-file.ts';
 import { FILE_MODE } from '../../../server/disk/file-system.ts';
 import { AtomicFile } from '../../files/atomic-file.ts';

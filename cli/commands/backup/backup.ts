@@ -1,6 +1,6 @@
 import { ClientError, connect } from '../../../client/client.ts';
 import { resolveAddress, type Targets } from '../../../client/connection/addresses.ts';
-import { type BackupReply, streamBackup } from '../../../client/tooling/backup.ts';
+import { type BackupReply, streamBackup } from '../../../client/tooling/cluster/backup.ts';
 import { loadBackup } from '../../../server/disk/backup-file.ts';
 import { errorCodeOf } from '../../../server/disk/disk-errors.ts';
 import { NULL_STATE_BUILDER, SnapshotReader } from '../../../server/disk/snapshot-format.ts';

@@ -1,7 +1,7 @@
 import type { Client, Diff, KeySelection } from '../../../client/client.ts';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { baseOf } from '../../../client/keys/key-selection.ts';
-import { selectionsOf } from '../../../client/tooling/states.ts';
+import { selectionsOf } from '../../../client/tooling/read/states.ts';
 import { describePast } from '../../options/past.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { quoteIfNeeded } from '../../program/output.ts';

@@ -4,7 +4,7 @@ import ndjson from 'ndjson';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../../client/keys/history.ts';
-import { decryptEach } from '../../../client/tooling/secret-keys.ts';
+import { decryptEach } from '../../../client/tooling/secrets/secret-keys.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
 import { isSecretText, mayHoldCiphertext } from '../../../config/engine/secrets.ts';

@@ -1,8 +1,8 @@
 import type { Client } from '../../../client/client.ts';
 import { ignoring } from '../../../client/errors.ts';
-import { Importer } from '../../../client/tooling/import.ts';
-import type { ImportPlan } from '../../../client/tooling/import-planner.ts';
-import type { ImportCounts, ImportWriter } from '../../../client/tooling/import-writer.ts';
+import { Importer } from '../../../client/tooling/import/import.ts';
+import type { ImportPlan } from '../../../client/tooling/import/import-planner.ts';
+import type { ImportCounts, ImportWriter } from '../../../client/tooling/import/import-writer.ts';
 import { findFirstRecords, type TextChange } from '../../../config/document/outline-changes.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';

@@ -1,6 +1,6 @@
 import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
-import type { ConfigurationFile } from '../../../client/tooling/import-planner.ts';
+import type { ConfigurationFile } from '../../../client/tooling/import/import-planner.ts';
 import { hasOutlineName } from '../../../config/document/listing.ts';
 import { gunzipIfNeeded } from '../../../server/disk/backup-file.ts';
 import { decodeText, textLines } from '../../../src/files/text-stream.ts';

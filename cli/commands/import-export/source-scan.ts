@@ -1,5 +1,5 @@
-import type { ImportedKey } from '../../../client/tooling/import-planner.ts';
-import { SourceSummary } from '../../../client/tooling/source-summary.ts';
+import type { ImportedKey } from '../../../client/tooling/import/import-planner.ts';
+import { SourceSummary } from '../../../client/tooling/import/source-summary.ts';
 import { isEmptyDocument } from '../../../config/document/flatten.ts';
 import { hashOfText } from '../../../server/state/digest.ts';
 import { isBinaryKey } from '../../../src/wire/binary-key.ts';

@@ -1,6 +1,6 @@
 import type { Client, Condition } from '../../../client/client.ts';
 import { hasCode } from '../../../client/errors.ts';
-import { loadValue } from '../../../client/tooling/edit.ts';
+import { loadValue } from '../../../client/tooling/edit/edit.ts';
 import { isArmoured } from '../../../config/engine/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../../src/wire/binary-value.ts';

@@ -10,8 +10,8 @@ import {
   isEncryptedFormOf,
   reviewRequest,
   withoutLineEndOfSecret,
-} from '../../../client/tooling/secret-keys.ts';
-import { checkSingleWrite } from '../../../client/tooling/single-write.ts';
+} from '../../../client/tooling/secrets/secret-keys.ts';
+import { checkSingleWrite } from '../../../client/tooling/write/single-write.ts';
 import { listingFilter } from '../../../config/document/listing.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';

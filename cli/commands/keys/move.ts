@@ -1,5 +1,5 @@
 import { hasCode } from '../../../client/errors.ts';
-import { KeyMover } from '../../../client/tooling/move.ts';
+import { KeyMover } from '../../../client/tooling/move/move.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { endsWithName } from '../../../src/wire/text.ts';
 import { keyPrefix } from '../../options/prefix.ts';

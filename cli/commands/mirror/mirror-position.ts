@@ -1,5 +1,5 @@
 import type { Client, StatusReply } from '../../../client/client.ts';
-import { isSuccessorOf } from '../../../client/tooling/lineage.ts';
+import { isSuccessorOf } from '../../../client/tooling/cluster/lineage.ts';
 import { parseJson } from '../../../src/wire/json.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 import type { PrefixMapping } from './prefix-mapping.ts';

@@ -18,7 +18,7 @@ import { currentPlatform } from '../../../client/connection/platform.ts';
 import { onAbort, withAnySignal } from '../../../client/connection/signals.ts';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { isQuotaExceeded } from '../../../client/errors.ts';
-import { descendsFrom } from '../../../client/tooling/lineage.ts';
+import { descendsFrom } from '../../../client/tooling/cluster/lineage.ts';
 import { denialBackoffMs, isPassingDenial } from '../../../client/views/denials.ts';
 import { yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';

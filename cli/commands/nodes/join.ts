@@ -5,7 +5,7 @@ import { type ClusterId, isSameCluster } from '../../../client/connection/cluste
 import { describeClusters, sightingOf } from '../../../client/connection/cluster-survey.ts';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { MemberStatus, StatusReply } from '../../../client/results.ts';
-import { switchNode } from '../../../client/tooling/connections.ts';
+import { switchNode } from '../../../client/tooling/cluster/connections.ts';
 import type { Security } from '../../../server/net/security.ts';
 import { removedNodeMessage } from '../../../server/peers/handshake.ts';
 import { queryNode } from '../../../server/peers/query-node.ts';

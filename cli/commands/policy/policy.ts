@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../../client/client.ts';
 import type { Policy, PolicyChange } from '../../../client/config/policies.ts';
 import { rejectRefusals } from '../../../client/config/refusals.ts';
-import { reviewPatterns } from '../../../client/tooling/policy-change.ts';
+import { reviewPatterns } from '../../../client/tooling/policy/policy-change.ts';
 import { reviewRecipients } from '../../../config/engine/secrets.ts';
 import { checkSchemaText } from '../../../config/schema/schema-text.ts';
 import { runToCompletion } from '../../../server/state/work.ts';

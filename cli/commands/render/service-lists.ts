@@ -2,7 +2,7 @@
 import type { Client } from '../../../client/client.ts';
 import { type Instance, servicePrefix } from '../../../client/coordination/instance.ts';
 import { keptListMessage, LastInstances } from '../../../client/coordination/last-instances.ts';
-import { readCacheNotes } from '../../../client/tooling/reader.ts';
+import { readCacheNotes } from '../../../client/tooling/read/reader.ts';
 import type { ReaderNotes } from '../../../client/views/cache-file.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { CacheChange } from '../../../client/views/view-feed.ts';

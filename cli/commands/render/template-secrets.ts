@@ -1,6 +1,6 @@
 /* Without an identity, a template may read a key with ciphertext, as when it lists a prefix, but must not use that. */
 import type { Liquid } from 'liquidjs';
-import { rejectUndecrypted } from '../../../client/tooling/reader.ts';
+import { rejectUndecrypted } from '../../../client/tooling/read/reader.ts';
 import { mayHoldCiphertext, type Secret } from '../../../config/engine/secrets.ts';
 
 /** These pass a ciphertext on as it is, so a later step shows whether it is used. */

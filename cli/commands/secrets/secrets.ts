@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
-import { planRotation } from '../../../client/tooling/rotate.ts';
-import { createIdentity } from '../../../client/tooling/secret-keys.ts';
+import { planRotation } from '../../../client/tooling/secrets/rotate.ts';
+import { createIdentity } from '../../../client/tooling/secrets/secret-keys.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { readInput } from '../../program/arguments.ts';
 import {

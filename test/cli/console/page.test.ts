@@ -6,7 +6,7 @@ import { ConsoleServer } from '../../../cli/console/server.ts';
 import { KEPT_VALUE } from '../../../cli/formats/settings.ts';
 import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
-import { decryptEntry } from '../../../client/tooling/secret-keys.ts';
+import { decryptEntry } from '../../../client/tooling/secrets/secret-keys.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { clientAs, logIn, PASSWORD } from '../../shared/features.ts';

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { contextOfClient } from '../../../../client/config/target.ts';
-import { Importer } from '../../../../client/tooling/import.ts';
-import { SourceSummary } from '../../../../client/tooling/source-summary.ts';
-import { MAX_COMPARED_CHARS, readBatch } from '../../../../client/tooling/stored-members.ts';
+import { Importer } from '../../../../client/tooling/import/import.ts';
+import { SourceSummary } from '../../../../client/tooling/import/source-summary.ts';
+import { MAX_COMPARED_CHARS, readBatch } from '../../../../client/tooling/read/stored-members.ts';
 import { parsePlainJson } from '../../../../config/document/tree.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';

@@ -4,7 +4,7 @@ import { planDocument } from '../../../../cli/documents/document-edit.ts';
 import { readDocument } from '../../../../cli/documents/prefix-document.ts';
 import { KEPT_VALUE } from '../../../../cli/formats/settings.ts';
 import type { Client } from '../../../../client/client.ts';
-import { Importer } from '../../../../client/tooling/import.ts';
+import { Importer } from '../../../../client/tooling/import/import.ts';
 import { long, slow } from '../../../shared/long.ts';
 import { failureOf } from '../../../shared/scripted-server.ts';
 import { advance, simulated } from '../../../shared/simulated.ts';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { Client } from '../../../../client/client.ts';
-import { Importer } from '../../../../client/tooling/import.ts';
+import { Importer } from '../../../../client/tooling/import/import.ts';
 import { parsePlainJson } from '../../../../config/document/tree.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { backUpAndRestore, logIn } from '../../../shared/features.ts';

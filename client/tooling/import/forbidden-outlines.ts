@@ -1,10 +1,10 @@
 /* Lets a user import a file who may write its keys, but not the outlines of the objects around them. */
 
-import { hasOutlineName } from '../../config/document/listing.ts';
-import { findFirstRecords } from '../../config/document/outline-changes.ts';
-import type { Plan } from '../../config/engine/plan.ts';
-import type { ClientContext } from '../context/context.ts';
-import { ignoreUnsupported } from '../errors.ts';
+import { hasOutlineName } from '../../../config/document/listing.ts';
+import { findFirstRecords } from '../../../config/document/outline-changes.ts';
+import type { Plan } from '../../../config/engine/plan.ts';
+import type { ClientContext } from '../../context/context.ts';
+import { ignoreUnsupported } from '../../errors.ts';
 
 /** An outline stays in the plan if it contradicts the stored one, since the import would otherwise do less in silence. */
 export async function withoutForbiddenOutlines(

@@ -3,28 +3,28 @@ import {
   directoryOutlinedBy,
   isOutline,
   outlineKeyOf,
-} from '../../config/document/outline.ts';
-import { parentsOf, rootKeyOf } from '../../config/document/paths.ts';
-import type { Finding } from '../../config/engine/findings.ts';
-import { type Plan, plan, type Version, type Write } from '../../config/engine/plan.ts';
-import { partitionPoint } from '../../src/collections/partition-point.ts';
-import { byCodePoint } from '../../src/wire/key-order.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
-import { endsWithName, excerpt, keyBytes } from '../../src/wire/text.ts';
-import type { Client } from '../client.ts';
-import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../config/commit.ts';
-import type { Policy } from '../config/policies.ts';
-import { rejectRefusals } from '../config/refusals.ts';
-import { byKey, contextOfClient, loadWritePolicies } from '../config/target.ts';
-import type { ClientContext } from '../context/context.ts';
-import { WITH_OUTLINES } from '../context/outlines.ts';
-import { ClientError, localError } from '../errors.ts';
-import { batchesOf } from '../keys/batches.ts';
-import { isSelected } from '../keys/key-selection.ts';
-import { readOuterOutlines, readSurroundings } from '../keys/surroundings.ts';
-import type { TxnOp } from '../options.ts';
-import type { Entry } from '../results.ts';
-import { readEntries, streamEntries } from './stored-members.ts';
+} from '../../../config/document/outline.ts';
+import { parentsOf, rootKeyOf } from '../../../config/document/paths.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { type Plan, plan, type Version, type Write } from '../../../config/engine/plan.ts';
+import { partitionPoint } from '../../../src/collections/partition-point.ts';
+import { byCodePoint } from '../../../src/wire/key-order.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { endsWithName, excerpt, keyBytes } from '../../../src/wire/text.ts';
+import type { Client } from '../../client.ts';
+import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../../config/commit.ts';
+import type { Policy } from '../../config/policies.ts';
+import { rejectRefusals } from '../../config/refusals.ts';
+import { byKey, contextOfClient, loadWritePolicies } from '../../config/target.ts';
+import type { ClientContext } from '../../context/context.ts';
+import { WITH_OUTLINES } from '../../context/outlines.ts';
+import { ClientError, localError } from '../../errors.ts';
+import { batchesOf } from '../../keys/batches.ts';
+import { isSelected } from '../../keys/key-selection.ts';
+import { readOuterOutlines, readSurroundings } from '../../keys/surroundings.ts';
+import type { TxnOp } from '../../options.ts';
+import type { Entry } from '../../results.ts';
+import { readEntries, streamEntries } from '../read/stored-members.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;

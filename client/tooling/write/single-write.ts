@@ -1,18 +1,18 @@
 /* Checks that a write of one key has the effect that its user expects, in the document around that key. */
 
-import { isPlaceholder } from '../../config/document/document.ts';
-import { isJsonObject } from '../../config/document/json-members.ts';
-import { directoriesOf, outlineKeyOf } from '../../config/document/outline.ts';
-import { OutlineIndex } from '../../config/document/outline-index.ts';
-import { parentsOf } from '../../config/document/paths.ts';
-import { plainScalar } from '../../config/document/plain-scalar.ts';
-import type { Finding } from '../../config/engine/findings.ts';
-import { excerpt } from '../../src/wire/text.ts';
-import type { Client } from '../client.ts';
-import { contextOfClient } from '../config/target.ts';
-import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
-import { PolicyLoader } from '../encryption/policy-loader.ts';
-import { ignoring, localError } from '../errors.ts';
+import { isPlaceholder } from '../../../config/document/document.ts';
+import { isJsonObject } from '../../../config/document/json-members.ts';
+import { directoriesOf, outlineKeyOf } from '../../../config/document/outline.ts';
+import { OutlineIndex } from '../../../config/document/outline-index.ts';
+import { parentsOf } from '../../../config/document/paths.ts';
+import { plainScalar } from '../../../config/document/plain-scalar.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { excerpt } from '../../../src/wire/text.ts';
+import type { Client } from '../../client.ts';
+import { contextOfClient } from '../../config/target.ts';
+import { EncryptedPrefixes } from '../../encryption/encrypted-prefixes.ts';
+import { PolicyLoader } from '../../encryption/policy-loader.ts';
+import { ignoring, localError } from '../../errors.ts';
 
 const BOOLEAN = /^(?:true|false)$/i;
 

@@ -1,18 +1,18 @@
 /* Loads and decrypts what `read` needs, for the CLI and the console. An identity is the text of an age identity file. */
 
-import type { EncryptionPolicy } from '../../config/document/encrypted.ts';
-import { outlinesIn } from '../../config/document/outline.ts';
-import { OutlineIndex } from '../../config/document/outline-index.ts';
-import { splitKey } from '../../config/document/paths.ts';
-import type { Shape } from '../../config/document/shape.ts';
-import { Identity, missingIdentityError } from '../age/identity.ts';
-import type { Client } from '../client.ts';
-import { listPolicies, type Policy } from '../config/policies.ts';
-import { contextOfClient } from '../config/target.ts';
-import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
-import type { Entry } from '../results.ts';
-import { CacheFile, type ReaderNotes } from '../views/cache-file.ts';
-import { View, type ViewOptions } from '../views/view.ts';
+import type { EncryptionPolicy } from '../../../config/document/encrypted.ts';
+import { outlinesIn } from '../../../config/document/outline.ts';
+import { OutlineIndex } from '../../../config/document/outline-index.ts';
+import { splitKey } from '../../../config/document/paths.ts';
+import type { Shape } from '../../../config/document/shape.ts';
+import { Identity, missingIdentityError } from '../../age/identity.ts';
+import type { Client } from '../../client.ts';
+import { listPolicies, type Policy } from '../../config/policies.ts';
+import { contextOfClient } from '../../config/target.ts';
+import { readOuterOutlines, textsOf } from '../../keys/surroundings.ts';
+import type { Entry } from '../../results.ts';
+import { CacheFile, type ReaderNotes } from '../../views/cache-file.ts';
+import { View, type ViewOptions } from '../../views/view.ts';
 
 /** What the document around a key says about it. */
 export interface KeyDescription {

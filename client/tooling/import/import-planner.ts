@@ -3,8 +3,8 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
-import { directoriesOf, directoryOutlinedBy, isOutline } from '../../config/document/outline.ts';
-import type { Finding } from '../../config/engine/findings.ts';
+import { directoriesOf, directoryOutlinedBy, isOutline } from '../../../config/document/outline.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
 import {
   findListTails,
   type ImportGoal,
@@ -13,25 +13,22 @@ import {
   type Target,
   type Version,
   type Write,
-} from '../../config/engine/plan.ts';
-import { mayBeRefused, secretsOf } from '../../config/engine/secrets.ts';
-import { rejectRequest } from '../../src/wire/errors.ts';
-import { byCodePoint } from '../../src/wire/key-order.ts';
-import { excerpt } from '../../src/wire/text.ts';
-import type { Identity } from '../age/identity.ts';
-import type { Client } from '../client.ts';
-import { rejectRefusals } from '../config/refusals.ts';
-import { byKey, contextOfClient, withoutReencryptions } from '../config/target.ts';
-import type { ClientContext } from '../context/context.ts';
-import { WITH_OUTLINES } from '../context/outlines.ts';
-import { ignoring } from '../errors.ts';
-import { batchesOf } from '../keys/batches.ts';
-import { rangeOfPrefix } from '../keys/key-selection.ts';
-import { readSurroundings } from '../keys/surroundings.ts';
-import type { Entry } from '../results.ts';
-import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
-import { type ImportCounts, ImportWriter } from './import-writer.ts';
-import type { SourceSummary } from './source-summary.ts';
+} from '../../../config/engine/plan.ts';
+import { mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
+import { rejectRequest } from '../../../src/wire/errors.ts';
+import { byCodePoint } from '../../../src/wire/key-order.ts';
+import { excerpt } from '../../../src/wire/text.ts';
+import type { Identity } from '../../age/identity.ts';
+import type { Client } from '../../client.ts';
+import { rejectRefusals } from '../../config/refusals.ts';
+import { byKey, contextOfClient, withoutReencryptions } from '../../config/target.ts';
+import type { ClientContext } from '../../context/context.ts';
+import { WITH_OUTLINES } from '../../context/outlines.ts';
+import { ignoring } from '../../errors.ts';
+import { batchesOf } from '../../keys/batches.ts';
+import { rangeOfPrefix } from '../../keys/key-selection.ts';
+import { readSurroundings } from '../../keys/surroundings.ts';
+import type { Entry } from '../../results.ts';
 import {
   comparedCharsOf,
   firstSegmentAfter,
@@ -42,7 +39,10 @@ import {
   readMembers,
   type StoredMembers,
   streamEntries,
-} from './stored-members.ts';
+} from '../read/stored-members.ts';
+import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
+import { type ImportCounts, ImportWriter } from './import-writer.ts';
+import type { SourceSummary } from './source-summary.ts';
 
 /** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
 const MAX_PRUNED_SECRET_CHARS = 4 * 1_048_576;

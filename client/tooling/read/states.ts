@@ -1,9 +1,9 @@
 /* The keys of a selection, now or in the past, for the comparisons of the CLI and the console. */
-import { rejectRequest } from '../../src/wire/errors.ts';
-import type { Client } from '../client.ts';
-import { contextOfClient } from '../config/target.ts';
-import { type KeySelection, resolveNames } from '../keys/key-selection.ts';
-import { type KeyState, readPastState, readState } from '../keys/key-state.ts';
+import { rejectRequest } from '../../../src/wire/errors.ts';
+import type { Client } from '../../client.ts';
+import { contextOfClient } from '../../config/target.ts';
+import { type KeySelection, resolveNames } from '../../keys/key-selection.ts';
+import { type KeyState, readPastState, readState } from '../../keys/key-state.ts';
 
 /** What `diff` and the plans would select for these names; undefined if the names do not go together. */
 export function selectionsOf(

@@ -1,12 +1,12 @@
 /* Reviews new lists of sensitive or encrypted patterns against the stored secrets. */
 
-import type { Finding } from '../../config/engine/findings.ts';
-import { unprotectedSecrets } from '../../config/engine/secrets.ts';
-import type { Client } from '../client.ts';
-import type { PolicyChange } from '../config/policies.ts';
-import { contextOfClient, loadPolicies } from '../config/target.ts';
-import { readSurroundings } from '../keys/surroundings.ts';
-import type { Entry } from '../results.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { unprotectedSecrets } from '../../../config/engine/secrets.ts';
+import type { Client } from '../../client.ts';
+import type { PolicyChange } from '../../config/policies.ts';
+import { contextOfClient, loadPolicies } from '../../config/target.ts';
+import { readSurroundings } from '../../keys/surroundings.ts';
+import type { Entry } from '../../results.ts';
 
 /** Finds the stored secrets that a new list would not protect. Whoever clears a list means that, so it is no finding. */
 export async function reviewPatterns(

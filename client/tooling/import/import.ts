@@ -1,10 +1,10 @@
 /* Runs an import: reads what its parser needs, plans it, and plans again if another client changes the document. */
 
-import { isCiphertext } from '../../config/document/encrypted.ts';
-import { isJsonObject } from '../../config/document/json-members.ts';
-import type { Identity } from '../age/identity.ts';
-import type { Client } from '../client.ts';
-import type { ApplyOptions } from '../config/commit.ts';
+import { isCiphertext } from '../../../config/document/encrypted.ts';
+import { isJsonObject } from '../../../config/document/json-members.ts';
+import type { Identity } from '../../age/identity.ts';
+import type { Client } from '../../client.ts';
+import type { ApplyOptions } from '../../config/commit.ts';
 import {
   byKey,
   contextOfClient,
@@ -12,10 +12,11 @@ import {
   identityFrom,
   loadPolicies,
   loadWritePolicies,
-} from '../config/target.ts';
-import { backOff, type ClientContext } from '../context/context.ts';
-import { hasCode, ignoring } from '../errors.ts';
-import { batchesOf } from '../keys/batches.ts';
+} from '../../config/target.ts';
+import { backOff, type ClientContext } from '../../context/context.ts';
+import { hasCode, ignoring } from '../../errors.ts';
+import { batchesOf } from '../../keys/batches.ts';
+import { readEntries, readMembers, streamEntries } from '../read/stored-members.ts';
 import {
   type ImportedKey,
   type ImportPlan,
@@ -24,7 +25,6 @@ import {
   type ParsedAgainst,
 } from './import-planner.ts';
 import type { ImportWriter } from './import-writer.ts';
-import { readEntries, readMembers, streamEntries } from './stored-members.ts';
 
 /** How often an import is planned while other clients keep changing what it was merged with. */
 const MAX_ATTEMPTS = 50;

@@ -1,16 +1,16 @@
-import { encryptedParts, recipientsOf } from '../../config/document/encrypted.ts';
-import type { Finding } from '../../config/engine/findings.ts';
-import { plan, type Version } from '../../config/engine/plan.ts';
-import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
-import { excerpt } from '../../src/wire/text.ts';
-import { encryptText } from '../age/age.ts';
-import type { Identity } from '../age/identity.ts';
-import { type ApplyOptions, checkFitsOneRevision, commit } from '../config/commit.ts';
-import { contextOfClient, type IdentityOption, identityFrom, targetOf } from '../config/target.ts';
-import { ignoring, localError } from '../errors.ts';
-import { resolveScopes } from '../keys/key-selection.ts';
-import { readState } from '../keys/key-state.ts';
-import type { CallOptions } from '../options.ts';
+import { encryptedParts, recipientsOf } from '../../../config/document/encrypted.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { plan, type Version } from '../../../config/engine/plan.ts';
+import { mayHoldCiphertext } from '../../../config/engine/secrets.ts';
+import { excerpt } from '../../../src/wire/text.ts';
+import { encryptText } from '../../age/age.ts';
+import type { Identity } from '../../age/identity.ts';
+import { type ApplyOptions, checkFitsOneRevision, commit } from '../../config/commit.ts';
+import { contextOfClient, type IdentityOption, identityFrom, targetOf } from '../../config/target.ts';
+import { ignoring, localError } from '../../errors.ts';
+import { resolveScopes } from '../../keys/key-selection.ts';
+import { readState } from '../../keys/key-state.ts';
+import type { CallOptions } from '../../options.ts';
 
 export interface RotationPlan {
   /** How many keys it writes. */

@@ -1,17 +1,17 @@
-import type { Finding } from '../../config/engine/findings.ts';
-import { type PlanPolicy, plan, type Version } from '../../config/engine/plan.ts';
-import type { Identity } from '../age/identity.ts';
-import { changePlanOf, type PlanWithFindings } from '../config/change-plan.ts';
-import { rejectRefusals } from '../config/refusals.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { type PlanPolicy, plan, type Version } from '../../../config/engine/plan.ts';
+import type { Identity } from '../../age/identity.ts';
+import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
+import { rejectRefusals } from '../../config/refusals.ts';
 import {
   contextOfClient,
   type IdentityOption,
   identityFrom,
   loadWritePolicies,
   targetOf,
-} from '../config/target.ts';
-import { readState } from '../keys/key-state.ts';
-import type { Entry } from '../results.ts';
+} from '../../config/target.ts';
+import { readState } from '../../keys/key-state.ts';
+import type { Entry } from '../../results.ts';
 
 export interface EditedValue {
   readonly entry: Entry;

@@ -1,14 +1,14 @@
 import type { Socket } from 'node:net';
 import split2 from 'split2';
-import { type Address, formatAddress } from '../../src/wire/address.ts';
-import type { Failure } from '../../src/wire/errors.ts';
-import { MAX_TIMER_MS } from '../../src/wire/limits.ts';
-import type { ReplyOf } from '../../src/wire/replies.ts';
-import type { SentRequest } from '../../src/wire/request-fields.ts';
-import type { Targets } from '../connection/addresses.ts';
-import type { Login } from '../connection/login.ts';
-import { currentPlatform } from '../connection/platform.ts';
-import { type ClientTls, openSocket } from '../connection/tls.ts';
+import { type Address, formatAddress } from '../../../src/wire/address.ts';
+import type { Failure } from '../../../src/wire/errors.ts';
+import { MAX_TIMER_MS } from '../../../src/wire/limits.ts';
+import type { ReplyOf } from '../../../src/wire/replies.ts';
+import type { SentRequest } from '../../../src/wire/request-fields.ts';
+import type { Targets } from '../../connection/addresses.ts';
+import type { Login } from '../../connection/login.ts';
+import { currentPlatform } from '../../connection/platform.ts';
+import { type ClientTls, openSocket } from '../../connection/tls.ts';
 import {
   describeCloseReason,
   grpcFailureReason,
@@ -17,7 +17,7 @@ import {
   protocolMismatchReason,
   replyError,
   socketErrorReason,
-} from '../errors.ts';
+} from '../../errors.ts';
 
 const CONNECT_TIMEOUT_MS = 2_000;
 /** How often the connection is checked. If nothing has arrived since the last check, the node is pinged. */
@@ -151,7 +151,7 @@ async function* streamBackupOverGrpc(
 ): AsyncGenerator<string, BackupReply, void> {
   const name = formatAddress(address);
   const errorContext = { op: 'backup', address: name };
-  const { GrpcCalls } = await import('../connection/grpc-calls.ts'); // only here, since gRPC takes long to load
+  const { GrpcCalls } = await import('../../connection/grpc-calls.ts'); // only here, since gRPC takes long to load
   const calls = new GrpcCalls(address, { opened: () => {}, lost: () => {} }, login, tls);
   let hasStarted = false;
   try {

@@ -1,15 +1,15 @@
 /* Reads only the keys that an import can affect. The other keys of its prefix may be millions, busy or unreadable. */
 
-import { OUTLINE_NAME } from '../../config/document/outline.ts';
-import { partitionPoint } from '../../src/collections/partition-point.ts';
-import { byCodePoint } from '../../src/wire/key-order.ts';
-import { type KeyRange, rangeOfKey, rangesOverlap, successorOf } from '../../src/wire/key-ranges.ts';
-import { LIMITS } from '../../src/wire/limits.ts';
-import { keyBytes } from '../../src/wire/text.ts';
-import type { ClientContext } from '../context/context.ts';
-import { hasCode, ignoreUnsupported, ignoring } from '../errors.ts';
-import { rangeOfPrefix } from '../keys/key-selection.ts';
-import type { Entry } from '../results.ts';
+import { OUTLINE_NAME } from '../../../config/document/outline.ts';
+import { partitionPoint } from '../../../src/collections/partition-point.ts';
+import { byCodePoint } from '../../../src/wire/key-order.ts';
+import { type KeyRange, rangeOfKey, rangesOverlap, successorOf } from '../../../src/wire/key-ranges.ts';
+import { LIMITS } from '../../../src/wire/limits.ts';
+import { keyBytes } from '../../../src/wire/text.ts';
+import type { ClientContext } from '../../context/context.ts';
+import { hasCode, ignoreUnsupported, ignoring } from '../../errors.ts';
+import { rangeOfPrefix } from '../../keys/key-selection.ts';
+import type { Entry } from '../../results.ts';
 
 /** Both sides are compared in memory. More than this is bulk data, which is imported batch by batch. */
 export const MAX_COMPARED_CHARS = 16 * 1_048_576;

@@ -1,10 +1,10 @@
 import { expect } from 'chai';
-import { contextOfClient } from '../../../client/config/target.ts';
-import { streamEntries } from '../../../client/tooling/stored-members.ts';
-import { LIMITS } from '../../../src/wire/limits.ts';
-import { slow } from '../../shared/long.ts';
-import { simulated } from '../../shared/simulated.ts';
-import { TestCluster } from '../../shared/test-cluster.ts';
+import { contextOfClient } from '../../../../client/config/target.ts';
+import { streamEntries } from '../../../../client/tooling/read/stored-members.ts';
+import { LIMITS } from '../../../../src/wire/limits.ts';
+import { slow } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
 
 describe(
   'streamEntries',

@@ -1,14 +1,14 @@
 import type { Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { streamBackup } from '../../../client/tooling/backup.ts';
-import { parseAddress } from '../../../src/wire/address.ts';
-import { long } from '../../shared/long.ts';
-import { collect, rejection, reply, startScriptedServer } from '../../shared/scripted-server.ts';
-import { advance, simulated } from '../../shared/simulated.ts';
-import { closeAfterEach } from '../closing.ts';
-import { ScriptedGrpc } from '../connection/scripted-grpc.ts';
-import { outcomeOf } from '../outcome.ts';
+import { streamBackup } from '../../../../client/tooling/cluster/backup.ts';
+import { parseAddress } from '../../../../src/wire/address.ts';
+import { long } from '../../../shared/long.ts';
+import { collect, rejection, reply, startScriptedServer } from '../../../shared/scripted-server.ts';
+import { advance, simulated } from '../../../shared/simulated.ts';
+import { closeAfterEach } from '../../closing.ts';
+import { ScriptedGrpc } from '../../connection/scripted-grpc.ts';
+import { outcomeOf } from '../../outcome.ts';
 
 long.describe(
   'streaming a backup',

@@ -3,30 +3,30 @@
  * an age identity file.
  */
 
-import { isSensitive } from '../../config/document/sensitive.ts';
-import { mayHoldToken } from '../../config/document/token.ts';
-import type { Finding } from '../../config/engine/findings.ts';
-import { plan } from '../../config/engine/plan.ts';
+import { isSensitive } from '../../../config/document/sensitive.ts';
+import { mayHoldToken } from '../../../config/document/token.ts';
+import type { Finding } from '../../../config/engine/findings.ts';
+import { plan } from '../../../config/engine/plan.ts';
 import {
   forbiddenPartsOf,
   isLineWithNewline,
   leavesOf,
   looksSecret,
   mayHoldCiphertext,
-} from '../../config/engine/secrets.ts';
-import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
-import type { FieldsOf } from '../../src/wire/request-fields.ts';
-import { generateKeyPair } from '../age/age.ts';
-import { Identity } from '../age/identity.ts';
-import type { Client } from '../client.ts';
-import { withForbiddenSecrets } from '../config/layer-records.ts';
-import { contextOfClient, type IdentityOption, isStoredAlready } from '../config/target.ts';
-import { EncryptedPrefixes } from '../encryption/encrypted-prefixes.ts';
-import { distinctPolicies, PolicyLoader } from '../encryption/policy-loader.ts';
-import { valueFieldsOf } from '../encryption/value-fields.ts';
-import { ignoring } from '../errors.ts';
-import type { CallOptions } from '../options.ts';
-import type { Entry } from '../results.ts';
+} from '../../../config/engine/secrets.ts';
+import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
+import type { FieldsOf } from '../../../src/wire/request-fields.ts';
+import { generateKeyPair } from '../../age/age.ts';
+import { Identity } from '../../age/identity.ts';
+import type { Client } from '../../client.ts';
+import { withForbiddenSecrets } from '../../config/layer-records.ts';
+import { contextOfClient, type IdentityOption, isStoredAlready } from '../../config/target.ts';
+import { EncryptedPrefixes } from '../../encryption/encrypted-prefixes.ts';
+import { distinctPolicies, PolicyLoader } from '../../encryption/policy-loader.ts';
+import { valueFieldsOf } from '../../encryption/value-fields.ts';
+import { ignoring } from '../../errors.ts';
+import type { CallOptions } from '../../options.ts';
+import type { Entry } from '../../results.ts';
 
 export function createIdentity(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
   return generateKeyPair();

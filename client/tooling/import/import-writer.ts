@@ -1,7 +1,7 @@
 /* Applies the writes of an import: in one revision if they fit, and otherwise in batches while they are being planned. */
 
-import type { Plan, Write } from '../../config/engine/plan.ts';
-import { LARGE_LIMITS } from '../../src/wire/limits.ts';
+import type { Plan, Write } from '../../../config/engine/plan.ts';
+import { LARGE_LIMITS } from '../../../src/wire/limits.ts';
 import {
   type ApplyOptions,
   commit,
@@ -10,11 +10,11 @@ import {
   isRangeConflict,
   MAX_WRITES_PER_REVISION,
   operationOf,
-} from '../config/commit.ts';
-import { diffIdOf } from '../config/diff-id.ts';
-import type { ClientContext } from '../context/context.ts';
-import { hasCode, ignoring } from '../errors.ts';
-import { batchesOf } from '../keys/batches.ts';
+} from '../../config/commit.ts';
+import { diffIdOf } from '../../config/diff-id.ts';
+import type { ClientContext } from '../../context/context.ts';
+import { hasCode, ignoring } from '../../errors.ts';
+import { batchesOf } from '../../keys/batches.ts';
 
 /** What an import has done so far. */
 export interface ImportCounts {

@@ -1,8 +1,8 @@
-import { policiesNear } from '../../config/document/policy-index.ts';
-import { mayHoldToken } from '../../config/document/token.ts';
-import type { PlanPolicy } from '../../config/engine/plan.ts';
-import { commonPrefixOf } from '../keys/prefixes.ts';
-import { comparedCharsOf, MAX_COMPARED_CHARS } from './stored-members.ts';
+import { policiesNear } from '../../../config/document/policy-index.ts';
+import { mayHoldToken } from '../../../config/document/token.ts';
+import type { PlanPolicy } from '../../../config/engine/plan.ts';
+import { commonPrefixOf } from '../../keys/prefixes.ts';
+import { comparedCharsOf, MAX_COMPARED_CHARS } from '../read/stored-members.ts';
 
 /** What the pass that validates the source of an import has seen. It spares the planner its own passes over bulk data. */
 export class SourceSummary {
