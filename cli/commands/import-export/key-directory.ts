@@ -1,8 +1,16 @@
-import { isUtf8 } from 'node:buffer';
-import { lstatSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmdirSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
+import { dirname, join, sep } from 'node:path';
 import { makeDirectory } from '../../../server/disk/file-system.ts';
-import { decodeTextFile } from '../../../src/files/text-file.ts';
+import { decodeTextFile, encodingOf } from '../../../src/files/text-file.ts';
 import { isBinaryKey } from '../../../src/wire/binary-key.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
@@ -20,8 +28,6 @@ import { quoteIfNeeded } from '../../program/output.ts';
 const MAX_FILE_NAME_BYTES = 255;
 /** With `--bytes`. Such a file fits in a value even as a data URL. */
 const MAX_BINARY_FILE_BYTES = 1_572_864;
-/** The size of the largest text file that can fit in a value: ASCII text in UTF-16, with a byte-order mark. */
-const MAX_TEXT_FILE_BYTES = 2 * LARGE_LIMITS.value + 2;
 const MAX_LISTED_PROBLEMS = 10;
 
 /** A file with its relative path (separated by `/`), and its content or the reason why it cannot be imported. */
@@ -36,19 +42,42 @@ const OS_METADATA_FILES = /^(?:\.DS_Store|Thumbs\.db|\._.*)$/;
 
 /**
  * All files under a directory, sorted by path. Skips `.git`, OS metadata files, and names that start with `..`, where
- * Kubernetes keeps the targets of the visible symlinks. With `asBytes`, files need not be text, and are not decoded.
+ * Kubernetes keeps the targets of the visible symlinks. Follows a link to a directory inside it. With `asBytes`, files
+ * need not be text, and are not decoded.
  */
-export function* readKeyFiles(directory: string, asBytes: boolean): Generator<KeyFile> {
-  for (const path of listFilePaths(directory)) {
-    const file = join(directory, path);
-    const stats = statSync(file, { throwIfNoEntry: false });
-    const unreadable = (fault: string): KeyFile => ({ path, value: undefined, fault });
-    // A directory here was reached through a symlink. Do not descend into it: the link could point to the whole disk.
-    if (stats === undefined)
-      yield unreadable(`${quoteIfNeeded(file)} has a name that is not UTF-8, or is a broken link`);
-    else if (!stats.isFile()) yield unreadable(`${quoteIfNeeded(file)} is not a file`);
-    else yield { path, ...readKeyFile(file, stats.size, asBytes) };
+export function readKeyFiles(directory: string, asBytes: boolean): Generator<KeyFile> {
+  const root = realpathSync(directory);
+
+  /** `outer` has the real directories of the links that have led to `start`. */
+  function* readBelow(start: string, outer: readonly string[]): Generator<KeyFile> {
+    for (const path of listFilePaths(directory, start)) {
+      const file = join(directory, path);
+      const stats = statSync(file, { throwIfNoEntry: false });
+      const unreadable = (fault: string): KeyFile => ({
+        path,
+        value: undefined,
+        fault: `${quoteIfNeeded(file)} ${fault}`,
+      });
+      if (stats === undefined) yield unreadable('has a name that is not UTF-8, or is a broken link');
+      else if (stats.isFile()) yield { path, ...readKeyFile(file, stats.size, asBytes) };
+      else if (!stats.isDirectory()) yield unreadable('is not a file');
+      else {
+        const target = realpathSync(file);
+        const parents = [...outer, realpathSync(dirname(file))];
+        // A link that leaves the directory could lead to the whole disk.
+        if (!isWithin(target, root)) yield unreadable('is a link to a directory outside the imported one');
+        else if (parents.some(parent => isWithin(parent, target)))
+          yield unreadable('is a link that forms a cycle');
+        else yield* readBelow(path, parents);
+      }
+    }
   }
+
+  return readBelow('', []);
+}
+
+function isWithin(path: string, directory: string): boolean {
+  return join(path, sep).startsWith(join(directory, sep));
 }
 
 function readKeyFile(file: string, size: number, asBytes: boolean): Omit<KeyFile, 'path'> {
@@ -61,23 +90,19 @@ function readKeyFile(file: string, size: number, asBytes: boolean): Omit<KeyFile
       ? tooLarge(`${MAX_BINARY_FILE_BYTES} bytes for a binary value`)
       : { value: encodeBinaryValue(readFileSync(file)) };
   }
-  if (size > MAX_TEXT_FILE_BYTES) return tooLarge(`${LARGE_LIMITS.value} bytes for a value`);
+  if (size > LARGE_LIMITS.value) return tooLarge(`${LARGE_LIMITS.value} bytes for a value`);
+  const bytes = readFileSync(file);
+  const notText = (reason: string) => ({ value: undefined, fault: `${reason}, or add --bytes` });
+  if (encodingOf(bytes) !== 'utf-8')
+    return notText(`${quoteIfNeeded(file)} is UTF-16; save the file as UTF-8`);
   try {
-    return { value: readValue(file) };
+    decodeTextFile(bytes, quoteIfNeeded(file));
   } catch (error) {
     if (!(error instanceof RaftlineError)) throw error;
-    return { value: undefined, fault: `${error.message}, or add --bytes` };
+    return notText(error.message);
   }
-}
-
-/**
- * Reads a file as a value. A UTF-8 byte-order mark is kept, so that an export reproduces the same bytes.
- * UTF-16 is converted to UTF-8 without a byte-order mark.
- */
-function readValue(file: string): string {
-  const bytes = readFileSync(file);
-  const text = decodeTextFile(bytes, quoteIfNeeded(file));
-  return isUtf8(bytes) ? bytes.toString() : text;
+  // Unlike the decoded text, this keeps a byte-order mark, so that an export reproduces the file.
+  return { value: bytes.toString() };
 }
 
 /** Formats the first few problems, followed by a count of the rest. */
@@ -88,6 +113,7 @@ export function summariseProblems(problems: readonly string[]): string {
   );
 }
 
+/** A link counts as a file, wherever it leads. */
 function listFilePaths(directory: string, path = ''): string[] {
   const entries = readdirSync(join(directory, path), { withFileTypes: true });
   return entries
@@ -122,8 +148,8 @@ interface WriteOptions {
 }
 
 /**
- * Writes values to files by relative path. Each changed file is replaced atomically; a file that has a string's text in
- * another encoding counts as unchanged. If a key cannot be a file, writes nothing and throws a UsageError.
+ * Writes values to files by relative path. Each changed file is replaced atomically. If a key cannot be a file,
+ * writes nothing and throws a UsageError.
  */
 export function writeKeyDirectory(
   directory: string,
@@ -157,26 +183,13 @@ export function writeKeyDirectory(
       throw new UsageError(
         `export: ${quoteIfNeeded(collidingPath)} and ${quoteIfNeeded(path)} are the same name on this disk: rename a key`,
       );
-    const isUnchanged = existing !== undefined && typeof value === 'string' && hasText(file, value);
-    const atomicFile = isUnchanged
-      ? undefined
-      : stageIfChanged(file, value, { isPrivate: secretPaths.has(path) });
+    const atomicFile = stageIfChanged(file, value, { isPrivate: secretPaths.has(path) });
     atomicFile?.commit({ isDurable: false });
     if (atomicFile !== undefined) written += 1;
     pathsByInode.set(lstatSync(file, { bigint: true }).ino, path);
   }
   const [removed, left] = prune ? [extraFiles.length, 0] : [0, extraFiles.length];
   return { written, unchanged: values.size - written, removed, left };
-}
-
-/** Whether a file already contains this text in any encoding, in which case it is not rewritten. */
-function hasText(file: string, text: string): boolean {
-  try {
-    return statSync(file).size <= MAX_TEXT_FILE_BYTES && readValue(file) === text;
-  } catch (error) {
-    if (error instanceof RaftlineError) return false;
-    throw error;
-  }
 }
 
 /** Describes the keys that cannot be written as files, or would not survive a round trip through import. */

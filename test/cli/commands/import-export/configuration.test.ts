@@ -96,21 +96,17 @@ describe(
         },
       );
 
-      it('import keeps a UTF-8 byte-order mark and converts UTF-16, and export rewrites neither file', async () => {
+      it('import keeps a UTF-8 byte-order mark, and export does not rewrite the file', async () => {
         write('saved/a', Buffer.from('\ufeffgrün\r\n'));
-        write('saved/b', Buffer.from('\ufeffgrün', 'utf16le'));
         write('saved/.DS_Store', Buffer.from([0, 0, 0, 1, 0xff]));
         write('saved/._a', Buffer.from([0, 5, 0x16, 7, 0xff]));
         expect((await run('import', pathOf('saved'), '--prefix', '/saved/')).out).to.equal(
-          '2 keys imported\n',
+          '1 key imported\n',
         );
-        expect((await contentOf('/saved/')).map(({ value }) => value)).to.deep.equal([
-          '\ufeffgrün\r\n',
-          'grün',
-        ]);
+        expect((await contentOf('/saved/')).map(({ value }) => value)).to.deep.equal(['\ufeffgrün\r\n']);
         const out = await run('export', '/saved/', '--to', pathOf('saved'), '--prune');
-        expect(out).to.deep.equal({ status: 0, out: '0 files written, 2 files unchanged\n', err: '' });
-        expect(readdirSync(pathOf('saved'))).to.have.length(4);
+        expect(out).to.deep.equal({ status: 0, out: '0 files written, 1 file unchanged\n', err: '' });
+        expect(readdirSync(pathOf('saved'))).to.have.length(3);
       });
 
       slow.it(
@@ -168,7 +164,7 @@ describe(
         expect(err)
           .to.include('logo.png has bytes that are not UTF-8')
           .and.include('broken has a name that is not UTF-8, or is a broken link')
-          .and.include('disk is not a file');
+          .and.include('disk is a link to a directory outside');
         expect(await collect(client.list('/pictures/'))).to.deep.equal([]);
       });
 
