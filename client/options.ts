@@ -328,7 +328,10 @@ export interface LockOptions extends KeepOptions {
 }
 
 export interface OnceOptions extends KeepOptions {
-  /** Seconds for which the completion is recorded. Default: 86,400 (one day). */
+  /**
+   * Seconds for which the run is recorded, or `Infinity`. Default: 86,400 (one day) if the id has a year or a Unix time.
+   * Any other id requires it.
+   */
   readonly keep?: number | undefined;
   /** The maximum number of attempts across all instances. Default: 3. */
   readonly attempts?: number | undefined;

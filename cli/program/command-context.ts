@@ -177,16 +177,20 @@ export function reportNoResult(invocation: Invocation, message: string): number 
   return 1;
 }
 
-/** Runs `work` until Ctrl-C, SIGTERM or SIGHUP. `stopSignal` is then aborted, with the signal's name as its reason. */
+/**
+ * Runs `work` until Ctrl-C, SIGTERM or SIGHUP. `stopSignal` is then aborted, with the signal's name as its reason.
+ * SIGHUP has no effect while `ignoresHangUp` returns true.
+ */
 export async function runUntilStopped<T>(
   { signal, isPrompt }: CommandContext,
   work: (stopSignal: AbortSignal) => Promise<T>,
+  ignoresHangUp = (): boolean => false,
 ): Promise<T> {
   const stopController = new AbortController();
   // The prompt handles Ctrl-C itself, and aborts the context's `signal`.
-  const stopHandling = handleSignals(isPrompt ? [] : [...STOP_SIGNALS, 'SIGHUP'], name =>
-    stopController.abort(name),
-  );
+  const stopHandling = handleSignals(isPrompt ? [] : [...STOP_SIGNALS, 'SIGHUP'], name => {
+    if (name !== 'SIGHUP' || !ignoresHangUp()) stopController.abort(name);
+  });
   try {
     return await work(
       signal === undefined ? stopController.signal : AbortSignal.any([signal, stopController.signal]),

@@ -11,6 +11,7 @@ import type { OnceOptions } from '../options.ts';
 import { DenialRetries, DenialWarning } from '../views/denials.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
 import { waitForLock } from './lock.ts';
+import { hasTime } from './run-id.ts';
 import { type Progress, RunRecord } from './run-record.ts';
 
 const DEFAULT_KEEP_SECONDS = 86_400;
@@ -32,12 +33,25 @@ export async function once(
   name: string,
   id: string,
   work: Work,
-  { keep = DEFAULT_KEEP_SECONDS, attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
+  { keep = defaultKeepOf(id), attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
 ): Promise<boolean> {
   if (name === '' || id === '') rejectOption('once requires a name and an id');
-  for (const [option, value] of Object.entries({ keep, attempts }))
-    if (!(Number.isSafeInteger(value) && value > 0)) rejectOption(`"${option}" must be a positive integer`);
+  if (keep === undefined)
+    rejectOption(
+      `the id ${excerpt(id)} has no year or Unix time, so say how long to remember its run: pass keep: Infinity if it must never run again, or seconds, such as keep: 86400`,
+    );
+  if (keep !== Infinity && !isPositiveInteger(keep))
+    rejectOption('"keep" must be a positive integer or Infinity');
+  if (!isPositiveInteger(attempts)) rejectOption('"attempts" must be a positive integer');
   return new Run(context, { name, id, work, keep, attempts, signal, ttl }).complete();
+}
+
+function defaultKeepOf(id: string): number | undefined {
+  return hasTime(id) ? DEFAULT_KEEP_SECONDS : undefined;
+}
+
+function isPositiveInteger(value: number): boolean {
+  return Number.isSafeInteger(value) && value > 0;
 }
 
 interface RunOptions extends Pick<OnceOptions, 'signal' | 'ttl'> {

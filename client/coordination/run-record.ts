@@ -17,7 +17,7 @@ export interface Progress {
   readonly text?: string;
 }
 
-/** The key that records the progress of a run of `once`. It expires `keepSeconds` after its last write. */
+/** The key that records the progress of a run of `once`. It expires `keepSeconds` after its last write, if that is finite. */
 export class RunRecord {
   readonly #context: ClientContext;
   readonly #key: string;
@@ -41,8 +41,9 @@ export class RunRecord {
   /** Writes under the lock's guard. */
   async write(state: Progress | 'done', { guard }: Turn): Promise<void> {
     const value = `${describe(state)} by ${this.#context.processName()}`;
+    const expiry = this.#keepSeconds === Infinity ? {} : { ttl: this.#keepSeconds };
     try {
-      await this.#context.request('set', { key: this.#key, value, if: guard, ttl: this.#keepSeconds });
+      await this.#context.request('set', { key: this.#key, value, if: guard, ...expiry });
     } catch (error) {
       // `close` has released the lock, so the guard fails. To the caller, CONFLICT would mean that no attempts are left.
       const isConflict = hasCode(error, 'CONFLICT');

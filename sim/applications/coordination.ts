@@ -12,6 +12,8 @@ export const EXPIRY_MARGIN_MS = 3_000;
 
 const MAX_ATTEMPTS = 2;
 const KEEP_SECONDS = 1;
+/** Longer than any simulation. */
+const JOB_KEEP_SECONDS = 86_400;
 /** Applications that call `once` within the same period use the same run id. */
 const JOB_PERIOD_MS = 1_500;
 
@@ -137,7 +139,7 @@ async function runOnce(application: Application, signal: AbortSignal, job: Job):
     hasFinished = true;
     job.progress ??= 'finished';
   };
-  const options = { ttl: TTL_SECONDS, attempts: MAX_ATTEMPTS, signal };
+  const options = { ttl: TTL_SECONDS, attempts: MAX_ATTEMPTS, keep: JOB_KEEP_SECONDS, signal };
   const call = (checked: Work) => client.once('job', job.id, checked, options);
   const isMine = await checkTurns(application, signal, 'once', work, call).catch(error => {
     const isExhausted = job.starts >= MAX_ATTEMPTS || job.callers.some(hadFault => hadFault());

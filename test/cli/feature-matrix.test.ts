@@ -82,7 +82,7 @@ const COMMANDS = {
   'lease revoke 999999': [1, 'LEASE_NOT_FOUND'],
   'lock {name} --ttl 600 -- true': [0],
   'lock {name} --ttl 600 --wait 60 -- true': [0],
-  'lock {name} --ttl 600 --once today -- true': [0],
+  'lock {name} --ttl 600 --once 2027-01-05 -- true': [0],
   'elect {name}': [1, 'no leader'],
   'elect {name} me --ttl 600 -- true': [0],
   'register {name} one 127.0.0.1:80 --ttl 600 -- true': [0, 'is registered'],

@@ -34,7 +34,7 @@ describe(
     const holders: Record<string, (client: Client, callback: Callback) => Promise<unknown>> = {
       withLock: (client, callback) => client.withLock('busy', ({ guard, lost }) => callback(guard, lost)),
       lead: (client, callback) => client.lead('busy', '', ({ guard, signal }) => callback(guard, signal)),
-      once: (client, callback) => client.once('busy', '1', ({ guard, signal }) => callback(guard, signal)),
+      once: (client, callback) => client.once('busy', '2027', ({ guard, signal }) => callback(guard, signal)),
     };
     for (const [name, hold] of Object.entries(holders)) {
       it(`a callback of ${name} can finish its guarded writes, while other handles are released at once`, async () => {

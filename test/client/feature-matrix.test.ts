@@ -121,7 +121,7 @@ const RECIPES = {
   },
   async once({ client, name }) {
     for (let day = 0; day < 12; day += 1) {
-      const run = () => client.once(name, String(day), () => {}, { ttl });
+      const run = () => client.once(name, `2027-${day}`, () => {}, { ttl });
       expect(await Promise.all([run(), run()])).to.have.members([true, false]);
     }
   },

@@ -173,7 +173,8 @@ const CALLS: Record<string, [call: (client: Client) => Promise<unknown>, expecte
   ],
   lead: [client => client.lead('a', 'me', async () => 'led', KEEP), 'led'],
   once: [
-    client => client.once('a', '1', () => {}, unset<raftline.OnceOptions>({ ...KEEP, keep: _, attempts: _ })),
+    client =>
+      client.once('a', '2027', () => {}, unset<raftline.OnceOptions>({ ...KEEP, keep: _, attempts: _ })),
     true,
   ],
   register: [async client => (await client.register('web', { id: '1', address: 'a:1' }, KEEP)).isThere, true],

@@ -264,7 +264,7 @@ slow.describe('the client with a user and password, on real sockets', () => {
       const leadership = await app.elect('jobs', 'me', { ttl: 600 });
       expect((await app.leader('jobs'))?.value).to.equal('me');
       await leadership.resign();
-      expect(await app.once('jobs', transport, async () => {}, { ttl: 600 })).to.equal(true);
+      expect(await app.once('jobs', `2027-${transport}`, async () => {}, { ttl: 600 })).to.equal(true);
       const registration = await app.register('jobs', { id: 'a', address: '10.0.0.1:80' }, { ttl: 600 });
       const services = app.services('jobs');
       await services.ready;

@@ -26,7 +26,7 @@ describe(
         const update = client.watch('/early/w').next();
         const registration = client.register('early', { id: 'one', address: '10.0.0.1:80' });
         const leadership = client.elect('early', 'me');
-        const work = client.once('early', 'run', () => {});
+        const work = client.once('early', '2027', () => {});
         const rejected = await failureOf<ClientError>(client.get('/early/level'));
         expect(rejected, 'a single request still has its time').to.include({ code: 'NODE_UNREACHABLE' });
         for (const subject of [
@@ -35,7 +35,7 @@ describe(
           'the watch of "/services/early/"',
           'the registration of "early/one"',
           'a candidate in the election "early"',
-          'the work "once/early/run"',
+          'the work "once/early/2027"',
         ]) {
           const message = `RaftlineWarning: ${subject} waits for the store: no node is reachable: `;
           await eventually(`${subject} says that it waits`, () =>
@@ -70,7 +70,7 @@ describe(
       const stop = new AbortController();
       const interrupted = client.watch('/a', { signal: stop.signal }).next();
       const candidate = client.elect('a', 'me', { signal: stop.signal });
-      const work = client.once('a', 'run', () => {}, { signal: stop.signal });
+      const work = client.once('a', '2027', () => {}, { signal: stop.signal });
       const nextUpdate = client.watch('/a').next();
       const cache = client.cached('/a');
       const registration = client.register('a', { id: 'a', address: 'a' });
@@ -94,7 +94,7 @@ describe(
         const client = cluster.client(undefined, { timeout: 200 }).namespace('/late/');
         const cache = client.cached('');
         const settings = client.settings('/', { size: 1 });
-        const work = [client.lead('a', 'me', async () => true), client.once('a', 'run', () => {})];
+        const work = [client.lead('a', 'me', async () => true), client.once('a', '2027', () => {})];
         const calls = [
           client.cached('/a').ready,
           client.services('a').ready,
@@ -140,7 +140,7 @@ describe(
         client.cached('/a').ready,
         client.watch('/a').next(),
         client.elect('a', 'me'),
-        client.once('a', 'run', () => {}),
+        client.once('a', '2027', () => {}),
       ];
       for (const failure of await Promise.all(calls.map(call => failureOf<ClientError>(call))))
         expect(failure).to.include({ code: 'NODE_UNREACHABLE' });

@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { currentPlatform } from '../../../client/connection/platform.ts';
 import type { Turn } from '../../../client/coordination/lead.ts';
 import type { Leadership, Lock } from '../../../client/coordination/lock.ts';
+import { hasTime } from '../../../client/coordination/run-id.ts';
 import { ClientError } from '../../../client/errors.ts';
 import { type Timer, yieldToEventLoop } from '../../../src/ports/clock.ts';
 import { ChildCommand } from '../../program/child-command.ts';
@@ -17,6 +18,7 @@ import {
 import { type Flag, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { reserveChildSignals, stopBySignal } from '../../program/signals.ts';
+import { parseSeconds } from '../../program/times.ts';
 
 export const TTL_FLAG = {
   type: 'seconds',
@@ -47,6 +49,11 @@ const LOCK_FLAGS = {
     value: 'RUN',
     about: 'run COMMAND only if no machine has completed it for this id, such as a date',
   },
+  keep: {
+    type: 'string',
+    value: 'TIME|forever',
+    about: 'how long to record the RUN (default: 1d if its id has a year or a Unix time)',
+  },
   'conflict-exit-code': {
     type: 'integer',
     value: 'N',
@@ -61,7 +68,7 @@ export const lock = clientCommand({
   staysConnected: true,
   hasSession: true,
   about: 'runs a command while holding a lock',
-  usage: 'lock NAME [--wait SECONDS | --once RUN] -- COMMAND…',
+  usage: 'lock NAME [--wait SECONDS | --once RUN [--keep TIME|forever]] -- COMMAND…',
   details: `Waiters are served in FIFO order. raftline forwards signals to COMMAND, and exits with its status (see
 docs/reference/cli-conventions.md). Processes that outlive COMMAND are terminated before the lock is released, unless they
 have their own process group (setsid).
@@ -75,12 +82,14 @@ and 3 if no node responded.
 
 With --once, COMMAND succeeds only once for each RUN id, such as a date, even if another machine starts later. The others wait
 until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. If SIGTERM or SIGINT arrives
-while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts. A RUN is
-recorded for one day.
+while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts.
+
+A RUN whose id has a year or a Unix time is recorded for one day, and could then run again. Any other id requires --keep.
 
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it
-  raftline lock report --once "$(date +\\%F)" -- ./make-report     in a crontab, on several machines`,
+  raftline lock report --once "$(date +\\%F)" -- ./make-report     in a crontab, on several machines
+  raftline lock migrate --once v42 --keep forever -- ./migrate`,
   flags: LOCK_FLAGS,
   arity: [1, 1],
   takesCommand: true,
@@ -90,12 +99,21 @@ recorded for one day.
       throw new UsageError('lock: missing COMMAND: put it after --, as in lock a -- ls');
     rejectAtPrompt('lock', context);
     reserveChildSignals();
-    const { once, wait } = invocation.flags;
+    const { once, wait, keep } = invocation.flags;
     if (once !== undefined && wait !== undefined)
       throw new UsageError('lock: --once and --wait are mutually exclusive');
+    if (once === undefined && keep !== undefined) throw new UsageError('lock: --keep requires --once');
     const labels = { commandName: 'lock', subject: `lock ${quoteIfNeeded(name)}` };
+    if (once !== undefined) {
+      const job = { name, runId: once, keep: keepSecondsOf(once, keep), hasStarted: false };
+      // Once the command has started, SIGHUP is only forwarded, and the command decides what it means.
+      return runUntilStopped(
+        context,
+        stopSignal => runOnce(job, invocation, context, stopSignal, labels),
+        () => job.hasStarted,
+      );
+    }
     return runUntilStopped(context, async stopSignal => {
-      if (once !== undefined) return runOnce(name, once, invocation, context, stopSignal, labels);
       const handle = await acquireLock(name, invocation, context, stopSignal);
       if (typeof handle === 'number') return handle;
       return runWhileHeld(invocation, handle, stopSignal, labels).finally(() =>
@@ -132,10 +150,29 @@ async function acquireLock(
   }
 }
 
+interface Job {
+  readonly name: string;
+  readonly runId: string;
+  /** In seconds. Undefined for the default of `client.once`. */
+  readonly keep: number | undefined;
+  hasStarted: boolean;
+}
+
+function keepSecondsOf(runId: string, keep: string | undefined): number | undefined {
+  if (keep === undefined) {
+    if (hasTime(runId)) return undefined;
+    throw new UsageError(
+      `lock: --once ${quoteIfNeeded(runId)} has no year or Unix time, so say how long to remember the run: add --keep forever if it must never run again, or a time, such as --keep 1d`,
+    );
+  }
+  const seconds = keep === 'forever' ? Infinity : parseSeconds(keep);
+  if (seconds !== undefined && seconds > 0) return seconds;
+  throw new UsageError('lock: --keep must be a duration such as 90s, 12h or 7d, or forever');
+}
+
 /** Runs the command unless another client has completed this run. Resolves with 0 in either case. */
 async function runOnce(
-  name: string,
-  runId: string,
+  job: Job,
   invocation: LockInvocation,
   { client }: CommandContext,
   stopSignal: AbortSignal,
@@ -155,6 +192,7 @@ async function runOnce(
   const work = async ({ signal: lost, fence, guard }: Turn) => {
     // From here on, signals are forwarded to the child instead of cancelling the wait.
     stopSignal.removeEventListener('abort', cancelWait);
+    job.hasStarted = true;
     const onExit = () => {
       wasStopped = stopSignal.aborted;
     };
@@ -168,8 +206,8 @@ async function runOnce(
     warningTimer = currentPlatform().clock.after(UNRECORDED_WARNING_DELAY_MS, warnUnrecorded);
   };
   try {
-    const options = { ttl: invocation.flags.ttl ?? DEFAULT_TTL_SECONDS, signal: waitController.signal };
-    await client.once(name, runId, work, options);
+    const ttl = invocation.flags.ttl ?? DEFAULT_TTL_SECONDS;
+    await client.once(job.name, job.runId, work, { ttl, keep: job.keep, signal: waitController.signal });
     return status;
   } catch (error) {
     if (wasStopped) printError(`${labels.subject}: the command was stopped, so the run is not done`);

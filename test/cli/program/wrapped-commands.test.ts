@@ -17,7 +17,7 @@ const WRAPPERS = {
   env: 'env /app/ -- sh -c "$COMMAND"',
   'env --watch': 'env /app/ --watch -- sh -c "$COMMAND"',
   lock: 'lock web --ttl=600 -- sh -c "$COMMAND"',
-  'lock --once': 'lock web --ttl=600 --once 1 -- sh -c "$COMMAND"',
+  'lock --once': 'lock web --ttl=600 --once 2027-01-05 -- sh -c "$COMMAND"',
   elect: 'elect web --ttl=600 -- sh -c "$COMMAND"',
   register: 'register web w1 web-1:80 --ttl=600 --quiet -- sh -c "$COMMAND"',
   'render --check': 'render /app/ --out app.json --quiet --check "$COMMAND"',

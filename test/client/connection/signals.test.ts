@@ -19,7 +19,7 @@ describe(
       withLock: (client, signal) => client.withLock('name', () => {}, { signal }),
       elect: async (client, signal) => (await client.elect('name', '', { signal })).resign(),
       lead: (client, signal) => client.lead('name', '', async () => {}, { signal }),
-      once: (client, signal) => client.once('name', 'id', () => {}, { signal }),
+      once: (client, signal) => client.once('name', '2027', () => {}, { signal }),
       register: async (client, signal) =>
         (await client.register('name', { id: 'id', address: '' }, { signal })).withdraw(),
     };

@@ -103,7 +103,7 @@ describe(
 
     it('a job whose role does not cover its record is rejected', async () => {
       await operator.root.request('set-role', { role: 'app', read: ['/once/'], write: ['/locks/'] });
-      expect(await failureOf(app().once('job', '1', () => {}))).to.include({ code: 'DENIED' });
+      expect(await failureOf(app().once('job', '2027', () => {}))).to.include({ code: 'DENIED' });
     });
 
     for (const seconds of [2, 30])
@@ -112,7 +112,7 @@ describe(
         async () => {
           let runs = 0;
           const job = track(
-            app().once('job', '1', () => {
+            app().once('job', '2027', () => {
               runs += 1;
               return advance(500);
             }),
@@ -121,7 +121,7 @@ describe(
           await denyFor(seconds * 1_000);
           await advance(RECOVERY_MS);
           expect({ ...job, runs }).to.deep.equal({ state: 'resolved', runs: 1 });
-          expect((await operator.root.get('/once/job/1')).value).to.match(/^done /);
+          expect((await operator.root.get('/once/job/2027')).value).to.match(/^done /);
         },
       );
 

@@ -89,7 +89,7 @@ long.describe(
 
     it('once() stops waiting for its lock when its signal is aborted', async () => {
       const controller = new AbortController();
-      const outcome = outcomeOf(once(context, 'job', '1', () => {}, { signal: controller.signal }));
+      const outcome = outcomeOf(once(context, 'job', '2027', () => {}, { signal: controller.signal }));
       await context.answer('get', { value: null });
       expect(context.ops).to.deep.equal(['grant']);
       controller.abort();
@@ -98,14 +98,14 @@ long.describe(
     });
 
     it('once() takes no lock for finished work, passes its signal on, and needs positive integer options', async () => {
-      const done = once(context, 'job', '1', () => {}, {});
+      const done = once(context, 'job', '2027', () => {}, {});
       await context.answer('get', { value: 'done' });
       expect(await done).to.equal(false);
       expect(
-        await failureOf(once(context, 'job', '1', () => {}, { signal: AbortSignal.abort() })),
+        await failureOf(once(context, 'job', '2027', () => {}, { signal: AbortSignal.abort() })),
       ).to.include({ name: 'AbortError' });
       for (const options of [{ keep: 0 }, { attempts: 1.5 }])
-        expect(await failureOf(once(context, 'job', '1', () => {}, options))).to.include({
+        expect(await failureOf(once(context, 'job', '2027', () => {}, options))).to.include({
           code: 'BAD_REQUEST',
         });
     });

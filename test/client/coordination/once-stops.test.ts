@@ -10,7 +10,7 @@ describe(
   'a job of once that is stopped',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
-    const RECORD = '/once/mail/today';
+    const RECORD = '/once/mail/2027-01-05';
     const record = async () => (await cluster.client().get(RECORD)).value?.replace(/ by .*/, '');
 
     async function loopUntilStopped({ signal }: Turn): Promise<void> {
@@ -20,7 +20,7 @@ describe(
     /** Starts the job, stops it while it runs, and resolves with the outcome of the call. */
     async function runAndStop(way: 'signal' | 'close', work: (turn: Turn) => unknown) {
       const [client, shutdown] = [cluster.client(), new AbortController()];
-      const outcome = outcomeOf(client.once('mail', 'today', work, { signal: shutdown.signal }));
+      const outcome = outcomeOf(client.once('mail', '2027-01-05', work, { signal: shutdown.signal }));
       await advance(100);
       if (way === 'signal') shutdown.abort();
       else await client.close();
@@ -35,7 +35,7 @@ describe(
       it(`by ${way} is not done if it has read its signal, and the call rejects`, async () => {
         expect((await runAndStop(way, loopUntilStopped)).error).to.include(error);
         expect(await record()).to.equal('attempt 0 after 1 stops');
-        expect(await cluster.client().once('mail', 'today', () => {})).to.equal(true);
+        expect(await cluster.client().once('mail', '2027-01-05', () => {})).to.equal(true);
       });
 
       it(`by ${way} is done if it has never read its signal`, async () => {
@@ -64,7 +64,7 @@ describe(
       for (let stops = 0; stops < 12; stops += 1) await runAndStop('close', loopUntilStopped);
       expect(await record()).to.equal('attempt 2 after 10 stops');
       await runAndStop('close', loopUntilStopped);
-      expect(await failureOf(cluster.client().once('mail', 'today', () => {}))).to.include({
+      expect(await failureOf(cluster.client().once('mail', '2027-01-05', () => {}))).to.include({
         code: 'CONFLICT',
       });
     });

@@ -26,7 +26,7 @@ describe(
       const finished = new Promise<void>(resolve => {
         finish = resolve;
       });
-      const result = client.once(name, 'run', async turn => {
+      const result = client.once(name, '2027', async turn => {
         turns.push(turn);
         await finished;
         await client.set(`/done/${name}`, String(turn.fence), { if: turn.guard });
@@ -36,7 +36,7 @@ describe(
     }
 
     const queueLength = async (client: Client, name: string) =>
-      (await collect(client.list(`/locks/once/${name}/run/`))).length;
+      (await collect(client.list(`/locks/once/${name}/2027/`))).length;
 
     slow.it('exactly one of several instances does the work, and later ones skip it', async () => {
       const clients = Array.from({ length: 5 }, () => cluster.client());
@@ -48,17 +48,17 @@ describe(
           async () => (await queueLength(cluster.client(), 'shared')) === 5,
         );
       };
-      const results = await Promise.all(clients.map(client => client.once('shared', 'run', work)));
+      const results = await Promise.all(clients.map(client => client.once('shared', '2027', work)));
       expect(results.filter(Boolean)).to.have.length(1);
-      expect(await cluster.client().once('shared', 'run', work)).to.equal(false);
+      expect(await cluster.client().once('shared', '2027', work)).to.equal(false);
       expect(runs).to.equal(1);
-      expect(await cluster.client().once('shared', 'next run', async () => {})).to.equal(true);
+      expect(await cluster.client().once('shared', '2028', async () => {})).to.equal(true);
     });
 
     long.it('another instance takes over when the process that does the work is killed', async () => {
       const first = await startWorker('killed');
       const fences: number[] = [];
-      const second = cluster.client().once('killed', 'run', async ({ fence }) => fences.push(fence));
+      const second = cluster.client().once('killed', '2027', async ({ fence }) => fences.push(fence));
       await eventually('the second waits', async () => (await queueLength(cluster.client(), 'killed')) === 2);
       expect(fences).to.deep.equal([]);
       first.host.kill();
@@ -73,9 +73,9 @@ describe(
         await advance(2_000 * ttl);
         expect(signal.aborted).to.equal(false);
       };
-      const calls = [client, cluster.client()].map(client => client.once('long', 'run', work, { ttl }));
+      const calls = [client, cluster.client()].map(client => client.once('long', '2027', work, { ttl }));
       expect((await Promise.all(calls)).filter(Boolean)).to.have.length(1);
-      expect((await client.get('/once/long/run')).value).to.match(/^done by /);
+      expect((await client.get('/once/long/2027')).value).to.match(/^done by /);
     });
 
     long.it('a paused instance cannot write after another one has taken over', async () => {
@@ -83,7 +83,7 @@ describe(
       first.host.pause();
       const client = cluster.client();
       const work = ({ guard, fence }: Turn) => client.set('/done/paused', String(fence), { if: guard });
-      expect(await client.once('paused', 'run', work)).to.equal(true);
+      expect(await client.once('paused', '2027', work)).to.equal(true);
       const { value } = await client.get('/done/paused');
       first.finish();
       first.host.resume();
@@ -101,8 +101,8 @@ describe(
         await aborted(signal);
         for (const node of cluster.nodes) node.resume();
       };
-      expect(await client.once('outage', 'run', work, { ttl: 1 })).to.equal(true);
-      expect(await client.once('outage', 'run', work)).to.equal(false);
+      expect(await client.once('outage', '2027', work, { ttl: 1 })).to.equal(true);
+      expect(await client.once('outage', '2027', work)).to.equal(false);
       expect(runs).to.equal(1);
     });
 
@@ -115,13 +115,13 @@ describe(
         await cluster.client().remove(guard.key);
         await aborted(signal);
       };
-      expect({ hasRun: await client.once('mail', 'cut', work), runs }).to.deep.equal({
+      expect({ hasRun: await client.once('cut', '2027', work), runs }).to.deep.equal({
         hasRun: true,
         runs: 1,
       });
-      expect(await client.once('mail', 'cut', () => {})).to.equal(false);
+      expect(await client.once('cut', '2027', () => {})).to.equal(false);
       expect(warnings).to.have.length(1);
-      expect(warnings[0]).to.match(/the job "mail" \(run "cut"\) .* signal\.throwIfAborted\(\)/);
+      expect(warnings[0]).to.match(/the job "cut" \(run "2027"\) .* signal\.throwIfAborted\(\)/);
     });
 
     it('work that stops with throwIfAborted is left to the next caller, without a warning', async () => {
@@ -132,9 +132,9 @@ describe(
         shutdown.abort();
         signal.throwIfAborted();
       };
-      const error = await failureOf(client.once('mail', 'thrown', work, { signal: shutdown.signal }));
+      const error = await failureOf(client.once('thrown', '2027', work, { signal: shutdown.signal }));
       expect(error).to.equal(shutdown.signal.reason);
-      expect(await client.once('mail', 'thrown', () => {})).to.equal(true);
+      expect(await client.once('thrown', '2027', () => {})).to.equal(true);
       expect(warnings).to.deep.equal([]);
     });
 
@@ -146,54 +146,88 @@ describe(
         throw new Error(`fault ${runs}`);
       };
       const errors = await Promise.all(
-        clients.map(client => failureOf(client.once('faulty', 'run', work, { attempts: 2 }))),
+        clients.map(client => failureOf(client.once('faulty', '2027', work, { attempts: 2 }))),
       );
       const messages = errors.map(({ message }) => message).sort();
       expect(messages.slice(0, 2)).to.deep.equal(['fault 1', 'fault 2']);
       for (const message of messages.slice(2)) expect(message).to.contain('has begun 2 times');
       expect(runs).to.equal(2);
       const [client] = clients as [Client];
-      expect(await failureOf<ClientError>(client.once('faulty', 'run', work, { attempts: 2 }))).to.include({
+      expect(await failureOf<ClientError>(client.once('faulty', '2027', work, { attempts: 2 }))).to.include({
         code: 'CONFLICT',
         definite: true,
         retry: false,
       });
-      await client.remove('/once/faulty/run');
-      expect(await client.once('faulty', 'run', async () => {})).to.equal(true);
+      await client.remove('/once/faulty/2027');
+      expect(await client.once('faulty', '2027', async () => {})).to.equal(true);
     });
 
     slow.it('the marker key of once() expires after the time given by the keep option', async () => {
       const client = cluster.client();
-      expect(await client.once('forgotten', 'run', async () => {}, { keep: 1 })).to.equal(true);
+      expect(await client.once('forgotten', '2027', async () => {}, { keep: 1 })).to.equal(true);
       await eventually(
         'the record has expired',
-        async () => (await client.get('/once/forgotten/run')).value === null,
+        async () => (await client.get('/once/forgotten/2027')).value === null,
       );
       expect(await collect(client.list('/locks/once/forgotten/'))).to.deep.equal([]);
-      expect(await client.once('forgotten', 'run', async () => {})).to.equal(true);
+      expect(await client.once('forgotten', '2027', async () => {})).to.equal(true);
+    });
+
+    it('an id without a time is refused before anything runs, unless keep is given', async () => {
+      const client = cluster.client();
+      const { rev } = await client.get('/once/migrate/v42');
+      const error = await failureOf<ClientError>(client.once('migrate', 'v42', () => expect.fail('it ran')));
+      expect(error).to.include({ code: 'BAD_REQUEST' });
+      expect(error.message).to.include('keep: Infinity');
+      expect(await client.get('/once/migrate/v42')).to.include({ value: null, rev });
+      expect(await client.once('migrate', 'v42', () => {}, { keep: 60 })).to.equal(true);
+    });
+
+    it('an id with a time is recorded for a day', async () => {
+      const client = cluster.client();
+      await client.once('daily', '2027-01-05', () => {});
+      const { lease } = await client.get('/once/daily/2027-01-05');
+      const { leases } = await client.request('leases', { lease: Number(lease) });
+      expect(leases[0]).to.include({ ttl: 86_400 });
+    });
+
+    slow.it('keep: Infinity records a run for good, also after an attempt whose record expires', async () => {
+      const client = cluster.client();
+      await failureOf(client.once('lasting', 'v42', () => Promise.reject(new Error('failed')), { keep: 1 }));
+      expect(await client.once('lasting', 'v42', () => {}, { keep: Infinity })).to.equal(true);
+      await advance(5_000);
+      const record = await client.get('/once/lasting/v42');
+      expect(record.value).to.match(/^done /);
+      expect(record.lease).to.equal(undefined);
     });
 
     it('once() skips work whose marker key was set manually', async () => {
       const client = cluster.client();
-      await client.set('/once/skipped/run', 'not this year');
-      expect(await client.once('skipped', 'run', () => expect.fail('it was skipped'))).to.equal(false);
+      await client.set('/once/skipped/2027', 'not this year');
+      expect(await client.once('skipped', '2027', () => expect.fail('it was skipped'))).to.equal(false);
     });
 
     it('a missing name or id and an unknown option are rejected', async () => {
       const client = cluster.client();
       for (const [name, id] of [
-        ['', 'run'],
+        ['', '2027'],
         ['name', ''],
       ] as const)
         expect(await failureOf<ClientError>(client.once(name, id, async () => {}))).to.include({
           code: 'BAD_REQUEST',
         });
-      for (const options of [{ keep: 0 }, { attempts: 0 }, { attempts: 1.5 }])
-        expect(await failureOf<ClientError>(client.once('a', 'b', async () => {}, options))).to.include({
+      for (const options of [
+        { keep: 0 },
+        { keep: -Infinity },
+        { attempts: Infinity },
+        { attempts: 0 },
+        { attempts: 1.5 },
+      ])
+        expect(await failureOf<ClientError>(client.once('a', '2027', async () => {}, options))).to.include({
           code: 'BAD_REQUEST',
         });
       const misspeltOptions = { kept: 5 } as object;
-      expect((await failureOf(client.once('a', 'b', async () => {}, misspeltOptions))).message).to.contain(
+      expect((await failureOf(client.once('a', '2027', async () => {}, misspeltOptions))).message).to.contain(
         'kept',
       );
     });

@@ -40,6 +40,36 @@ describe(
       });
     });
 
+    describe('lock --once', () => {
+      const runOnce = (...args: string[]) => run(['lock', 'migrate', ...args, '--', 'true']);
+      const leaseOf = async (id: string) => (await cluster.client().get(`/once/migrate/${id}`)).lease;
+
+      it('refuses an id without a time, and a --keep that it cannot use', async () => {
+        const refusals = [
+          [['--once', 'v41'], 'add --keep forever'],
+          [['--once', 'v41', '--keep', '0'], '--keep must be a duration'],
+          [['--once', 'v41', '--keep', 'always'], '--keep must be a duration'],
+          [['--keep', '1d'], '--keep requires --once'],
+        ] as const;
+        for (const [args, message] of refusals) {
+          const { status, err } = await runOnce(...args);
+          expect(status, err).to.equal(2);
+          expect(err).to.include(message);
+        }
+        expect(await cluster.client().get('/once/migrate/v41')).to.include({ value: null });
+      });
+
+      slow.it('records the run for the time of --keep, or forever', async () => {
+        expect(await runOnce('--once', 'v42', '--keep', '7d')).to.include({ status: 0 });
+        const lease = Number(await leaseOf('v42'));
+        const { leases } = await cluster.client().request('leases', { lease });
+        expect(leases[0]).to.include({ ttl: 7 * 86_400 });
+        expect(await runOnce('--once', 'v43', '--keep', 'forever')).to.include({ status: 0 });
+        expect((await cluster.client().get('/once/migrate/v43')).value).to.match(/^done /);
+        expect(await leaseOf('v43')).to.equal(undefined);
+      });
+    });
+
     describe('txn', () => {
       slow.it(
         'txn prints the results of a transaction, and exits with 1 if its conditions fail',
@@ -227,7 +257,17 @@ describe(
         'Ctrl-C interrupts lock --once while it waits for a node to record the successful run',
         async () => {
           const ran = cluster.path('ran');
-          const lock = cluster.launch('lock', 'untold', '--once', '1', '--ttl', '60', '--', 'touch', ran);
+          const lock = cluster.launch(
+            'lock',
+            'untold',
+            '--once',
+            '2027-01-05',
+            '--ttl',
+            '60',
+            '--',
+            'touch',
+            ran,
+          );
           // Time stands still while the command runs, and its record then needs a while to reach a node.
           for (const id of cluster.ids) simulation().network.delay('cli', id, 200);
           await eventually('it has run', () => existsSync(ran));
@@ -550,7 +590,16 @@ describe('the child commands of lock, elect and register', function () {
   long.it(
     'lock --once reruns its command until one run succeeds, and skips the command afterwards',
     async () => {
-      const args = (script: string) => ['lock', 'nightly', '--once', 'day 1', '--', 'sh', '-c', script];
+      const args = (script: string) => [
+        'lock',
+        'nightly',
+        '--once',
+        'day 1 of 2027',
+        '--',
+        'sh',
+        '-c',
+        script,
+      ];
       const first = startCommand(...args('echo in; read -r _; exit 5'));
       await eventually('it runs', () => linesOf(first.output).includes('in'));
       const second = startCommand(...args('echo mine'));
@@ -566,14 +615,24 @@ describe('the child commands of lock, elect and register', function () {
       expect([linesOf(second.output), linesOf(waiting.output)]).to.deep.equal([['mine'], []]);
       expect(await run(args('echo never'))).to.deep.equal({ status: 0, out: '', err: '' });
       expect(await queue()).to.deep.equal([]);
-      const didRun = await client.once('nightly', 'day 1', () => {});
+      const didRun = await client.once('nightly', 'day 1 of 2027', () => {});
       expect(didRun, 'programs know the same runs').to.equal(false);
     },
   );
 
   long.describe('lock --once with a command that exits with 0 on SIGTERM', () => {
     const SCRIPT = 'trap "exit 0" TERM; echo in; while :; do sleep 0.05; done';
-    const args = (id: string, script: string) => ['lock', 'graceful', '--once', id, '--', 'sh', '-c', script];
+    const args = (id: string, script: string) => [
+      'lock',
+      'graceful',
+      '--once',
+      id,
+      '--keep=1h',
+      '--',
+      'sh',
+      '-c',
+      script,
+    ];
     const record = async (id: string) => (await cluster.client().get(`/once/graceful/${id}`)).value;
 
     it('says that the run is not done, and counts only a failure as an attempt', async () => {
@@ -585,6 +644,32 @@ describe('the child commands of lock, elect and register', function () {
       expect(await run(args('1', 'exit 5'))).to.include({ status: 5, err: '' });
       expect(await record('1')).to.match(/^attempt 1 after 1 stops by /);
       expect(await run(args('1', 'echo again'))).to.deep.equal({ status: 0, out: 'again\n', err: '' });
+    });
+
+    it('leaves SIGHUP to the command, and is still stopped by a later SIGTERM', async () => {
+      const finishing = startCommand(...args('3', `trap "exit 0" HUP; ${SCRIPT}`));
+      await finishing.waitForOutput(/in\n/);
+      finishing.kill('SIGHUP');
+      expect(await finishing.exit, finishing.errors).to.deep.equal({ status: 0, signal: null });
+      expect(await record('3')).to.match(/^done by /);
+
+      const reloading = startCommand(...args('4', `trap "echo reloaded" HUP; ${SCRIPT}`));
+      await reloading.waitForOutput(/in\n/);
+      reloading.kill('SIGHUP');
+      await reloading.waitForOutput(/reloaded\n/);
+      expect(await reloading.terminate(), reloading.errors).to.deep.equal({ status: 143, signal: null });
+      expect(await record('4')).to.match(/^attempt 0 after 1 stops by /);
+    });
+
+    it('ends at SIGHUP while it waits for the lock', async () => {
+      const client = cluster.client();
+      const held = await client.lock('once/graceful/5', { ttl: 600 });
+      const waiting = startCommand(...args('5', 'echo never'));
+      const queue = () => collect(client.list('/locks/once/graceful/5/'));
+      await eventually('the command is queued', async () => (await queue()).length === 2);
+      waiting.kill('SIGHUP');
+      expect(await waiting.finish()).to.include({ status: 129, out: '' });
+      await held.release();
     });
 
     it('succeeds if the command has set its own record', async () => {

@@ -46,7 +46,7 @@ export const COORDINATION_ROWS: readonly Row[] = [
   ...rowsOf('library', 'once', { callers: input(20) }, async (fixture, { callers }) => {
     const { client } = await fixture.start();
     return async run => {
-      const results = await Promise.all(times(callers, () => client.once('report', `run${run}`, () => {})));
+      const results = await Promise.all(times(callers, () => client.once('report', `2027-${run}`, () => {})));
       assert.equal(results.filter(Boolean).length, 1);
     };
   }),
@@ -59,7 +59,7 @@ export const COORDINATION_ROWS: readonly Row[] = [
       const store = await fixture.start();
       await holdLocks(store, otherLocks);
       return async run => {
-        await store.run(['lock', 'report', '--once', `run${run}`, '--', 'true']);
+        await store.run(['lock', 'report', '--once', `2027-${run}`, '--', 'true']);
         await store.run(['elect', 'scheduler', 'me', '--', 'true']);
       };
     },
